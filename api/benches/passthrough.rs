@@ -29,7 +29,8 @@ fn main() {
     let turns = vec![turn; kb].join(", ");
     let body =
         format!(r#"{{"model": "gpt-4o-mini", "max_tokens": 100, "stream": false, "messages": [{turns}]}}"#);
-    let (body, edits) = (Bytes::from(body), BodyEdits::default());
+    let body = Bytes::from(body);
+    let edits = BodyEdits::default();
     let target = Target {
         schema: Schema::OpenAi,
         version: None,
@@ -68,7 +69,8 @@ fn step_prepare(peeked: &Peek, body: &Bytes, target: &Target<'_>) -> ResponseCon
 
 #[inline(never)]
 fn step_response(context: &ResponseContext) {
-    let (mut processor, mut out) = (context.begin(false), Vec::new());
+    let mut processor = context.begin(false);
+    let mut out = Vec::new();
     processor.feed(Bytes::from_static(RESPONSE.as_bytes()), &mut out).expect("any body is buffered");
     processor.finish(&mut out).expect("the response is complete");
     assert!(black_box(processor.stats()).usage.is_some());

@@ -40,7 +40,8 @@ struct Pair {
 
 fn main() {
     let only = std::env::args().skip(1).find(|argument| !argument.starts_with('-')).unwrap_or_default();
-    let (mut plain_us, mut pairs) = (f64::INFINITY, Vec::new());
+    let mut plain_us = f64::INFINITY;
+    let mut pairs = Vec::new();
     for endpoint in ENDPOINTS {
         let body = request(endpoint);
         let known = SCHEMAS.into_iter().filter(|schema| sent(endpoint, *schema, &body).is_some());
@@ -65,7 +66,8 @@ fn main() {
         let passing_us = pairs.iter().find(passes).map_or(0.0, |pair| pair.request_us);
         let above_us = request_us - passing_us;
         let missed = if above_us > MAX_A_REQUEST_US || *chunk_us > MAX_A_CHUNK_US { "   MISSED" } else { "" };
-        let (from, to) = (endpoint.path(), schema.name());
+        let from = endpoint.path();
+        let to = schema.name();
         println!("{from:<18} to {to:<14} {request_us:8.1} µs {above_us:11.1} µs {chunk_us:8.2} µs{missed}");
     }
     println!(
@@ -105,7 +107,8 @@ fn measure(Pair { endpoint, schema, request_us, chunk_us }: &mut Pair) {
         reply.feed(black_box(&chunk).clone(), &mut out).expect("and goes on so");
         assert!(!out.is_empty(), "a chunk leaves when it came");
     });
-    (*request_us, *chunk_us) = (request_us.min(request), chunk_us.min(chunk));
+    *request_us = request_us.min(request);
+    *chunk_us = chunk_us.min(chunk);
 }
 
 /// Microseconds for one of `count`, in the best of some runs.

@@ -205,7 +205,9 @@ fn bound_with(
     if cursor.peek_byte() != Some(b'{') {
         return Bound::from_input(REQUEST_TOKENS + length(body));
     }
-    let (mut input, mut prompts, mut max_tool_calls) = (counter.template.request, 1, None::<u64>);
+    let mut input = counter.template.request;
+    let mut prompts = 1;
+    let mut max_tool_calls = None::<u64>;
     // Searched at most once, because any number of fields may need it.
     let request = cursor;
     let max_tokens = LazyCell::new(|| tools::number(request, "max_tokens"));
@@ -238,7 +240,8 @@ fn field_cost(
     max_tokens: &dyn Fn() -> Option<u64>,
     counter: &mut TextCounter<'_>,
 ) -> u64 {
-    let (lookahead, found) = (*value, &mut counter.found);
+    let lookahead = *value;
+    let found = &mut counter.found;
     match name {
         _ if value.is_null() => return skip(value),
         "messages" | "system" | "input" | "instructions" | "documents" | "prompt" => {
@@ -312,7 +315,8 @@ fn skip(value: &mut JsonCursor<'_>) -> u64 {
 
 /// The number of prompts in a legacy completions request. An array of numbers is one tokenized prompt.
 fn prompt_count(mut value: JsonCursor<'_>) -> u64 {
-    let (mut all, mut texts) = (0, 0);
+    let mut all = 0;
+    let mut texts = 0;
     if value.peek_byte() == Some(b'[') {
         value.elements(|element| {
             all += 1;

@@ -166,7 +166,8 @@ fn reads_the_response_that_a_request_continues() {
         (Messages,  r#"{"thread":null}"#,                                               None,           false, false, "no thread"),
     ];
     for (endpoint, body, previous, continues, is_thread, why) in rows {
-        let (found, named) = (bounded(endpoint, body), previous_response(body.as_bytes()));
+        let found = bounded(endpoint, body);
+        let named = previous_response(body.as_bytes());
         assert_eq!(
             (named.as_deref(), found.is_continuation, found.is_thread),
             (previous, continues, is_thread),

@@ -205,7 +205,8 @@ impl Draft {
 
     /// Applies the edits in one pass over the members, which begin at `start`.
     fn write(&self, start: usize) -> Segments {
-        let (mut splice, mut applied) = (Splice::new(&self.body), vec![false; self.changes.len()]);
+        let mut splice = Splice::new(&self.body);
+        let mut applied = vec![false; self.changes.len()];
         let kept_end = splice.retain(self.members(), |splice, member| {
             let Some(at) = self.changes.iter().position(|(field, _)| member.is(field)) else { return true };
             // The duplicates of a replaced field are removed.

@@ -119,7 +119,8 @@ impl ApiError {
         let mut kind = status.map(ErrorKind::from_status).or_else(stated).unwrap_or(ErrorKind::Upstream);
         let mut code = error["code"].as_str();
         if is_account_limit(error, &message) {
-            (kind, code) = (ErrorKind::QuotaExhausted, Some(ACCOUNT_LIMIT));
+            kind = ErrorKind::QuotaExhausted;
+            code = Some(ACCOUNT_LIMIT);
         } else if code == Some(CONTEXT_OVERFLOW) || is_overflow(&message) {
             code = Some(CONTEXT_OVERFLOW);
             if status.is_none() && kind == ErrorKind::Upstream {
@@ -128,7 +129,8 @@ impl ApiError {
         } else if kind == ErrorKind::NotFound && message.starts_with("model:") {
             code = Some("model_not_found"); // Anthropic's message for an unknown model.
         }
-        let (code, param) = (code.map(str::to_owned), error["param"].as_str().map(str::to_owned));
+        let code = code.map(str::to_owned);
+        let param = error["param"].as_str().map(str::to_owned);
         Self { status: status.unwrap_or(kind.status()), kind, message, code, param }
     }
 }

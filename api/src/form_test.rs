@@ -159,7 +159,8 @@ fn only_changed_fields_are_rewritten() {
     assert_eq!(refused.param.as_deref(), Some("prompt"));
 
     let segments = written(&[], &[]).unwrap();
-    let (first, file) = (&segments.parts()[0], &body[..]);
+    let first = &segments.parts()[0];
+    let file = &body[..];
     assert_eq!(first.as_ptr(), file.as_ptr(), "the file is not copied");
     let untouched = FormDraft::new(&form, &body).finish().unwrap();
     assert_eq!(untouched.parts(), std::slice::from_ref(&body));

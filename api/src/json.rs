@@ -18,7 +18,8 @@ pub const MAX_DEPTH: usize = 100;
 
 /// Fails if `body` nests more than [`MAX_DEPTH`] arrays and objects. It does not check that `body` is valid JSON.
 pub fn check_depth(body: &[u8]) -> Result<(), Malformed> {
-    let (mut at, mut depth) = (0, 0_usize);
+    let mut at = 0;
+    let mut depth = 0_usize;
     while let Some(byte) = body.get(at) {
         match byte {
             b'"' => at = scan::string_end(body, at).unwrap_or(body.len()) - 1,
@@ -69,7 +70,8 @@ pub(crate) fn members<'a, const N: usize>(
     body: &'a [u8],
     names: [&str; N],
 ) -> Result<[Option<&'a [u8]>; N], Malformed> {
-    let (mut values, mut duplicate) = ([None; N], None);
+    let mut values = [None; N];
+    let mut duplicate = None;
     object(body, |name, value| {
         if let Some(at) = names.iter().position(|wanted| *wanted == name)
             && values[at].replace(value.as_bytes()).is_some()
@@ -164,7 +166,9 @@ mod tests {
         let body = |depth: usize| {
             let members =
                 r#""model":"m","requests":[],"url":"/v1/responses","body":{},"jsonrpc":"2.0","method":"a""#;
-            let (open, close, text) = ("[".repeat(depth - 1), "]".repeat(depth - 1), "[".repeat(200));
+            let open = "[".repeat(depth - 1);
+            let close = "]".repeat(depth - 1);
+            let text = "[".repeat(200);
             format!(r#"{{{members},"text":"\"{text}","x":{open}{close}}}"#).into_bytes()
         };
         for (row, read) in readers.into_iter().enumerate() {

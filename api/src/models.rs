@@ -108,7 +108,8 @@ fn gemini(ListedModel { id, details, .. }: &ListedModel) -> Value {
 
 /// Without `pageSize`, all models are on one page. A page token is the index of the page's first model.
 fn gemini_page(models: &[ListedModel], query: &str) -> Result<serde_json::Value, ApiError> {
-    let (mut start, mut size) = (0, 0);
+    let mut start = 0;
+    let mut size = 0;
     for (name, value) in form_urlencoded::parse(query.as_bytes()).filter(|(_, value)| !value.is_empty()) {
         let number =
             || value.parse().map_err(|_| invalid_param(&name, format!("`{name}` is invalid: `{value}`")));

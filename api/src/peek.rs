@@ -131,7 +131,8 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
 
 /// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.
 pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
-    let (mut fields, mut index) = (Fields::default(), BodyIndex::new(body));
+    let mut fields = Fields::default();
+    let mut index = BodyIndex::new(body);
     json::indexed_object(body, &mut index, |name, value| fields.insert(name, value))?;
     if let Some((param, message)) = fields.ambiguous {
         return Err(Malformed::at(param, message));
@@ -142,7 +143,8 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     } else {
         supports_stream(endpoint) && fields.read("stream", "a boolean")?.unwrap_or(false)
     };
-    let (mut output_cap, mut has_output_cap_field) = (None, false);
+    let mut output_cap = None;
+    let mut has_output_cap_field = false;
     for field in output_cap_fields(endpoint) {
         has_output_cap_field |= fields.value(field).is_some();
         output_cap = output_cap.max(fields.read(field, "a non-negative integer")?);

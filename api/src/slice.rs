@@ -264,7 +264,8 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn value(&mut self, key: Key<'a>, parent: usize, depth: usize) -> Option<()> {
-        let (start, node) = (self.at, self.nodes.len());
+        let start = self.at;
+        let node = self.nodes.len();
         if node > MAX_VALUES {
             return None;
         }
@@ -280,7 +281,8 @@ impl<'a> Reader<'a> {
         }
         let end = is_indexed.then_some(self.nodes.len());
         let node = &mut self.nodes[node];
-        (node.json, node.end) = (&self.text[start..self.at], end);
+        node.json = &self.text[start..self.at];
+        node.end = end;
         Some(())
     }
 
@@ -354,7 +356,8 @@ impl<'a> Reader<'a> {
 /// surrogate.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let text = json.strip_prefix('"')?.strip_suffix('"')?;
-    let (mut decoded, mut done) = (String::new(), 0);
+    let mut decoded = String::new();
+    let mut done = 0;
     for escape in backslashes(text.as_bytes()) {
         // An earlier escape may contain this backslash.
         let Some(plain) = text.get(done..escape) else { continue };
@@ -370,7 +373,8 @@ pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
 /// The decoded length of a JSON string in bytes. Returns `None` in the same cases as [`string`].
 pub(crate) fn text_bytes(json: &str) -> Option<u64> {
     let text = json.strip_prefix('"')?.strip_suffix('"')?;
-    let (mut bytes, mut done) = (text.len(), 0);
+    let mut bytes = text.len();
+    let mut done = 0;
     for escape in backslashes(text.as_bytes()) {
         if escape >= done {
             let (char, length) = escaped(&text[escape..])?;
@@ -385,7 +389,8 @@ pub(crate) fn text_bytes(json: &str) -> Option<u64> {
 pub(crate) fn char_indices(text: &str) -> impl Iterator<Item = (usize, char)> {
     let mut next = 0;
     iter::from_fn(move || {
-        let (at, first) = (next, text[next..].chars().next()?);
+        let at = next;
+        let first = text[next..].chars().next()?;
         let escape = if first == '\\' { escaped(&text[at..]) } else { None };
         let (char, length) = escape.unwrap_or((first, first.len_utf8()));
         next += length;

@@ -47,7 +47,8 @@ pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
 fn segments(text: &str) -> impl Iterator<Item = &str> {
     const NEWLINES: [char; 2] = ['\r', '\n'];
     let is_blank = |char: char| char.is_whitespace() && !NEWLINES.contains(&char);
-    let (mut start, mut rest) = (Some(0), if text.is_ascii() { "" } else { text });
+    let mut start = Some(0);
+    let mut rest = if text.is_ascii() { "" } else { text };
     iter::from_fn(move || {
         while let Some(at) = rest.find(|char: char| !char.is_ascii() && char.is_whitespace()) {
             let end = text.len() - rest.len() + rest[..at].trim_end_matches(is_blank).len();

@@ -78,8 +78,8 @@ pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
         }));
     } else {
         let has_failed = scan::member(body, "error").is_some_and(|error| error != b"null");
-        (message.parts, message.finish_reason) =
-            (texts(body), Some(if has_failed { "error" } else { "stop" }));
+        message.parts = texts(body);
+        message.finish_reason = Some(if has_failed { "error" } else { "stop" });
     }
     message
 }
@@ -140,7 +140,8 @@ fn part_of(content: Content) -> Option<Part> {
 
 /// Reads server-sent events, or Gemini's list of events.
 fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
-    let (mut decoder, mut events) = (codec.map(|codec| (codec.decoder)()), Vec::new());
+    let mut decoder = codec.map(|codec| (codec.decoder)());
+    let mut events = Vec::new();
     let mut decode = |name: Option<&str>, data: &[u8]| {
         if decoder.as_mut().is_none_or(|decoder| decoder.decode(name, data, &mut events).is_err()) {
             let fragments = Deltas::read(data).fragments;
@@ -152,7 +153,8 @@ fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
         }
     };
     scan::elements(body).for_each(|data| decode(None, data));
-    let (mut splitter, mut at) = (Splitter::new(), 0);
+    let mut splitter = Splitter::new();
+    let mut at = 0;
     while let Ok(Some(event)) = splitter.next(body, &mut at) {
         decode(event.name, &event.data);
     }
@@ -181,7 +183,8 @@ fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
 
 /// The prose of any body. That of JSON which is cut off is the text as it stands.
 fn texts(body: &[u8]) -> Vec<Part> {
-    let (mut parts, is_json) = (Vec::new(), serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok());
+    let mut parts = Vec::new();
+    let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok();
     spans::visit(body, if is_json { Format::API } else { Format::File }, &mut |span| {
         parts.extend((!span.is_keyword && !span.text.is_empty()).then(|| text(span.text)));
         Vec::new()

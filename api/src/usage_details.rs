@@ -233,8 +233,8 @@ fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
     let Some(iterations) = usage.member("iterations") else { return };
     let mut all = Vec::new();
     iterations.for_each_object(|mut iteration| {
-        let (kind, model) =
-            (iteration.member_text("type").unwrap_or_default(), iteration.member_text("model"));
+        let kind = iteration.member_text("type").unwrap_or_default();
+        let model = iteration.member_text("model");
         let usage = serde_json::from_str::<AnthropicTokens>(iteration.take_raw()).unwrap_or_default().usage();
         all.push((kind, CallUsage { model: model.map(Cow::into_owned), usage, ..CallUsage::default() }));
     });

@@ -157,8 +157,8 @@ fn reads_the_tier_that_google_reports() {
 
 /// Passes an Anthropic backend's response to a client of `endpoint`.
 fn exchange(endpoint: Endpoint, content_type: &str, response: &str) -> ResponseStats {
-    let (stream, messages) =
-        (content_type == "text/event-stream", json!([{"role": "user", "content": "Hi"}]));
+    let stream = content_type == "text/event-stream";
+    let messages = json!([{"role": "user", "content": "Hi"}]);
     let body = Bytes::from(
         json!({"model": "m", "max_tokens": 9, "stream": stream, "messages": messages}).to_string(),
     );
@@ -177,7 +177,8 @@ fn exchange(endpoint: Endpoint, content_type: &str, response: &str) -> ResponseS
     };
     let request =
         prepare(endpoint, &HeaderMap::new(), &body, &peek(endpoint, &body).unwrap(), &target).unwrap();
-    let (mut reply, mut out) = (request.response_context.begin_as(content_type), Vec::new());
+    let mut reply = request.response_context.begin_as(content_type);
+    let mut out = Vec::new();
     reply.feed(Bytes::from(response.to_owned()), &mut out).unwrap();
     reply.finish(&mut out).unwrap();
     reply.stats().clone()

@@ -9,10 +9,14 @@ const VENDORS: [Vendor; 5] =
 
 #[track_caller]
 fn assert_goals(scenario: &Scenario) {
-    let (outcome, share) = (scenario.run(), with_two_backlogs(scenario).run().share(0));
+    let outcome = scenario.run();
+    let share = with_two_backlogs(scenario).run().share(0);
     let Scenario { seed, provider, limits, fault, .. } = scenario;
-    let (team, used, throttled) = (&outcome.teams[1], outcome.used, outcome.throttled);
-    let (refused, wait_ms) = (team.refused, team.p95_wait_ms());
+    let team = &outcome.teams[1];
+    let used = outcome.used;
+    let throttled = outcome.throttled;
+    let refused = team.refused;
+    let wait_ms = team.p95_wait_ms();
     assert!(
         refused == 0 && wait_ms < 200 && used >= 0.95 && throttled < 0.01 && (0.725..=0.775).contains(&share),
         "seed {seed}, {provider:?}, {limits:?}, {fault:?}: {refused} refused, {wait_ms} ms, {used} used, \

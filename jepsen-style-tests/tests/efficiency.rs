@@ -58,7 +58,8 @@ fn items_for_a_hot_bucket_do_not_grow_with_the_rate() {
         let steady = Scenario { rate, ..SMALL }.measure().steady;
         steady.items.organisation * 1_000 / steady.length_ms
     };
-    let (slow, fast) = (hot(200), hot(2_000));
+    let slow = hot(200);
+    let fast = hot(2_000);
     assert!(fast < 4 * slow, "ten times the rate: {slow} and {fast} items per second");
 }
 

@@ -303,7 +303,8 @@ fn string_error_check_reads_return_types_and_aliases_only() {
 fn string_errors(text: &str) -> BTreeSet<usize> {
     let text = text.replace("->", "→");
     let (tokens, lines): (Vec<&str>, Vec<usize>) = tokenize(&text).into_iter().unzip();
-    let (mut found, mut at) = (BTreeSet::new(), 0);
+    let mut found = BTreeSet::new();
+    let mut at = 0;
     while at < tokens.len() {
         match &tokens[at..] {
             rest @ ["#", "[", "cfg", "(", "test", ")", "]", ..] => at += item_length(rest) - 1,
@@ -357,7 +358,8 @@ fn cycles(imports: &Imports) -> Vec<String> {
 }
 
 fn shortest_cycle<'a>(imports: &'a Imports, start: &'a str) -> Option<Vec<&'a str>> {
-    let (mut paths, mut visited) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    let mut paths = VecDeque::from([vec![start]]);
+    let mut visited = BTreeSet::new();
     while let Some(path) = paths.pop_front() {
         for next in imports.get(*path.last()?).into_iter().flat_map(BTreeMap::keys) {
             if next == start {
@@ -409,7 +411,9 @@ struct Scan<'a> {
 fn scan(text: &str, depth: usize) -> Scan<'_> {
     let (tokens, lines): (Vec<&str>, Vec<usize>) = tokenize(text).into_iter().unzip();
     // `blocks` says for each open brace whether it belongs to an inline module.
-    let (mut found, mut blocks, mut at) = (Scan::default(), Vec::new(), 0);
+    let mut found = Scan::default();
+    let mut blocks = Vec::new();
+    let mut at = 0;
     while at < tokens.len() {
         let rest = &tokens[at..];
         match rest {
@@ -455,7 +459,8 @@ fn first_segments<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
     if tokens[0] != "{" {
         return vec![tokens[0]];
     }
-    let (mut names, mut depth) = (Vec::new(), 0);
+    let mut names = Vec::new();
+    let mut depth = 0;
     for pair in tokens[..item_length(tokens)].windows(2) {
         depth += i32::from(pair[0] == "{") - i32::from(pair[0] == "}");
         if depth == 1 && matches!(pair[0], "{" | ",") && pair[1] != "}" {
@@ -467,7 +472,8 @@ fn first_segments<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
 
 /// Splits source into words and punctuation, with line numbers. Drops comments, strings and character literals.
 fn tokenize(mut text: &str) -> Vec<(&str, usize)> {
-    let (mut tokens, mut line) = (Vec::new(), 1);
+    let mut tokens = Vec::new();
+    let mut line = 1;
     while let Some(first) = text.chars().next() {
         let ignored =
             if first.is_whitespace() { Some(first.len_utf8()) } else { comment_or_literal_length(text) };

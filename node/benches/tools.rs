@@ -40,7 +40,8 @@ fn main() {
         .expect("the manifest is written");
     let (mut gateway, through) = start(&file, folder.path());
 
-    let (mut direct, mut through) = (Client::new(direct, "echo"), Client::new(through, "tools__echo"));
+    let mut direct = Client::new(direct, "echo");
+    let mut through = Client::new(through, "tools__echo");
     let mut times = [Vec::with_capacity(calls), Vec::with_capacity(calls)];
     for round in 0..calls + WARM_UP_CALLS {
         let mut each = [(0, &mut direct), (1, &mut through)];
@@ -104,7 +105,8 @@ impl Client {
     }
 
     fn call(&mut self) -> Duration {
-        let (call, start) = (std::mem::take(&mut self.call), Instant::now());
+        let call = std::mem::take(&mut self.call);
+        let start = Instant::now();
         self.ask(&call);
         let elapsed = start.elapsed();
         self.call = call;
@@ -130,7 +132,9 @@ fn request(body: &str, session: &str) -> Vec<u8> {
 
 /// Reads a message's headers, and returns the content length and the session id.
 fn read_head(stream: &mut impl BufRead) -> Option<(usize, Option<String>)> {
-    let (mut length, mut session, mut line) = (0, None, String::new());
+    let mut length = 0;
+    let mut session = None;
+    let mut line = String::new();
     loop {
         line.clear();
         if stream.read_line(&mut line).ok()? == 0 {

@@ -38,7 +38,8 @@ spec: {match: {models: [gpt-4.1]}, limit: 1000000 USD, window: {every: month}}
 /// One test, because a process can start only one node.
 #[test]
 fn requests_allocate_little() {
-    let (background, folder) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let background = Runtime::new().unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let provider = background.block_on(Mock::start(|request| respond(request.body())));
     let running = Running::start(folder.path(), &provider.address.to_string());
 
@@ -59,11 +60,14 @@ fn tokenizers_are_already_loaded() {
 
 fn plain_request(running: &Running) {
     const REQUESTS: u64 = 500;
-    let (mut client, request) = (running.connect(), request(CHAT, "gpt-4o-mini", KIB));
+    let mut client = running.connect();
+    let request = request(CHAT, "gpt-4o-mini", KIB);
     let mut send =
         || running.measure(|| (0..REQUESTS).for_each(|_| exchange(&mut client, &request, "total_tokens")));
-    let (_warm_up, allocated) = (send(), send());
-    let (count, bytes) = (allocated.count_total / REQUESTS, allocated.bytes_total / REQUESTS);
+    let _warm_up = send();
+    let allocated = send();
+    let count = allocated.count_total / REQUESTS;
+    let bytes = allocated.bytes_total / REQUESTS;
     println!("a plain request makes {count} allocations of {bytes} bytes in total");
     assert!(count <= MAX_ALLOCATIONS && bytes <= MAX_ALLOCATED_BYTES, "{count} allocations, {bytes} bytes");
 }
@@ -71,7 +75,8 @@ fn plain_request(running: &Running) {
 fn started_stream_drops_its_prompt(running: &Running) {
     let mut open = Vec::new();
     for (path, model) in [(CHAT, "gpt-4o-mini"), (CHAT, "gpt-4.1"), ("/v1/messages", "gpt-4.1")] {
-        let (mut client, request) = (running.connect(), request(path, model, 2_048 * KIB));
+        let mut client = running.connect();
+        let request = request(path, model, 2_048 * KIB);
         let allocated = running.measure(|| exchange(&mut client, &request, "Hello"));
         println!("a stream to {path} keeps {} bytes", allocated.bytes_current);
         assert!(
@@ -91,7 +96,9 @@ struct Running {
 impl Running {
     fn start(folder: &std::path::Path, provider: &str) -> Self {
         let path = |name| folder.join(name).display().to_string();
-        let (file, data, log) = (path("manifest.yaml"), path("data"), path("access.log"));
+        let file = path("manifest.yaml");
+        let data = path("data");
+        let log = path("access.log");
         std::fs::write(&file, manifest::openai("provider", provider) + RESOURCES).unwrap();
         let ports = ["--listen", "--admin", "--cluster"].into_iter().flat_map(|flag| [flag, "127.0.0.1:0"]);
         let arguments = [
@@ -177,7 +184,8 @@ fn respond(request: &[u8]) -> Script {
 /// Sends a request, and reads the response until it has `awaited` and ends a JSON object or a chunk.
 fn exchange(client: &mut TcpStream, request: &str, awaited: &str) {
     client.write_all(request.as_bytes()).unwrap();
-    let (mut response, mut buffer) = (String::new(), [0; 4 * KIB]);
+    let mut response = String::new();
+    let mut buffer = [0; 4 * KIB];
     while !(response.contains(awaited) && (response.ends_with("}}") || response.ends_with("\r\n"))) {
         let length = client.read(&mut buffer).unwrap();
         response.push_str(std::str::from_utf8(&buffer[..length]).unwrap());

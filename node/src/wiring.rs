@@ -160,14 +160,18 @@ impl Node {
         started: Instant,
     ) -> Result<Self, Box<dyn Error>> {
         let BoundListeners { clients: listener, admin: admin_listener, admin_port } = listeners;
-        let (metrics, tasks, background) = (metrics(settings)?, Tasks::default(), Tasks::default());
-        let (prometheus, gauges) = (metrics.0.handle(), metrics.0.gauges());
+        let metrics = metrics(settings)?;
+        let tasks = Tasks::default();
+        let background = Tasks::default();
+        let prometheus = metrics.0.handle();
+        let gauges = metrics.0.gauges();
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let workers =
             Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
         let config = Config::open(&settings.data()?)?;
         let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
-        let (store, differences) = (Arc::new(store), DifferenceRequests::default());
+        let store = Arc::new(store);
+        let differences = DifferenceRequests::default();
         member.runtime().spawn(Arc::clone(&store).encrypt_old_entries());
         let upstreams = upstreams(settings, count, &member);
         let breakers = upstreams.breakers();
@@ -188,7 +192,8 @@ impl Node {
         let history = History::start(settings.history_setup()?, &member, config.clone());
         let history = Arc::new(history.map_err(|error| error.to_string())?);
         let telemetry = telemetry(settings, metrics, &history)?;
-        let (limits, mcp) = (limits(settings)?, McpState::new(&member, settings.files()));
+        let limits = limits(settings)?;
+        let mcp = McpState::new(&member, settings.files());
         let parts = GatewaySetup {
             config: config.clone(),
             member,
@@ -203,7 +208,8 @@ impl Node {
         spawn_background_tasks(&gateway, &workers, breakers);
         let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
         gateway.member.node.inquiry().set_handler(handler);
-        let ((drain, draining), (serving, is_serving)) = (watch::channel(false), watch::channel(false));
+        let (drain, draining) = watch::channel(false);
+        let (serving, is_serving) = watch::channel(false);
         let admin_state = Admin {
             commit: crate::settings::COMMIT,
 
@@ -227,7 +233,8 @@ impl Node {
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
-        let (spawner, files) = (tasks.spawner(), files::raise_limit());
+        let spawner = tasks.spawner();
+        let files = files::raise_limit();
         let context = ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, files);
         serve_clients(settings, listener, context, &serving)?;
         Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
@@ -350,7 +357,8 @@ fn client_port(
     listener: &TcpListener,
     workers: &Workers,
 ) -> std::io::Result<admin::models::ClientPort> {
-    let (url, port) = (settings.network.client_url.clone(), listener.local_addr()?.port());
+    let url = settings.network.client_url.clone();
+    let port = listener.local_addr()?.port();
     Ok(admin::models::ClientPort { url, port, workers: workers.clone() })
 }
 
@@ -370,8 +378,9 @@ fn peer_handler(
     differences: DifferenceRequests,
     exposure: Exposure,
 ) -> InquiryHandler {
-    let (history, config, gateway) =
-        (Arc::clone(&gateway.history), gateway.config.clone(), Arc::clone(gateway));
+    let history = Arc::clone(&gateway.history);
+    let config = gateway.config.clone();
+    let gateway = Arc::clone(gateway);
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
         Ok(PeerRequest::Ledger(query)) => history.respond(query),
         Ok(PeerRequest::McpResponse(response)) => {
@@ -418,7 +427,8 @@ fn start_sources(
 }
 
 fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {
-    let (files, data) = (settings.files(), settings.data()?);
+    let files = settings.files();
+    let data = settings.data()?;
     if !files.is_empty() && !config::omits_routing(&files) {
         return Ok(ConfigSources { files, generated: String::new(), data });
     }
@@ -471,10 +481,8 @@ fn telemetry(
     metrics: (Metrics, HeaderAttributes),
     history: &History,
 ) -> Result<Arc<Telemetry>, String> {
-    let (log, stores) = (
-        access_log(settings, &metrics.0.gauges())?,
-        (Arc::clone(&history.requests), Arc::clone(&history.incidents)),
-    );
+    let log = access_log(settings, &metrics.0.gauges())?;
+    let stores = (Arc::clone(&history.requests), Arc::clone(&history.incidents));
     Ok(Telemetry::new(metrics, log, stores, history.sessions.clone())?)
 }
 

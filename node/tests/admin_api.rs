@@ -170,7 +170,8 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
             if path.ends_with("/content") { ("/v1/requests/any/content", 403) } else { (&**path, status) };
         let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
-            let (name, schema) = (parameter["name"].as_str().unwrap(), &parameter["schema"]);
+            let name = parameter["name"].as_str().unwrap();
+            let schema = &parameter["schema"];
             let rest = match (name, schema["type"].as_str().unwrap()) {
                 ("since" | "until" | "at", _) => "=2h".to_owned(),
                 ("status", _) => "=5xx".to_owned(),

@@ -50,7 +50,8 @@ impl Fixture {
         };
         let all = Simulator::start(&["--strict", "--no-auth"]).await;
         let small = Simulator::start(&["--no-auth", "--fail", "400:code=context_length_exceeded,ok"]).await;
-        let (address, rule) = (all.address(), |model, name| rule(model, &format!("{{name: {name}}}"), ""));
+        let address = all.address();
+        let rule = |model, name| rule(model, &format!("{{name: {name}}}"), "");
         let rules = [
             rule("gpt-5.6", "chat"),
             rule("qwen3.6", "chat"),

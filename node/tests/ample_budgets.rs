@@ -146,7 +146,8 @@ fn strip_ids_and_times(text: &str) -> String {
 async fn ample_budgets_do_not_change_requests_or_responses() {
     let recorded = recorded::all();
     let TestBed { simulator, gateway, .. } = &setup().await;
-    let (mut succeeded, mut refused) = (0, Vec::new());
+    let mut succeeded = 0;
+    let mut refused = Vec::new();
     for (name, request) in &recorded {
         let free = send_as(simulator, gateway, request, "free").await;
         let covered = send_as(simulator, gateway, request, "covered").await;

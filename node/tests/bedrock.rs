@@ -198,8 +198,10 @@ struct Keys {
 async fn keys(life_s: i64) -> Keys {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap());
-    let (given, denies) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-    let (counter, refuses) = (Arc::clone(&given), Arc::clone(&denies));
+    let given = Arc::new(AtomicU64::new(0));
+    let denies = Arc::new(AtomicBool::new(false));
+    let counter = Arc::clone(&given);
+    let refuses = Arc::clone(&denies);
     tokio::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();

@@ -46,10 +46,8 @@ async fn requests_with_large_caps_share_a_budget() {
     for streamed in [false, true] {
         let mut tasks = JoinSet::new();
         for _ in 0..30 {
-            let (client, request) = (
-                gateway.client,
-                TestRequest::chat("agent").with("max_tokens", 64_000).with("stream", streamed),
-            );
+            let client = gateway.client;
+            let request = TestRequest::chat("agent").with("max_tokens", 64_000).with("stream", streamed);
             tasks.spawn(async move { client.send(&request).await });
         }
         let mut ends: BTreeMap<String, u64> = BTreeMap::new();

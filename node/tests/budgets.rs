@@ -301,7 +301,8 @@ async fn a_client_that_disconnects_early_pays_for_estimated_usage() {
         .await;
     waiting.abort();
     let row = gateway.ledger_row("gpt", 1).await;
-    let (estimated, output) = (&row["estimated_usage"], number(&row["usage"]["output"]));
+    let estimated = &row["estimated_usage"];
+    let output = number(&row["usage"]["output"]);
     assert_eq!((&row["estimated_requests"], estimated), (&1.into(), &row["usage"]), "{row}");
     assert!(number(&estimated["input"]) > 0 && output < 5_000, "less than the reservation: {row}");
 }
@@ -404,7 +405,8 @@ async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
     let mut running = JoinSet::new();
     for _ in 0..6 {
         sleep(Duration::from_secs(1)).await;
-        let (client, request) = (gateway.client, TestRequest::chat("gpt").simulate("latency=10s"));
+        let client = gateway.client;
+        let request = TestRequest::chat("gpt").simulate("latency=10s");
         running.spawn(async move { client.send(&request).await.status });
     }
     assert_eq!(running.join_all().await, [200; 6]);

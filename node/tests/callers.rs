@@ -18,7 +18,8 @@ struct Setup {
 }
 
 async fn start() -> Setup {
-    let (simulator, pair) = (Simulator::start(&[]).await, key_pair());
+    let simulator = Simulator::start(&[]).await;
+    let pair = key_pair();
     let set = keys(&pair).to_string();
     let issuer = StubServer::start(move |_| (200, set.clone())).await;
     let plain = ["gpt", "other", "unpriced", "tokens", "listed", "dry", "tiny", "shadow"];

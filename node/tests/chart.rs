@@ -219,7 +219,8 @@ async fn pods_become_one_cluster_and_a_founder_without_its_volume_joins_it() {
     // A new token takes the old one's place in the Secret: the next pod joins with it.
     let in_the_secret =
         || kubernetes.kubectl(&["get", "secret", "tg-join", "-o", "jsonpath={.data.token}"], "");
-    let (old, admin) = (in_the_secret(), format!("http://{}", one.admin.address));
+    let old = in_the_secret();
+    let admin = format!("http://{}", one.admin.address);
     let (code, output) = Process::run(&["rotate", "join-token", "--admin", &admin], &[]).await;
     assert!(code == 0, "{output}");
     until("the new token in the Secret", async || (in_the_secret() != old).then_some(())).await;

@@ -50,7 +50,8 @@ async fn each_sdk_gets_its_own_format_and_is_metered() {
         assert_eq!(is_framed, path.ends_with("-stream"), "{path}");
     }
     for (model, requests) in [("gpt", 5), ("claude", 5)] {
-        let (row, billed) = (gateway.ledger_row(model, requests).await, simulator.model(model).await);
+        let row = gateway.ledger_row(model, requests).await;
+        let billed = simulator.model(model).await;
         assert_eq!(
             (&row["usage"]["input"], &row["usage"]["output"]),
             (&billed["input_tokens"], &billed["output_tokens"])

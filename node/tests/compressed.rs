@@ -63,7 +63,8 @@ async fn upstream(
 #[tokio::test]
 async fn compressed_responses_are_decompressed_and_metered() {
     let brotli = |text: &str| STANDARD.decode(text).unwrap();
-    let (whole, streamed) = ("application/json", "text/event-stream");
+    let whole = "application/json";
+    let streamed = "text/event-stream";
     #[rustfmt::skip]
     let cases = [
         ("gzip", whole,    gzip(&[BODY.to_owned()]).0),

@@ -231,7 +231,9 @@ async fn edits_take_effect_while_requests_go_on() {
     let going_on = Arc::new(AtomicBool::new(true));
     let served = Arc::new(AtomicU64::new(0));
     let clients = [false, true].map(|streamed| {
-        let (going_on, served, client) = (Arc::clone(&going_on), Arc::clone(&served), gateway.client);
+        let going_on = Arc::clone(&going_on);
+        let served = Arc::clone(&served);
+        let client = gateway.client;
         tokio::spawn(async move {
             while going_on.load(Ordering::Relaxed) {
                 let response = client.send(&TestRequest::chat("model").with("stream", streamed)).await;
@@ -267,7 +269,8 @@ async fn a_half_written_file_is_not_loaded() {
         let before = revision().await;
         let mut file = fs::File::create(gateway.file()).unwrap();
         file.write_all(first.as_bytes()).unwrap();
-        let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+        let mut last = Instant::now();
+        let mut longest = Duration::ZERO;
         for piece in 1..=20 {
             tokio::time::sleep(Duration::from_millis(10)).await; // The pace of a slow writer.
             let name = format!("r-{attempt}-{piece}");
@@ -296,7 +299,8 @@ async fn a_half_written_file_is_not_loaded() {
 async fn a_watched_folder_may_be_moved_and_replaced() {
     let simulator = Simulator::start(&[]).await;
     let above = tempfile::tempdir().unwrap();
-    let (folder, aside) = (above.path().join("conf"), above.path().join("aside"));
+    let folder = above.path().join("conf");
+    let aside = above.path().join("aside");
     let fill = |folder: &Path, model: &str| {
         fs::create_dir(folder).unwrap();
         fs::write(folder.join("a.yaml"), GATEWAY.to_owned() + &openai("one", &simulator.address())).unwrap();

@@ -400,7 +400,8 @@ async fn limited_to_restricts_consumers_and_keys() {
         |pace: &str| TestRequest::chat("gpt").simulate(pace).header("authorization", "Bearer sk-slow");
     let mut running = JoinSet::new();
     for _ in 0..6 {
-        let (client, request) = (gateway.client, request("latency=3s"));
+        let client = gateway.client;
+        let request = request("latency=3s");
         running.spawn(async move { client.send(&request).await.status });
     }
     let mut ended = running.join_all().await;

@@ -55,7 +55,8 @@ async fn every_provider_returns_embeddings() {
         let plain = gateway.send(&request).await.expect(200);
         assert_eq!(simulator.last_request().await["path"], path);
         let packed = gateway.send(&request.with("encoding_format", "base64")).await.expect(200);
-        let (plain_vectors, packed_vectors) = (vectors(&plain), vectors(&packed));
+        let plain_vectors = vectors(&plain);
+        let packed_vectors = vectors(&packed);
         assert!(packed.json()["data"][0]["embedding"].is_string(), "{model}");
         assert_eq!(plain_vectors.iter().map(Vec::len).collect::<Vec<_>>(), [256], "{model}");
         assert_eq!(plain_vectors, packed_vectors, "{model}");

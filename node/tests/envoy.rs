@@ -67,7 +67,8 @@ async fn a_backend_without_a_credential_gets_only_a_key_that_the_gateway_has_not
         (400, json!({"error": {"message": format!("<{}>", keys.join(" "))}}).to_string())
     })
     .await;
-    let (address, authorizer) = (echo.address.to_string(), StubServer::start(|_| (200, stub::chat())).await);
+    let address = echo.address.to_string();
+    let authorizer = StubServer::start(|_| (200, stub::chat())).await;
     let external = format!(
         "---\nkind: SecurityPolicy\nmetadata: {{name: a}}\nspec:\n  targetRefs: [{{group: gateway.networking.k8s.io, kind: HTTPRoute, name: checked}}]\n  \
          extAuth: {{http: {{backendRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: auth}}]}}}}\n\

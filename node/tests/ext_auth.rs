@@ -27,7 +27,8 @@ spec: {{endpoints: [{{ip: {{address: {host}, port: {port}}}}}]}}
 "
         )
     };
-    let (upstream, ext_auth) = (reference("upstream"), ext_auth.replace("AUTH", &reference("auth")));
+    let upstream = reference("upstream");
+    let ext_auth = ext_auth.replace("AUTH", &reference("auth"));
     let rest = format!(
         "---
 apiVersion: gateway.networking.k8s.io/v1
@@ -75,7 +76,8 @@ fn http_service(request: &Request<Bytes>) -> Script {
 
 #[tokio::test]
 async fn an_http_service_decides_for_every_kind_of_request() {
-    let (simulator, service) = (Simulator::start(&[]).await, Mock::start(http_service).await);
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
     let settings = "http: {AUTH, path: /check, headersToBackend: [x-user]}";
     let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
     for path in PATHS {
@@ -101,7 +103,8 @@ async fn an_http_service_decides_for_every_kind_of_request() {
 
 #[tokio::test]
 async fn a_failure_allows_a_request_only_with_fail_open() {
-    let (simulator, service) = (Simulator::start(&[]).await, Mock::start(http_service).await);
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
     let start = async |settings| Gateway::start(&manifest(&simulator, &service, settings)).await;
     let closed = start("http: {AUTH}, timeout: 100ms, statusOnError: 503").await;
     closed.send(&request(PATHS[0], "slow")).await.expect(503);
@@ -114,7 +117,8 @@ async fn a_failure_allows_a_request_only_with_fail_open() {
 
 #[tokio::test]
 async fn the_body_is_sent_up_to_its_limit() {
-    let (simulator, service) = (Simulator::start(&[]).await, Mock::start(http_service).await);
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
     let settings = "http: {AUTH}, bodyToExtAuth: {maxRequestBytes: 200}";
     let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
     gateway.send(&request(PATHS[0], "good")).await.expect(200);
@@ -140,7 +144,8 @@ fn grpc_service(request: &Request<Bytes>) -> Script {
     } else if has_token("empty") {
         Vec::new()
     } else {
-        let (permission_denied, status_402) = ([8, 7], [8, 0x92, 3]);
+        let permission_denied = [8, 7];
+        let status_402 = [8, 0x92, 3];
         [field(1, &permission_denied), field(2, &[field(1, &status_402), field(3, b"pay")].concat())].concat()
     };
     let body = [&[0, 0, 0, 0, u8::try_from(message.len()).unwrap()], &message[..]].concat();
@@ -150,7 +155,8 @@ fn grpc_service(request: &Request<Bytes>) -> Script {
 
 #[tokio::test]
 async fn a_grpc_service_decides_for_every_kind_of_request() {
-    let (simulator, service) = (Simulator::start(&[]).await, Mock::start(grpc_service).await);
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(grpc_service).await;
     let settings = "grpc: {AUTH}, contextExtensions: [{name: tier, type: Value, value: gold}]";
     let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
     for path in PATHS {
@@ -170,7 +176,8 @@ async fn a_grpc_service_decides_for_every_kind_of_request() {
 
 #[tokio::test]
 async fn a_grpc_service_gets_a_binary_body_unchanged() {
-    let (simulator, service) = (Simulator::start(&[]).await, Mock::start(grpc_service).await);
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(grpc_service).await;
     let settings = "grpc: {AUTH}, bodyToExtAuth: {maxRequestBytes: 200}";
     let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
     for (body, number) in [(&b"text"[..], 11), (b"\x89PNG\xff", 12)] {

@@ -20,7 +20,8 @@ const PADDING: usize = 1_000;
 async fn start() -> (Gateway, Mock) {
     let mock = Mock::start(script).await;
     let address = mock.address.to_string();
-    let (mut manifest, mut rules) = (GATEWAY.to_owned(), String::new());
+    let mut manifest = GATEWAY.to_owned();
+    let mut rules = String::new();
     for (name, schema, model) in [
         ("chat", "{name: OpenAI}", "*"),
         ("responses", "{name: OpenAI}", "codex-*"),
@@ -36,8 +37,10 @@ async fn start() -> (Gateway, Mock) {
 }
 
 fn script(request: &Request<Bytes>) -> Script {
-    let (path, body) = (request.uri().path(), serde_json::from_slice::<Value>(request.body()).unwrap());
-    let (format, stream) = (Format::at(path), body["stream"] == true || path.contains(":stream"));
+    let path = request.uri().path();
+    let body = serde_json::from_slice::<Value>(request.body()).unwrap();
+    let format = Format::at(path);
+    let stream = body["stream"] == true || path.contains(":stream");
     let is = |behavior| body["model"].as_str().unwrap_or(path).contains(behavior);
     if let Some(error) = is("too-long").then_some(TOO_LONG).or(is("busy").then_some(OVERLOADED)) {
         let events = vec![format.stream(&[]).remove(0), event(error)];

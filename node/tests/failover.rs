@@ -32,7 +32,8 @@ async fn setup(pairs: &[&str]) -> Fixture {
     let secondary = Simulator::start(&[]).await;
     let mut manifest = GATEWAY.to_owned();
     for (index, pair) in pairs.iter().enumerate() {
-        let (first, second) = (format!("first-{index}"), format!("second-{index}"));
+        let first = format!("first-{index}");
+        let second = format!("second-{index}");
         manifest += &openai(&first, &primary.address());
         manifest += &openai(&second, &secondary.address());
         let backends = format!("{{name: {first}}}, {{name: {second}, priority: 1}}");
@@ -368,7 +369,8 @@ async fn nothing_is_retried_after_the_first_byte() {
 
 #[tokio::test]
 async fn the_own_region_comes_first_until_it_fails() {
-    let (near, far) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
+    let near = Simulator::start(&[]).await;
+    let far = Simulator::start(&[]).await;
     let of = |region: &str, simulator: &Simulator| {
         let labelled = format!("name: {region}, labels: {{topology.kubernetes.io/region: {region}}}");
         openai(region, &simulator.address()).replacen(&format!("name: {region}"), &labelled, 1)

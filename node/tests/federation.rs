@@ -89,7 +89,8 @@ async fn every_cloud_accepts_an_oidc_token() {
 
 #[tokio::test]
 async fn openai_accepts_an_oidc_token() {
-    let (simulator, clouds) = (Simulator::start(&[]).await, CloudMocks::start(HOUR).await);
+    let simulator = Simulator::start(&[]).await;
+    let clouds = CloudMocks::start(HOUR).await;
     let credentials = format!(
         "organization: org-1, project: proj-1, workloadIdentityFederationConfig: {{identityProviderID: idp, \
          serviceAccountID: robot, tokenURL: '{}/oauth/token', subjectToken: {{oidcExchangeToken: {{{}}}}}}}",
@@ -116,7 +117,8 @@ async fn credentials_change_under_load_and_no_request_fails() {
     let manifest = manifest(&clouds, &upstream.address.to_string());
     let gateway = gateway(&manifest, &clouds, &[]).await;
     gateway.send(&TestRequest::chat("azure")).await.expect(200);
-    let (begun, before) = (Instant::now(), clouds.issued());
+    let begun = Instant::now();
+    let before = clouds.issued();
     // One renewal of all four backends takes nine tokens.
     let renewals = || (clouds.issued() - before) / 9;
     let callers = (0..8).map(async |_| {
@@ -129,7 +131,8 @@ async fn credentials_change_under_load_and_no_request_fails() {
         .await;
     });
     futures_util::future::join_all(callers).await;
-    let (renewals, half_lives) = (renewals(), begun.elapsed().as_secs() / 2);
+    let renewals = renewals();
+    let half_lives = begun.elapsed().as_secs() / 2;
     assert!(renewals <= half_lives + 2, "{renewals} renewals in {half_lives} half-lives");
 }
 

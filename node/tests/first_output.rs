@@ -58,8 +58,8 @@ impl Setup {
 
 fn script(request: &Request<Bytes>, wait: Step) -> Script {
     let body: Value = serde_json::from_slice(request.body()).expect("it is JSON");
-    let (format, model) =
-        (Format::at(request.uri().path()), body["model"].as_str().expect("it names a model"));
+    let format = Format::at(request.uri().path());
+    let model = body["model"].as_str().expect("it names a model");
     let events = format.stream(&[model]);
     let ends_with = |error: &str| Script::stream(vec![events[0].clone(), event(error)]);
     let pause = Step::Pause(Duration::from_millis(50));

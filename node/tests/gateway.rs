@@ -500,7 +500,8 @@ async fn non_chat_setup() -> (Simulator, Gateway) {
 async fn non_chat_endpoints_reach_backends_that_support_them() {
     let (simulator, gateway) = non_chat_setup().await;
     let messages = json!([{"role": "user", "content": "How much is the fish?"}]);
-    let (image, asked) = (json!({"prompt": "a fish", "n": 2}), json!({"input": "How much is the fish?"}));
+    let image = json!({"prompt": "a fish", "n": 2});
+    let asked = json!({"input": "How much is the fish?"});
     let counted = json!({"messages": messages});
     let ranked = json!({"query": "fish", "documents": ["a bird", "a fish"], "top_n": 1});
     #[rustfmt::skip]
@@ -578,7 +579,8 @@ async fn the_console_is_served_whole_and_its_api_calls_succeed() {
     }
     let page = gateway.admin.send(&TestRequest::get("/").header("accept", "text/html,*/*")).await.expect(200);
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
-    let (mut modules, mut source) = (vec!["main".to_owned()], String::new());
+    let mut modules = vec!["main".to_owned()];
+    let mut source = String::new();
     for index in 0.. {
         let Some(name) = modules.get(index) else { break };
         let module = gateway.admin.send(&TestRequest::get(&format!("/console/{name}.mjs"))).await.expect(200);

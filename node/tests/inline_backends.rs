@@ -19,14 +19,15 @@ fn contains(folder: &Path, text: &str) -> bool {
 
 #[tokio::test]
 async fn one_resource_has_the_url_and_a_key_that_stays_secret() {
-    let (provider, data) =
-        (Mock::start(|_| Script::json(200, stub::chat())).await, tempfile::tempdir().unwrap());
+    let provider = Mock::start(|_| Script::json(200, stub::chat())).await;
+    let data = tempfile::tempdir().unwrap();
     let gateway = Gateway::with(Settings {
         arguments: &["--data", data.path().to_str().unwrap()],
         ..Settings::default()
     })
     .await;
-    let (admin, file) = (gateway.admin.address.to_string(), gateway.file());
+    let admin = gateway.admin.address.to_string();
+    let file = gateway.file();
     let cli = async |command: &str| {
         let variables = [("TOLLGATE_ADMIN", &*admin), ("ACME_KEY", "sk-from-variable")];
         let (code, output) = Process::run(&command.split(' ').collect::<Vec<_>>(), &variables).await;

@@ -108,7 +108,8 @@ async fn repeatedly_killed_nodes_report_all_usage() {
         let sum = |field: &str| {
             rows.as_array().into_iter().flatten().map(|row| number(&row[field]["total"])).sum::<u64>()
         };
-        let (total, unknown) = (sum("usage"), sum("unknown_usage"));
+        let total = sum("usage");
+        let unknown = sum("unknown_usage");
         (total >= produced && total - unknown >= answered).then_some((total, unknown))
     })
     .await;
@@ -189,6 +190,7 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
     let requests = number(&produced["requests"]);
     let row = node.ledger_row("sim", requests).await;
     let tokens = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
-    let (total, unknown) = (number(&row["usage"]["total"]), number(&row["unknown_usage"]["total"]));
+    let total = number(&row["usage"]["total"]);
+    let unknown = number(&row["unknown_usage"]["total"]);
     assert!(total - unknown <= tokens && tokens <= total, "{row}, {produced}");
 }

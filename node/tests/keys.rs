@@ -20,9 +20,10 @@ struct Provider {
 
 impl Provider {
     async fn open() -> Self {
-        let (statuses, used) =
-            (Arc::<Mutex<BTreeMap<_, _>>>::default(), Arc::<Mutex<Vec<String>>>::default());
-        let (of_all, seen) = (Arc::clone(&statuses), Arc::clone(&used));
+        let statuses = Arc::<Mutex<BTreeMap<_, _>>>::default();
+        let used = Arc::<Mutex<Vec<String>>>::default();
+        let of_all = Arc::clone(&statuses);
+        let seen = Arc::clone(&used);
         let server = StubServer::start(move |request| {
             let key = request.header("authorization").unwrap().trim_start_matches("Bearer ").to_owned();
             let status = of_all.lock().unwrap().get(key.as_str()).copied();
@@ -69,7 +70,8 @@ async fn key_statuses(gateway: &Gateway) -> Vec<Value> {
 
 #[tokio::test]
 async fn keys_rotate_and_cool_down_when_rejected() {
-    let (provider, simulator) = (Provider::open().await, Simulator::start(&[]).await);
+    let provider = Provider::open().await;
+    let simulator = Simulator::start(&[]).await;
     let three = "apiKey: k1, apiKey-2: k2, apiKey-3: k3";
     let gateway = Gateway::start(&manifest(&provider, &simulator, three)).await;
     let request = TestRequest::chat("gpt");
@@ -110,7 +112,8 @@ async fn keys_rotate_and_cool_down_when_rejected() {
 
 #[tokio::test]
 async fn a_rejected_client_key_does_not_affect_the_gateway_keys() {
-    let (provider, simulator) = (Provider::open().await, Simulator::start(&[]).await);
+    let provider = Provider::open().await;
+    let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&manifest(&provider, &simulator, "apiKey: k1, apiKey-2: k2")).await;
     provider.set_statuses(&[("theirs", 401)]);
     let theirs = TestRequest::chat("gpt").header("x-aigw-api-key", "theirs");

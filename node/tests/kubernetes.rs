@@ -115,7 +115,8 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     let Some(kubernetes) = started().await else {
         return;
     };
-    let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
+    let simulator = Simulator::start(&[]).await;
+    let gateway = gateway(&kubernetes).await;
     kubernetes.apply(&base_manifest(&simulator));
     let theirs = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClass\nmetadata: {name: other}\n\
                   spec: {controllerName: example.com/other}\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: theirs}\n\
@@ -189,18 +190,18 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
     let Some(kubernetes) = started().await else {
         return;
     };
-    let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
+    let simulator = Simulator::start(&[]).await;
+    let gateway = gateway(&kubernetes).await;
     kubernetes.apply(&base_manifest(&simulator));
     wait_for_status(&gateway.client, "sim", 200).await;
 
-    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicU64::new(0));
     let mut clients = JoinSet::new();
     for _ in 0..4 {
-        let (client, stop, served) = (
-            Client::new(&format!("http://{}", gateway.client.address)),
-            Arc::clone(&stop),
-            Arc::clone(&served),
-        );
+        let client = Client::new(&format!("http://{}", gateway.client.address));
+        let stop = Arc::clone(&stop);
+        let served = Arc::clone(&served);
         clients.spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 client.send(&TestRequest::chat("sim")).await.expect(200);
@@ -230,7 +231,8 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
 #[tokio::test]
 async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_good() {
     let Some(mut kubernetes) = started().await else { return };
-    let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
+    let simulator = Simulator::start(&[]).await;
+    let gateway = gateway(&kubernetes).await;
     let second = route("second", ("tollgate", "second", "provider"));
     kubernetes.apply(&(base_manifest(&simulator) + &second));
     wait_for_status(&gateway.client, "sim", 200).await;

@@ -76,7 +76,8 @@ fn model_or_status(response: &tollgate_harness::TestResponse) -> String {
 #[tokio::test]
 async fn listeners_on_different_ports_are_isolated() {
     let simulator = Simulator::start(&[]).await;
-    let (closed_port, open_port) = (free_port(), free_port());
+    let closed_port = free_port();
+    let open_port = free_port();
     let listener = |port: u16| format!("{{name: http, protocol: HTTP, port: {port}}}");
     let manifest = |open: &str| {
         CLASS.to_owned()

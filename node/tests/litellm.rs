@@ -55,7 +55,8 @@ fn export() -> Value {
 
 #[tokio::test]
 async fn imported_models_keys_and_budgets_work_at_the_first_try() {
-    let (simulator, folder) = (Simulator::start(&["--no-auth"]).await, tempfile::tempdir().unwrap());
+    let simulator = Simulator::start(&["--no-auth"]).await;
+    let folder = tempfile::tempdir().unwrap();
     let [config, database, output] = ["config.yaml", "export.json", "out.yaml"]
         .map(|name| folder.path().join(name).to_str().unwrap().to_owned());
     std::fs::write(&config, CONFIG).unwrap();
@@ -106,7 +107,8 @@ fn imported_keys_may_call_what_litellm_allows() {
         Ok(venv) => venv,
         Err(reason) => return skip(&reason, PYTHON),
     };
-    let (binary, port) = (tollgate_harness::binary(), tollgate_harness::ports::reserve().to_string());
+    let binary = tollgate_harness::binary();
+    let port = tollgate_harness::ports::reserve().to_string();
     let environment = &[("TEST_BINARY", binary.to_str().unwrap()), ("TEST_PORT", &port)];
     let script =
         Script { name: "litellm_access.py", environment, timeout: std::time::Duration::from_mins(5) };

@@ -34,7 +34,8 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
     let embeddings = llama(&venv, &folder.path().join("embeddings"), "embeddings");
     let file = folder.path().join("llama.yaml");
     // The servers ask for no key.
-    let (bearer, x_api_key) = (Key::Bearer("unused"), Key::Anthropic("unused"));
+    let bearer = Key::Bearer("unused");
+    let x_api_key = Key::Anthropic("unused");
     let manifest = Manifest::new()
         .backend(&backend("openai", "OpenAI", openai.url(0), bearer))
         .backend(&backend("anthropic", "Anthropic", anthropic.url(0), x_api_key))

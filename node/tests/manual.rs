@@ -88,7 +88,8 @@ fn assert_options_exist(block: &str) {
 /// Runs a page's commands in a temporary directory.
 fn run_page(page: &str) -> (tempfile::TempDir, Output) {
     let folder = tempfile::tempdir().unwrap();
-    let (work, programs) = (folder.path().join("work"), folder.path().join("programs"));
+    let work = folder.path().join("work");
+    let programs = folder.path().join("programs");
     std::fs::create_dir_all(&work).unwrap();
     std::fs::create_dir_all(&programs).unwrap();
     std::os::unix::fs::symlink(PROGRAM, programs.join("tollgate-program")).unwrap();

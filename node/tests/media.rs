@@ -122,7 +122,8 @@ async fn reported_usage_is_recorded_exactly() {
     assert!(response["answers"]["what"]["choice"].is_string(), "{response}");
     assert_eq!(simulator.last_request().await["path"], "/v1/systemone");
     for model in ["media", "jev"] {
-        let (row, produced) = (gateway.ledger_row(model, 1).await, simulator.model(model).await);
+        let row = gateway.ledger_row(model, 1).await;
+        let produced = simulator.model(model).await;
         for (ours, theirs) in [("input", "input_tokens"), ("output", "output_tokens")] {
             assert_eq!(row["usage"][ours], produced[theirs], "{model}: {row} {produced}");
         }

@@ -284,8 +284,8 @@ async fn costs_are_in_the_access_log() {
     for streamed in [false, true] {
         let response = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
         let line = gateway.logged(&response).await;
-        let (input, output) =
-            (line["input_tokens"].as_u64().unwrap(), line["output_tokens"].as_u64().unwrap());
+        let input = line["input_tokens"].as_u64().unwrap();
+        let output = line["output_tokens"].as_u64().unwrap();
         assert_eq!(output, 20, "{line}");
         assert_eq!(line["cost.in"], input);
         assert_eq!(line["cost.out"], output);

@@ -148,8 +148,8 @@ async fn unauthenticated_peers_cannot_change_the_cluster() {
     })
     .await;
     // Garbage is sent over UDP and TCP.
-    let (udp, address) =
-        (std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"), cluster.join_address());
+    let udp = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
+    let address = cluster.join_address();
     for length in [0, 1, 100, 1_400] {
         udp.send_to(&vec![0x5a; length], address).expect("sent");
         let mut tcp = std::net::TcpStream::connect(address).expect("the listener accepts connections");
@@ -183,7 +183,8 @@ fn text(path: &std::path::Path) -> &str {
 /// Nodes share backend failures, so each node does not have to detect them itself.
 #[tokio::test]
 async fn a_backend_that_fails_on_one_node_is_skipped_on_others() {
-    let (good, bad) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
+    let good = Simulator::start(&[]).await;
+    let bad = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("good", &good.address())
         + &openai("bad", &bad.address())
@@ -429,7 +430,8 @@ async fn a_copy_of_a_running_node_does_not_start() {
 fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).expect("a folder");
     for entry in std::fs::read_dir(from).expect("a folder").map(|entry| entry.expect("an entry")) {
-        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let copy = to.join(entry.file_name());
         if path.is_dir() {
             copy_dir(&path, &copy);
         } else {
@@ -454,7 +456,8 @@ async fn a_request_waits_through_an_election_but_not_for_a_lost_quorum() {
     let client = cluster.nodes[(leader + 1) % 3].as_ref().unwrap().client;
     until("the budget", async || (client.send(&first_of("a")).await.status == 200).then_some(())).await;
     cluster.kill(leader);
-    let (sent, response) = (std::time::Instant::now(), client.send(&first_of("b")).await);
+    let sent = std::time::Instant::now();
+    let response = client.send(&first_of("b")).await;
     // On a busy machine, an election can take so long that the node reports a partition.
     assert!(response.status == 200 || sent.elapsed() > Duration::from_secs(3), "{}", response.text());
     cluster.kill((leader + 2) % 3);

@@ -69,7 +69,8 @@ fn stored_revocations(cluster: &Cluster, index: usize) -> usize {
 #[tokio::test]
 async fn keys_are_revoked_without_the_leader_and_deleted_when_it_returns() {
     let mut cluster = start(&["eu", "us", "us"]).await;
-    let (revoked, kept) = (create_key(&cluster, "bob").await, create_key(&cluster, "carol").await);
+    let revoked = create_key(&cluster, "bob").await;
+    let kept = create_key(&cluster, "carol").await;
     cluster.kill(0);
 
     let output = run(node(&cluster, 1), "key delete bob/key-1", 3).await;
@@ -102,7 +103,8 @@ async fn keys_are_revoked_without_the_leader_and_deleted_when_it_returns() {
 async fn a_node_that_starts_inside_a_partition_rejects_revoked_keys() {
     let mut cluster = start(&["eu", "us", "us", "us"]).await;
     wait_for_group(&cluster).await;
-    let (revoked, kept) = (create_key(&cluster, "bob").await, create_key(&cluster, "carol").await);
+    let revoked = create_key(&cluster, "bob").await;
+    let kept = create_key(&cluster, "carol").await;
     cluster.kill(0);
     cluster.kill(3);
     run(node(&cluster, 1), "key delete bob/key-1", 3).await;
@@ -149,7 +151,8 @@ async fn commands_name_the_regions_that_do_not_respond() {
             assert!(output.contains(words), "{command}: {words}: {output}");
         }
     }
-    let (store, admin) = (tempfile::tempdir().unwrap(), leader.admin.address.to_string());
+    let store = tempfile::tempdir().unwrap();
+    let admin = leader.admin.address.to_string();
     let passphrase = [("TOLLGATE_BACKUP_PASSPHRASE", "correct horse battery staple")];
     let (code, output) =
         Process::run(&["backup", store.path().to_str().unwrap(), "--admin", &admin], &passphrase).await;

@@ -80,9 +80,11 @@ async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
     if let Some(max_tokens) = max_tokens {
         request = request.with("max_tokens", max_tokens);
     }
-    let (mut tasks, started) = (JoinSet::new(), Instant::now());
+    let mut tasks = JoinSet::new();
+    let started = Instant::now();
     for number in 0..100 {
-        let (client, request) = (nodes[number % nodes.len()].client, request.clone());
+        let client = nodes[number % nodes.len()].client;
+        let request = request.clone();
         tasks.spawn(async move { client.send_with_retries(&request).await });
     }
     let responses = tasks.join_all().await;

@@ -73,7 +73,8 @@ async fn a_response_that_exceeds_a_limit_also_uses_up_the_leases_of_other_nodes(
         )
         + &policy("BackendTrafficPolicy", "tokens", "Gateway tollgate", &limits);
     let cluster = tollgate_harness::cluster::Cluster::start(3, &manifest).await;
-    let (first, short) = (cluster.running().next().unwrap(), TestRequest::chat("gpt").simulate("tokens=1"));
+    let first = cluster.running().next().unwrap();
+    let short = TestRequest::chat("gpt").simulate("tokens=1");
     for node in cluster.running() {
         until("a lease", async || (node.send(&short).await.status == 200).then_some(())).await;
     }
@@ -89,7 +90,8 @@ async fn a_response_that_exceeds_a_limit_also_uses_up_the_leases_of_other_nodes(
 
 #[tokio::test]
 async fn policies_control_retries_timeouts_and_circuit_breaking() {
-    let (first, second) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
+    let first = Simulator::start(&[]).await;
+    let second = Simulator::start(&[]).await;
     let backends = "{name: first}, {name: second, priority: 1}";
     let route_of = |name: &str| route(name, "", &rule(name, backends, ""));
     let of =

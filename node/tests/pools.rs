@@ -61,7 +61,8 @@ endpoints: [{{addresses: [127.0.0.1]}}]
 
 #[tokio::test]
 async fn the_least_loaded_server_gets_the_request() {
-    let (one, other) = (Server::start().await, Server::start().await);
+    let one = Server::start().await;
+    let other = Server::start().await;
     let gateway = Gateway::start(&(GATEWAY.to_owned() + &pool(&[one.port, other.port], ""))).await;
     for (busy, idle) in [(&one, &other), (&other, &one)] {
         busy.set_queue_length(20);
@@ -104,11 +105,14 @@ fn text(message: &ProcessingRequest, namespace: &str, name: &str) -> Option<Stri
 
 #[tokio::test]
 async fn the_endpoint_picker_selects_the_server() {
-    let (picker, one, other) = (Picker::start().await, Server::start().await, Server::start().await);
+    let picker = Picker::start().await;
+    let one = Server::start().await;
+    let other = Server::start().await;
     // The second server is not in the pool, but the picker's choice takes precedence.
     let manifest = GATEWAY.to_owned() + &pool(&[one.port], &picked_by(picker.port, ""));
     let gateway = Gateway::start(&manifest).await;
-    let (first, second) = (format!("127.0.0.1:{}", one.port), format!("127.0.0.1:{}", other.port));
+    let first = format!("127.0.0.1:{}", one.port);
+    let second = format!("127.0.0.1:{}", other.port);
     let unreachable = "127.0.0.1:1";
     for (picked, served, by) in [
         (first.clone(), &first, &one),
@@ -173,7 +177,8 @@ async fn a_saturated_pool_serves_its_objectives_in_order() {
             () = until_waiting(&gateway, 1) => Some(sent),
         }
     });
-    let (mut waiting, name) = (vec![first.await], "x-llm-d-inference-objective");
+    let mut waiting = vec![first.await];
+    let name = "x-llm-d-inference-objective";
     server.chats();
     for (user, header) in
         [("lowered", (name, "idle")), ("raised", (name, "gold")), ("gold", ("x-tier", "gold"))]

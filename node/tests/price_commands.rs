@@ -111,7 +111,9 @@ async fn an_import_in_either_format_changes_the_cost_on_another_node() {
 
 #[tokio::test]
 async fn an_import_from_stdin_survives_a_reload_and_a_restart() {
-    let (provider, data, file) = (provider().await, tempfile::tempdir().unwrap(), file_with(GENAI_PRICES));
+    let provider = provider().await;
+    let data = tempfile::tempdir().unwrap();
+    let file = file_with(GENAI_PRICES);
     let settings = Settings {
         manifest: &manifest(&provider, &["acme-1"]),
         arguments: &["--data", data.path().to_str().unwrap()],
@@ -212,7 +214,8 @@ async fn assert_only_the_unlisted_model_is_provisional(node: &Gateway) {
 async fn an_operators_list_named_fallback_is_not_overwritten() {
     let list =
         "kind: PriceList\nmetadata: {name: fallback}\nspec: {prices: [{models: [a], perRequest: \"1\"}]}\n";
-    let (node, file) = (Gateway::start(GATEWAY).await, file_with(list));
+    let node = Gateway::start(GATEWAY).await;
+    let file = file_with(list);
     expect_cli(&node, &format!("apply -f {}", file.path().display()), 0, &["created"]).await;
     expect_cli(&node, "prices fallback --input 2 --output 8", 1, &["without `layer: Fallback`"]).await;
 }

@@ -58,7 +58,8 @@ async fn every_token_priced_model_of_the_package_has_a_price() {
     let today = u32::try_from(jiff::Timestamp::now().as_second() / 86_400).unwrap();
     let is_missing = |line: &&str| {
         let case: Value = serde_json::from_str(line).unwrap();
-        let (backend, model) = (case["backend"].as_str().unwrap(), case["model"].as_str().unwrap());
+        let backend = case["backend"].as_str().unwrap();
+        let model = case["model"].as_str().unwrap();
         let backend = snapshot.backends.iter().find(|one| one.name.name == backend).unwrap();
         snapshot.quota.prices.find(backend, model, today).is_none()
     };

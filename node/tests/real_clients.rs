@@ -88,7 +88,8 @@ impl Fixture {
 
     /// Runs the client in an empty home folder. Returns its exit status and output, and its model calls.
     async fn run(&self, client: &Client<'_>, consumer: &str, model: &str) -> (bool, String, Vec<Value>) {
-        let (home, before) = (TempDir::new().unwrap(), self.logged().await.len());
+        let home = TempDir::new().unwrap();
+        let before = self.logged().await.len();
         let inner = (client.command)(home.path(), model);
         let mut shell = Command::new("bash");
         shell.arg("-ec").arg(settings(client.section) + "\nexec \"$@\"").arg("bash");

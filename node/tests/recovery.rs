@@ -69,7 +69,8 @@ async fn a_node_started_without_a_majority_is_unready_and_recoverable() {
     // No other test binds ports on this address.
     admin.address.set_ip([127, 0, 0, 77].into());
     client.address.set_ip([127, 0, 0, 77].into());
-    let (at, listen) = (admin.address.to_string(), client.address.to_string());
+    let at = admin.address.to_string();
+    let listen = client.address.to_string();
     let data = cluster.data(1).to_str().unwrap();
     let arguments = ["run", "--data", data, "--cluster", "127.0.0.1:0", "--admin", &at, "--listen", &listen];
     let mut node = Process::start(&arguments, &[]);
@@ -91,7 +92,8 @@ async fn a_node_with_a_truncated_log_reports_it_and_catches_up() {
     cluster.add().await;
     wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;
     cluster.stop(1).await;
-    let (store, earlier) = (cluster.data(1).join("log/sled"), cluster.data(1).join("earlier"));
+    let store = cluster.data(1).join("log/sled");
+    let earlier = cluster.data(1).join("earlier");
     copy(&store, &earlier);
     cluster.restart(1).await;
     wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;

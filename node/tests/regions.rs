@@ -234,7 +234,8 @@ async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
 
     // Each client has its own pace, so that requests arrive while others are waiting.
-    let (request, is_bypassed) = (chat("alice"), Cell::new(false));
+    let request = chat("alice");
+    let is_bypassed = Cell::new(false);
     let clients = [1, 2, 3, 1, 2, 3].map(async |index| {
         let mut served = 0;
         while !is_bypassed.get() {

@@ -56,8 +56,10 @@ async fn start(folder: &Path, index: usize, faketime: &Path) -> Gateway {
         ("FAKETIME", &offset),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
-    let (name, address) = (format!("node-{index}"), format!("127.0.0.1:1900{index}"));
-    let (data, region) = (folder.join(&name), if index == 0 { "eu" } else { "us" });
+    let name = format!("node-{index}");
+    let address = format!("127.0.0.1:1900{index}");
+    let data = folder.join(&name);
+    let region = if index == 0 { "eu" } else { "us" };
     let mut arguments = vec!["--data", data.to_str().unwrap(), "--node", &name, "--cluster", &address];
     arguments.extend(["--region", region, "--voters", "1"]);
     Gateway::with(Settings { arguments: &arguments, variables: &variables, ..Settings::default() }).await

@@ -175,8 +175,10 @@ async fn callers_are_authenticated_authorized_and_revoked() {
 async fn a_stream_counts_toward_the_concurrency_limit_until_it_ends() {
     for kind in KINDS {
         let setup = Setup::start(&bob("requestsAtOnce: 2")).await;
-        let (client, request) = (setup.gateway.client, kind.request_as("bob"));
-        let (first, second) = (client.open(&request).await, client.open(&request).await);
+        let client = setup.gateway.client;
+        let request = kind.request_as("bob");
+        let first = client.open(&request).await;
+        let second = client.open(&request).await;
         let third = client.open(&request).await;
         assert_eq!(setup.backend.take_requests().len(), 2, "{kind:?}");
         assert_eq!(kind.refusal_status(&third.rest().await), 429, "{kind:?}");
@@ -231,7 +233,8 @@ async fn a_request_without_tokens_is_charged_while_its_stream_is_open() {
 async fn more_streams_run_than_one_http2_connection_allows() {
     for kind in KINDS {
         let setup = Setup::start("").await;
-        let (client, request) = (setup.gateway.client, kind.request());
+        let client = setup.gateway.client;
+        let request = kind.request();
         let mut streams = Vec::new();
         for _ in 0..300 {
             streams.push(client.open(&request).await);
@@ -274,7 +277,8 @@ async fn a_cors_policy_applies_to_the_route_that_it_targets() {
 async fn a_draining_node_finishes_its_streams_and_logs_each_request_once() {
     for kind in KINDS {
         let mut setup = Setup::start(ALICE).await;
-        let (client, request) = (setup.gateway.client, kind.request_as("alice"));
+        let client = setup.gateway.client;
+        let request = kind.request_as("alice");
         let refused = client.send(&kind.request()).await;
         let running = client.open(&request).await;
         drop(client.open(&request).await);
@@ -291,8 +295,8 @@ async fn a_draining_node_finishes_its_streams_and_logs_each_request_once() {
         assert!(is_complete(&response), "{kind:?}: {response:?}");
         assert_eq!(setup.gateway.process.exited().await.code(), Some(0), "{kind:?}");
 
-        let (complete, refused) =
-            (setup.gateway.logged(&response).await, setup.gateway.logged(&refused).await);
+        let complete = setup.gateway.logged(&response).await;
+        let refused = setup.gateway.logged(&refused).await;
         assert_eq!((&refused["status"], &refused["end"]), (&json!(401), &json!("no_key")), "{kind:?}");
         assert_eq!((&complete["status"], &complete["end"]), (&json!(200), &json!("whole")), "{kind:?}");
         for line in [&complete, &abandoned] {

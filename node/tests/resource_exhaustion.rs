@@ -15,7 +15,8 @@ async fn accepting_resumes_after_file_descriptor_exhaustion() {
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);
 
     gateway.process.limit_files(1);
-    let (client, admin) = (gateway.client, gateway.admin);
+    let client = gateway.client;
+    let admin = gateway.admin;
     let waiting = [
         tokio::spawn(async move { client.send(&TestRequest::get("/v1/models")).await }),
         tokio::spawn(async move { admin.send(&TestRequest::get("/readyz")).await }),

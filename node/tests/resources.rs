@@ -211,8 +211,8 @@ async fn a_revoked_key_is_refused_everywhere() {
         )
     };
     let key = |of: &str, key: &str| format!("{{name: {key}, secretRef: {{name: {of}, key: {key}}}}}");
-    let (both, bob) =
-        (key("alice", "one") + ", " + &key("alice", "two"), consumer("bob", &key("bob", "one")));
+    let both = key("alice", "one") + ", " + &key("alice", "two");
+    let bob = consumer("bob", &key("bob", "one"));
     let apply = async |node: &Gateway, keys: &str| {
         fs::write(&file, manifest(&simulator, "called") + &consumer("alice", keys) + &bob).unwrap();
         let (code, output) = tollgate(&node.admin, &["apply", "-f", file.to_str().unwrap()]).await;

@@ -75,7 +75,9 @@ fn generated() -> serde_json::Value {
 
 #[tokio::test]
 async fn searches_are_billed() {
-    let (claude, gpt, gemini) = (message(3), response(), [generated()]);
+    let claude = message(3);
+    let gpt = response();
+    let gemini = [generated()];
     let generate = |model: &str, method: &str| {
         let contents = json!({"contents": [{"role": "user", "parts": [{"text": "Look it up."}]}]});
         TestRequest::post(&format!("/v1beta/models/{model}:{method}"), contents.to_string())
@@ -92,7 +94,9 @@ async fn searches_are_billed() {
         ("gemini",      canned(&gemini, false),                generate("gemini", "generateContent"),           21_000_000),
         ("gemini-live", canned(&gemini, true),                 generate("gemini-live", "streamGenerateContent?alt=sse"), 21_000_000),
     ];
-    let (mut manifest, mut rules, mut upstreams) = (GATEWAY.to_owned() + PRICES, String::new(), Vec::new());
+    let mut manifest = GATEWAY.to_owned() + PRICES;
+    let mut rules = String::new();
+    let mut upstreams = Vec::new();
     for (model, reply, ..) in &cases {
         let upstream = Canned::start(reply, Then::Stall).await;
         manifest += &match model.split('-').next().unwrap() {

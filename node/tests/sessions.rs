@@ -28,7 +28,8 @@ type Headers<'a> = &'a [(&'a str, &'a str)];
 async fn a_run_and_its_subagents_share_one_limit_on_all_nodes() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(3, &manifest(&simulator, "")).await;
-    let (claude, long) = ("x-claude-code-session-id", "é/ ".repeat(300));
+    let claude = "x-claude-code-session-id";
+    let long = "é/ ".repeat(300);
     #[rustfmt::skip]
     let runs: [[Headers<'_>; 3]; 6] = [
         // the agent                                 its subagent                                                  and that one's
@@ -84,7 +85,8 @@ async fn an_idle_session_expires() {
 async fn an_operator_names_a_session_with_its_consumer() {
     let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&manifest(&simulator, "")).await;
-    let (admin, request) = (gateway.admin.address.to_string(), chat("ada", &[("agent-session-id", "one")]));
+    let admin = gateway.admin.address.to_string();
+    let request = chat("ada", &[("agent-session-id", "one")]);
     let run = async |words: &str| {
         let arguments: Vec<_> = words.split(' ').chain(["--reason", "test", "--admin", &admin]).collect();
         Process::run(&arguments, &[]).await.0

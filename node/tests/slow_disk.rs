@@ -75,7 +75,8 @@ async fn a_follower_with_a_slow_disk_serves_its_clients() {
 
 #[tokio::test]
 async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
-    let (simulator, disks) = (Simulator::start(&[]).await, SlowDisks::build());
+    let simulator = Simulator::start(&[]).await;
+    let disks = SlowDisks::build();
     let routes = |model| {
         GATEWAY.to_owned()
             + &openai("openai", &simulator.address())
@@ -85,8 +86,8 @@ async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
         Settings { manifest: &routes("other"), variables: &disks.variables(), ..Settings::default() };
     let gateway = Gateway::with(settings).await;
     disks.delay(&gateway, Duration::from_millis(1_500));
-    let (next, budget) =
-        (gateway.folder.path().join("next.txt"), "unit: requests, limit: 9, window: {lifetime: true}");
+    let next = gateway.folder.path().join("next.txt");
+    let budget = "unit: requests, limit: 9, window: {lifetime: true}";
     std::fs::write(&next, routes(MODEL) + &resource("Budget", "new", budget)).unwrap();
     std::fs::rename(next, gateway.file()).unwrap();
     let served = async || Some(gateway.send(&chat("first")).await).filter(|response| response.status != 404);
@@ -98,7 +99,8 @@ async fn a_node_whose_disk_stalls_spends_its_leases_and_is_not_ready() {
     let simulator = Simulator::start(&[]).await;
     let (mut cluster, disks) = start(&simulator, 10_000_000).await;
     let index = (cluster.leader().await + 1) % 3;
-    let (node, request) = (cluster.nodes[index].as_ref().unwrap(), chat("busy").simulate("tokens=1"));
+    let node = cluster.nodes[index].as_ref().unwrap();
+    let request = chat("busy").simulate("tokens=1");
     node.send(&request).await.expect(200);
     disks.delay(node, STALLED);
     let mut served = 4;
@@ -147,8 +149,8 @@ async fn stream_through_a_stall(limit: u64, tokens: u64, stall: Duration) -> (Te
         node.send(&chat("other").streamed().simulate("tokens=300")).await.expect(200);
     }
     let before = simulator.total().await["requests"].clone();
-    let (earlier, request) =
-        (output_tokens(&simulator).await, chat("a").streamed().simulate(&format!("tokens={tokens}")));
+    let earlier = output_tokens(&simulator).await;
+    let request = chat("a").streamed().simulate(&format!("tokens={tokens}"));
     let stall = async {
         until("the request to arrive", async || {
             (simulator.total().await["requests"] != before).then_some(())
@@ -195,7 +197,8 @@ async fn a_slow_cluster_keeps_a_fast_provider_within_the_limit() {
     }
     cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(300)));
     first_requests(&[node]).await;
-    let (earlier, request) = (output_tokens(&simulator).await, chat("a").streamed());
+    let earlier = output_tokens(&simulator).await;
+    let request = chat("a").streamed();
     until("the budget to be used up", async || (node.send(&request).await.status == 429).then_some(())).await;
     let generated = output_tokens(&simulator).await - earlier;
     assert!((LIMIT * 9 / 10..=LIMIT).contains(&generated), "{generated} of {LIMIT}");

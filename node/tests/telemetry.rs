@@ -47,8 +47,8 @@ async fn spans_are_exported_and_retried_over_each_protocol() {
         let collector = Mock::start(move |_| match (calls.fetch_add(1, Ordering::Relaxed), protocol) {
             (0, _) => Script::json(503, ""),
             (_, "grpc") => {
-                let (headers, steps) =
-                    (vec![("content-type", content_type)], vec![Step::Data(vec![0; 5].into())]);
+                let headers = vec![("content-type", content_type)];
+                let steps = vec![Step::Data(vec![0; 5].into())];
                 Script { status: 200, headers, framing: Framing::Grpc, steps }
             }
             (_, _) => Script::json(200, ""),
@@ -56,7 +56,8 @@ async fn spans_are_exported_and_retried_over_each_protocol() {
         .await;
         let _gateway = trace_one(&collector, &[("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)]).await;
         let all = exports(&collector, 2).await;
-        let (headers, body) = (all[1].headers(), String::from_utf8_lossy(all[1].body()));
+        let headers = all[1].headers();
+        let body = String::from_utf8_lossy(all[1].body());
         assert_eq!((headers["content-type"].to_str().unwrap(), all[1].uri().path()), (content_type, path));
         assert_eq!(headers["x-key"], "a b", "{protocol}");
         assert_eq!(all[0].body(), all[1].body(), "{protocol}");

@@ -268,11 +268,13 @@ async fn the_upstream_http_version_is_negotiated() {
 
 #[tokio::test]
 async fn a_service_gets_the_clients_host_and_grpc_calls_over_http_2() {
-    let (service, authority) = (Mock::start(|_| Script::json(200, "{}")).await, Authority::new());
+    let service = Mock::start(|_| Script::json(200, "{}")).await;
+    let authority = Authority::new();
     let front =
         TlsTerminator::in_front_of(&authority.sign(&["app.test"]), service.address, &["h2", "http/1.1"])
             .await;
-    let (port, roots) = (front.port, indented(&authority.pem()));
+    let port = front.port;
+    let roots = indented(&authority.pem());
     let gateway = Gateway::start(&format!(
         "{GATEWAY}---
 kind: HTTPRoute

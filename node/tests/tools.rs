@@ -189,8 +189,8 @@ async fn calls_are_paid_for_by_who_makes_them() {
     let gateway = Gateway::start(&manifest).await;
     let anonymous = gateway.send(&message("initialize", &json!({}))).await.expect(401);
     assert!(anonymous.header("www-authenticate").unwrap().starts_with("Bearer"));
-    let (ann, bob) =
-        (Agent::new(&gateway, Some("key-of-ann")).await, Agent::new(&gateway, Some("key-of-bob")).await);
+    let ann = Agent::new(&gateway, Some("key-of-ann")).await;
+    let bob = Agent::new(&gateway, Some("key-of-bob")).await;
     let stolen = Agent { session: ann.session.clone(), key: bob.key };
     stolen.send(&gateway, message("tools/list", &json!({}))).await.expect(404);
 

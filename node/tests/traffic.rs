@@ -127,7 +127,8 @@ async fn no_answer_is_cut_in_vain_and_nothing_is_overspent() {
     let first = plan().seed;
     for seed in first..first + env_or::<u64>("SEEDS", 1) {
         let trial = Trial::run(&Plan { seed, is_mixed: true, ..plan() }).await;
-        let (cut, refused) = (trial.avoidable(Outcome::is_cut), trial.avoidable(Outcome::is_refused));
+        let cut = trial.avoidable(Outcome::is_cut);
+        let refused = trial.avoidable(Outcome::is_refused);
         assert!(trial.truth.is_within_limits(), "seed {seed}: overspent: {:?}", trial.truth);
         assert!(cut.is_empty(), "seed {seed}: truncated despite available budget: {cut:?}");
         assert!(
@@ -150,7 +151,8 @@ async fn an_answer_may_use_the_last_token_of_a_budget() {
         ..draw::draw(&Plan { requests: 1, users: 1, ..plan() }).remove(0)
     };
     for (short_by, expected) in [(0, Outcome::Complete), (1, Outcome::Cut(651))] {
-        let (simulator, limit) = (Simulator::start(&[]).await, request.total() - short_by);
+        let simulator = Simulator::start(&[]).await;
+        let limit = request.total() - short_by;
         let cluster = Cluster::start(1, &manifest(&simulator, 1, Limits { each: limit, all: limit })).await;
         let ended = send(&cluster, vec![Request { at: Duration::ZERO, ..request.clone() }]).await;
         assert_eq!((ended[0].end, bill(&simulator, 0, request.model).await), (expected, limit));
@@ -293,7 +295,8 @@ async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<RequestResult> {
 
 /// Sends a request, and retries it after a temporary refusal.
 async fn exchange(client: Client, request: Request) -> RequestResult {
-    let (built, mut retries) = (build_request(&request), 0);
+    let built = build_request(&request);
+    let mut retries = 0;
     for _ in 0..MAX_ATTEMPTS {
         let stream = client.open(&built).await;
         if stream.head.status == 200 && request.is_abandoned {

@@ -40,8 +40,8 @@ async fn run(budget: Budget) -> usize {
     let mut text = GATEWAY.to_owned() + &stoppable("gpt-4o-*") + &price_list("limits", &limits);
     let mut cases = Vec::new();
     for case in cases::pairwise().into_iter().filter(|case| case.budget == budget) {
-        let (name, backend) =
-            (format!("case-{}", cases.len()), Mock::start(move |request| script(&case, request)).await);
+        let name = format!("case-{}", cases.len());
+        let backend = Mock::start(move |request| script(&case, request)).await;
         text += &manifest(&name, &case, backend.address.port());
         cases.push((name, case, backend));
     }

@@ -108,7 +108,8 @@ async fn slow_clients_apply_backpressure() {
     for model in ["gpt", "claude"] {
         let request = TestRequest::chat(model).with("max_completion_tokens", 90_000);
         let in_flight = gateway.client.open(&request.streamed().simulate("tokens=90000")).await;
-        let (mut before, mut unchanged) = (0, 0);
+        let mut before = 0;
+        let mut unchanged = 0;
         let produced = until("the provider to be held up", async || {
             let now = simulator.model(model).await["output_tokens"].as_u64()?;
             unchanged = if now == before { unchanged + 1 } else { 0 };
@@ -129,7 +130,8 @@ async fn slow_clients_apply_backpressure() {
 /// Many OpenAI-compatible providers support only chat completions.
 #[tokio::test]
 async fn responses_requests_fall_back_to_chat_completions() {
-    let (responses, chat) = ("/v1/responses", "/v1/chat/completions");
+    let responses = "/v1/responses";
+    let chat = "/v1/chat/completions";
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("imitator", &simulator.address())

@@ -71,7 +71,8 @@ fn pairs(threads: u32, budgets: u32, share: Share) -> f64 {
     let allotments: Vec<Vec<Arc<Allotment>>> = (0..threads).map(of_thread).collect();
     fill(&wallet, &allotments, Verdict::Granted);
     let barrier = Barrier::new(threads as usize);
-    let (wallet, barrier) = (&wallet, &barrier);
+    let wallet = &wallet;
+    let barrier = &barrier;
     let times: Vec<(Instant, Instant)> = thread::scope(|scope| {
         let running: Vec<_> = allotments
             .iter()
@@ -131,7 +132,8 @@ fn allotment(wallet: &Wallet, budget: u32, user: u32) -> Arc<Allotment> {
 
 fn row(user: usize) -> (RowKey, Row) {
     let consumer = format!("user-{user}");
-    let (model, backend) = ("gpt-4o-mini".to_owned(), "default/openai".to_owned());
+    let model = "gpt-4o-mini".to_owned();
+    let backend = "default/openai".to_owned();
     (RowKey { consumer, model, backend, hour: 480_000 }, Row { requests: 1, ..Row::default() })
 }
 

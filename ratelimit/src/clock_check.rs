@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_follows_the_peers() {
-        let (right, following) = (verified(NOW, NOW), verified(LATE, NOW));
+        let right = verified(NOW, NOW);
+        let following = verified(LATE, NOW);
         #[rustfmt::skip]
         let rows: [(Reading, &[Reading], usize, Reading, &str); 12] = [
             (starting(NOW + 900), &[right],                          4, verified(NOW + 900, NOW + 900), "a small skew"),

@@ -45,7 +45,8 @@ pub fn format_usd(nano_usd: Amount) -> String {
 
 /// Formats nano-dollars as dollars with two decimal places, or more if needed.
 pub fn format_dollars(nano_usd: Amount) -> String {
-    let (mut whole, mut fraction) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let mut whole = itoa::Buffer::new();
+    let mut fraction = itoa::Buffer::new();
     // The added 1 keeps the fraction's leading zeros.
     let (cents, rest) = fraction.format(NANO_USD + nano_usd % NANO_USD)[1..].split_at(2);
     [whole.format(nano_usd / NANO_USD), ".", cents, rest.trim_end_matches('0')].concat()

@@ -100,7 +100,8 @@ impl Prices {
     pub fn cost(&self, usage: &Usage, extra: &ExtraUsage) -> Amount {
         let tokens = self.rates_for(usage.input).millionths(usage, extra);
         let millionths = tokens.saturating_add(self.searches.millionths(extra.searches));
-        let (whole, part) = (millionths / MILLION, millionths % MILLION);
+        let whole = millionths / MILLION;
+        let part = millionths % MILLION;
         let half = MILLION / 2;
         let up = part > half || (part == half && whole % 2 == 1);
         self.with_request(whole + u128::from(up))
@@ -147,7 +148,8 @@ impl Prices {
         if let Some(pair) =
             self.tiers.windows(2).find(|pair| pair[0].over_input_tokens >= pair[1].over_input_tokens)
         {
-            let (first, second) = (pair[0].over_input_tokens, pair[1].over_input_tokens);
+            let first = pair[0].over_input_tokens;
+            let second = pair[1].over_input_tokens;
             return Err(InvalidField::new(
                 "tiers",
                 format!("strictly ascending thresholds, not {second} after {first}"),

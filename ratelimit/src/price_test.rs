@@ -215,8 +215,10 @@ fn no_usage_within_a_bound_costs_more() {
             (1..=rng.below(3)).map(|n| Tier { over_input_tokens: n * 300, rates: rates(&mut rng) }).collect();
         let searches = SearchPrices { web: rng.below(20_000_000_000), files: rng.below(5_000) };
         let prices = Prices { rates: rates(&mut rng), request: rng.below(1_000), searches, tiers };
-        let (max_input, max_output) = (rng.below(1_000), rng.below(1_000));
-        let (input, output) = (rng.below(max_input + 1), rng.below(max_output + 1));
+        let max_input = rng.below(1_000);
+        let max_output = rng.below(1_000);
+        let input = rng.below(max_input + 1);
+        let output = rng.below(max_output + 1);
         let cached = rng.below(input + 1);
         let created = rng.below(input - cached + 1);
         let usage = usage(input, cached, created, output, rng.below(output + 1));
@@ -232,7 +234,8 @@ fn no_usage_within_a_bound_costs_more() {
         let modalities = Modalities { audio: tokens(&mut rng), images: tokens(&mut rng) };
         let extra = ExtraUsage { hour_cache_input: rng.below(created + 1), searches, modalities };
         let max = UsageBounds { input: max_input, output: max_output, searches: max, has_media };
-        let (cost, bound) = (prices.cost(&usage, &extra), prices.max_cost(&max));
+        let cost = prices.cost(&usage, &extra);
+        let bound = prices.max_cost(&max);
         assert!(cost <= bound, "round {round}: {usage:?} costs {cost}, held were {bound} by {prices:?}");
     }
 }

@@ -51,7 +51,8 @@ fn matching_agrees_with_the_reference_implementation() {
     };
     let mut matched = 0;
     for _ in 0..20_000 {
-        let (pattern, value) = (text(b"ab*", 8), text(b"ab", 8));
+        let pattern = text(b"ab*", 8);
+        let value = text(b"ab", 8);
         let want = defined(pattern.as_bytes(), value.as_bytes());
         matched += u32::from(want);
         assert_eq!(matches(&pattern, &value), want, "{pattern} on {value}");

@@ -60,7 +60,8 @@ impl SpendHistory {
         let quarter_ago = self.0.iter().rfind(|(at, _)| now.since(*at) >= length_ms / 4);
         let from = quarter_ago.or(self.0.first()).filter(|(at, _)| now.since(*at) >= min_ms);
         let (then, before) = from.copied().unwrap_or((window.start, 0));
-        let (increase, elapsed_ms) = (spent.saturating_sub(before), now.since(then));
+        let increase = spent.saturating_sub(before);
+        let elapsed_ms = now.since(then);
         let at_end = spent.saturating_add(scaled(window.end.since(now), increase, elapsed_ms));
         let runs_out = (at_end > allowed || spent >= allowed)
             .then(|| now.plus(scaled(allowed.saturating_sub(spent), elapsed_ms, increase)));

@@ -11,12 +11,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         detectors: vec![Secrets, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
         ..Rule::default()
     }])?;
-    let (mut bytes, mut time) = (0, Duration::ZERO);
+    let mut bytes = 0;
+    let mut time = Duration::ZERO;
     for path in std::io::stdin().lines() {
         let path = path?;
-        let (text, started) = (String::from_utf8_lossy(&std::fs::read(&path)?).into_owned(), Instant::now());
+        let text = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
+        let started = Instant::now();
         let findings = scanner.scan(&text);
-        (bytes, time) = (bytes + text.len(), time + started.elapsed());
+        bytes = bytes + text.len();
+        time = time + started.elapsed();
         for Finding { label, range, .. } in findings {
             println!("{label}\t{:?}\t{path}", &text[range]);
         }

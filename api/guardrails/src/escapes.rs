@@ -8,7 +8,8 @@ pub(crate) const MAX_BYTES: usize = 24;
 
 /// The escapes that end within `ends`.
 pub(crate) fn ending_in(text: &str, ends: Range<usize>) -> impl Iterator<Item = Range<usize>> {
-    let (bytes, from) = (text.as_bytes(), ends.start.saturating_sub(MAX_BYTES));
+    let bytes = text.as_bytes();
+    let from = ends.start.saturating_sub(MAX_BYTES);
     memchr::memchr3_iter(b'\\', b'%', 0x1b, &bytes[from..ends.end.min(bytes.len())])
         .filter_map(move |at| Some(from + at..from + at + length(&bytes[from + at..])?))
         .filter(move |escape| ends.contains(&escape.end))

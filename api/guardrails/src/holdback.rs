@@ -59,10 +59,12 @@ impl Holdback {
         self.buffer.push_str(chunk);
         let from = self.decided;
         while self.decided < self.buffer.len() && !self.may_continue() {
-            (self.decided, self.progress) = (self.buffer.ceil_char_boundary(self.decided + 1), None);
+            self.decided = self.buffer.ceil_char_boundary(self.decided + 1);
+            self.progress = None;
         }
         if self.buffer.len() - self.released > MAX_HELD_BYTES {
-            (self.decided, self.progress) = (self.buffer.len(), None);
+            self.decided = self.buffer.len();
+            self.progress = None;
         }
         self.release(from)
     }
@@ -75,7 +77,8 @@ impl Holdback {
 
     /// Whether more text could change what matches at `decided`.
     fn may_continue(&mut self) -> bool {
-        let (dfa, bytes) = (&self.scanner.prefixes, self.buffer.as_bytes());
+        let dfa = &self.scanner.prefixes;
+        let bytes = self.buffer.as_bytes();
         let starts_word = bytes[self.decided].is_ascii_alphanumeric()
             && escapes::ending_in(&self.buffer, self.decided..self.decided + 1).next().is_some();
         let before = bytes[..self.decided].last().copied().filter(|_| !starts_word);
@@ -115,7 +118,8 @@ impl Holdback {
         let dropped = self.buffer.floor_char_boundary(end.saturating_sub(CONTEXT_BYTES + escapes::MAX_BYTES));
         self.buffer.drain(..dropped);
         shift(&mut self.findings, dropped);
-        (self.released, self.decided) = (end - dropped, self.decided - dropped);
+        self.released = end - dropped;
+        self.decided = self.decided - dropped;
         for at in self.resume.iter_mut().chain(self.progress.as_mut().map(|(_, at, _)| at)) {
             *at = at.saturating_sub(dropped);
         }

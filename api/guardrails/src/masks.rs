@@ -36,7 +36,8 @@ impl Masks {
             let overlaps = next.range.start < last.range.end;
             if overlaps {
                 last.replacement.take_if(|_| next.range != last.range || next.replacement.is_none());
-                (last.range.end, *is_kept) = (last.range.end.max(next.range.end), *is_kept && *is_next_kept);
+                last.range.end = last.range.end.max(next.range.end);
+                *is_kept = *is_kept && *is_next_kept;
             }
             overlaps
         });

@@ -98,8 +98,9 @@ struct Target {
 impl Scanner {
     /// Compiles rules. Word boundaries in expressions are ASCII.
     pub fn new(rules: &[Rule]) -> Result<Self, InvalidRule> {
-        let (mut patterns, mut targets, mut exceptions) =
-            (Vec::new(), Vec::<(_, _, Check)>::new(), Vec::new());
+        let mut patterns = Vec::new();
+        let mut targets = Vec::<(_, _, Check)>::new();
+        let mut exceptions = Vec::new();
         let too_large = |error: &dyn std::error::Error| {
             InvalidRule::TooLarge(error.source().unwrap_or(error).to_string())
         };
@@ -201,7 +202,8 @@ impl Scanner {
         let mut findings = Vec::new();
         for (search, part) in parts.chain(self.own.iter().map(|search| (search, range.start..text.len()))) {
             resume.resize(self.targets.len(), 0);
-            let (mut at, end) = (part.start, part.end.min(range.end));
+            let mut at = part.start;
+            let end = part.end.min(range.end);
             while let Some(first) =
                 search.regex.search(&Input::new(text).range(at..part.end)).filter(|found| found.start() < end)
             {
@@ -210,7 +212,8 @@ impl Scanner {
                     let input = Input::new(text).range(start..).anchored(Anchored::Yes);
                     let is_candidate = start == first.start() || search.regex.is_match(input.clone());
                     for &index in search.targets.iter().filter(|_| is_candidate) {
-                        let (target, resume) = (&self.targets[index], &mut resume[index]);
+                        let target = &self.targets[index];
+                        let resume = &mut resume[index];
                         let found = (*resume <= start).then(|| target.regex.search(&input)).flatten();
                         findings.extend(found.and_then(|found| self.check(text, target, found, resume)));
                     }
@@ -229,7 +232,8 @@ impl Scanner {
 
     /// Tries a pattern with a word boundary as if the text started after the escape.
     fn after_escape(&self, text: &str, target: &Target, escape: Range<usize>) -> Option<Finding> {
-        let (rest, before) = (&text[escape.end..], context(text, escape.start + 1));
+        let rest = &text[escape.end..];
+        let before = context(text, escape.start + 1);
         if !target.has_boundary || !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c))
         {
             return None;
@@ -296,7 +300,8 @@ fn checked(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
     if parsed.properties().minimum_len() == Some(0) {
         return Err(invalid("it matches the empty text".to_owned()));
     }
-    let (mut result, mut chars) = (String::new(), pattern.chars());
+    let mut result = String::new();
+    let mut chars = pattern.chars();
     while let Some(next) = chars.next() {
         match (next, (next == '\\').then(|| chars.next()).flatten()) {
             (_, Some(boundary @ ('b' | 'B'))) => {

@@ -66,7 +66,8 @@ const TEXTS: &[(&str, &str)] = &[
 
 /// A text without its marks, and the ranges that they marked.
 fn sample(marked: &str, rng: &mut StdRng) -> (String, Vec<std::ops::Range<usize>>) {
-    let (mut text, mut ranges) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut ranges = Vec::new();
     for next in marked.chars() {
         match next {
             '«' => ranges.push(text.len()..0),
@@ -89,7 +90,8 @@ fn mixture(rng: &mut StdRng) -> String {
 }
 
 fn chunks<'t>(mut text: &'t str, rng: &mut StdRng) -> Vec<&'t str> {
-    let (mut chunks, max) = (Vec::new(), [1, 5, 60][rng.random_range(0..3)]);
+    let mut chunks = Vec::new();
+    let max = [1, 5, 60][rng.random_range(0..3)];
     while !text.is_empty() {
         let (chunk, rest) = text.split_at(text.ceil_char_boundary(rng.random_range(1..=max)));
         chunks.push(chunk);
@@ -109,8 +111,8 @@ fn masked(text: &str, masks: &mut Masks) -> String {
 /// Masks a text in fragments, or restores it if `masks` has values.
 fn streamed(fragments: &[&str], kind: TextKind, masks: &mut Masks) -> String {
     let is_masked = masks.is_empty();
-    let (mut text, mut taken) =
-        (StreamedText::new(kind, is_masked.then_some((&*SCANNER, 0)).into_iter()), Vec::new());
+    let mut text = StreamedText::new(kind, is_masked.then_some((&*SCANNER, 0)).into_iter());
+    let mut taken = Vec::new();
     for fragment in fragments.iter().map(Some).chain([None]) {
         match fragment {
             Some(fragment) => text.push(fragment),
@@ -225,7 +227,8 @@ fn only_what_may_become_a_value_is_held() {
 
 #[test]
 fn a_long_run_of_numbers_is_not_held() {
-    let (mut holdback, number) = (Holdback::new(&SCANNER), "1798690319000000 ");
+    let mut holdback = Holdback::new(&SCANNER);
+    let number = "1798690319000000 ";
     let released: usize = (0..20).map(|_| holdback.push(number).text.len()).sum();
     assert!(released >= 17 * number.len(), "{released}");
 }
@@ -233,7 +236,8 @@ fn a_long_run_of_numbers_is_not_held() {
 #[test]
 fn masks_are_stable_per_caller_and_restored_across_chunks() {
     for seed in 0..400 {
-        let (mut rng, mut own) = (StdRng::seed_from_u64(seed), masks("ann"));
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut own = masks("ann");
         let text = format!("[[{}[EMAIL_ ann@example.org [", mixture(&mut rng));
         let [sent, again, other] =
             [&mut own, &mut masks("ann"), &mut masks("bob")].map(|masks| masked(&text, masks));

@@ -124,7 +124,8 @@ impl Protocol {
 
     /// Divides texts among calls.
     pub fn checks<'a>(&'a self, texts: &'a [Text<'a>]) -> Vec<Check<'a>> {
-        let (mut bytes, max_bytes) = (0, DOCUMENT_BYTES.min(self.piece_bytes()));
+        let mut bytes = 0;
+        let max_bytes = DOCUMENT_BYTES.min(self.piece_bytes());
         let documents: Vec<_> = texts
             .chunk_by(|last, next| {
                 bytes += last.text.len();
@@ -133,8 +134,8 @@ impl Protocol {
                 is_joined
             })
             .collect();
-        let (per_call, mut end) =
-            (if matches!(self, Self::Presidio { .. }) { 1 } else { MAX_DOCUMENTS_PER_CALL }, 0);
+        let per_call = if matches!(self, Self::Presidio { .. }) { 1 } else { MAX_DOCUMENTS_PER_CALL };
+        let mut end = 0;
         let check = |documents: &[&'a [Text<'a>]]| {
             let start = end;
             end += documents.iter().map(|texts| texts.len()).sum::<usize>();
@@ -217,7 +218,9 @@ impl Check<'_> {
         let offsets: Vec<usize> = document.char_indices().map(|(at, _)| at).chain([document.len()]).collect();
         for entity in response.as_array()? {
             let offset = |name: &str| offsets.get(usize::try_from(entity[name].as_u64()?).ok()?).copied();
-            let (start, end, mut at) = (offset("start")?, offset("end")?, 0);
+            let start = offset("start")?;
+            let end = offset("end")?;
+            let mut at = 0;
             for (text, findings) in self.texts().zip(&mut verdict.findings) {
                 let range = start.saturating_sub(at)..end.saturating_sub(at).min(text.len());
                 findings.extend((!range.is_empty()).then(|| finding(&entity["entity_type"], range)));
@@ -279,7 +282,8 @@ fn difference(old: &str, new: &str) -> Option<Finding> {
     let mut start = common(&mut old.chars().zip(new.chars()));
     let mut end = common(&mut old[start..].chars().rev().zip(new[start..].chars().rev()));
     if start + end == old.len() {
-        (start, end) = (0, 0);
+        start = 0;
+        end = 0;
     }
     let replacement = Some(new[start..new.len() - end].to_owned());
     (old != new).then(|| Finding { replacement, ..finding(&Value::Null, start..old.len() - end) })

@@ -139,11 +139,13 @@ impl StreamedText {
     /// Returns what replaces the oldest fragment that has not been taken back, once all of it is final. A replacement
     /// goes into the fragment in which it starts.
     pub fn take(&mut self, fragment: &str) -> Option<String> {
-        let (start, end) = (self.taken, self.taken + fragment.len());
+        let start = self.taken;
+        let end = self.taken + fragment.len();
         if end > self.json.as_ref().map_or(self.start, |json| json.raw_offset(0)) {
             return None;
         }
-        let (mut result, mut copied) = (String::new(), 0);
+        let mut result = String::new();
+        let mut copied = 0;
         while let Some(Replacement { range, text }) =
             self.edits.front_mut().filter(|edit| edit.range.start < end)
         {

@@ -72,7 +72,8 @@ impl Attachments {
 impl TextCounter<'_> {
     /// Records an image. If `data` is not an inline image, it counts as the largest possible one.
     pub(super) fn add_image(&mut self, data: Option<&str>, detail: Option<&str>) {
-        let (rule, data) = (self.images, data.unwrap_or_default());
+        let rule = self.images;
+        let data = data.unwrap_or_default();
         let known = rule.low_detail.filter(|_| detail == Some("low")).or_else(|| {
             let mut headers =
                 HEADER_CHARS.into_iter().filter_map(|chars| decode_start(split_url(data).1, chars));
@@ -90,8 +91,8 @@ impl TextCounter<'_> {
         if media_type.starts_with("image/") {
             return self.add_image(Some(data), None);
         }
-        let (header, bytes) =
-            (decode_start(base64, HEADER_CHARS[0]).unwrap_or_default(), length(base64.as_bytes()) * 3 / 4);
+        let header = decode_start(base64, HEADER_CHARS[0]).unwrap_or_default();
+        let bytes = length(base64.as_bytes()) * 3 / 4;
         let (max, typical) = if header.starts_with(b"%PDF") {
             let is_counting = matches!(self.measure, Measure::Tokens(_));
             let pages = is_counting.then(|| pdf::pages(&decode_start(base64, usize::MAX)?)).flatten();

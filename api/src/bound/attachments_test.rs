@@ -84,7 +84,8 @@ fn jpeg(metadata_bytes: u16) -> Vec<u8> {
 
 /// A mono WAV file with 16-bit samples.
 fn wav(samples_per_second: u32, data_bytes: usize) -> Vec<u8> {
-    let (samples, bytes) = (samples_per_second.to_le_bytes(), (samples_per_second * 2).to_le_bytes());
+    let samples = samples_per_second.to_le_bytes();
+    let bytes = (samples_per_second * 2).to_le_bytes();
     padded(
         &[b"RIFF\0\0\0\0WAVEfmt \x10\0\0\0\x01\0\x01\0", &samples, &bytes, b"\x02\0\x10\0data\0\0\0\0"],
         data_bytes,

@@ -67,7 +67,9 @@ impl PromptLevel {
 }
 
 fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
-    let (mut sum, mut part, start) = (0, Part::default(), *object);
+    let mut sum = 0;
+    let mut part = Part::default();
+    let start = *object;
     object.members(|name, value| {
         let lookahead = *value;
         sum += match name {

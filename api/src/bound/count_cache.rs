@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn a_count_is_reused_only_for_the_same_owner_method_and_text() {
-        let (cache, text) = (CountCache::default(), "a".repeat(MIN_TEXT_BYTES));
+        let cache = CountCache::default();
+        let text = "a".repeat(MIN_TEXT_BYTES);
         let other_text = "b".repeat(MIN_TEXT_BYTES);
         #[rustfmt::skip]
         let steps = [
@@ -80,7 +81,8 @@ mod tests {
 
     #[test]
     fn a_text_in_use_outlives_a_generation_and_others_do_not() {
-        let (cache, text) = (CountCache::default(), "a".repeat(MIN_TEXT_BYTES));
+        let cache = CountCache::default();
+        let text = "a".repeat(MIN_TEXT_BYTES);
         let count = |owner, fresh| CacheScope { cache: &cache, owner }.count(&text, (), || fresh);
         assert_eq!((count("active", 1), count("idle", 1)), (1, 1));
         for _ in 0..2 {
@@ -95,7 +97,8 @@ mod tests {
         // The same string is decoded in a message, and counted as raw JSON in an unknown field.
         let text = r"naïve \u00e9\n\t世界 ".repeat(40);
         let body = format!(r#"{{"messages":[{{"role":"user","content":"{text}"}}],"notes":"{text}"}}"#);
-        let (endpoint, cache) = (Endpoint::ChatCompletions, CountCache::default());
+        let endpoint = Endpoint::ChatCompletions;
+        let cache = CountCache::default();
         for model in ["gpt-4", "gpt-5", "gpt-4", "gpt-5"] {
             let scope = CacheScope { cache: &cache, owner: "ann" };
             let cached = count_cached((endpoint, body.as_bytes()), model, ImageRule::UNKNOWN, Some(scope));

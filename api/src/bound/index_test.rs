@@ -25,12 +25,14 @@ fn request(rng: &mut SeededRng, extra: &str) -> Vec<u8> {
 
 #[test]
 fn the_index_changes_no_bound_and_saves_the_scan() {
-    let (endpoint, images) = (Endpoint::ChatCompletions, ImageRule::UNKNOWN);
+    let endpoint = Endpoint::ChatCompletions;
+    let images = ImageRule::UNKNOWN;
     for seed in 0..200 {
         let rng = &mut SeededRng::new(seed);
         let extra = rng.pick(&["", "PAIR", "HALF"]);
         let body = request(rng, extra);
-        let (peeked, before) = (peek(endpoint, &body).unwrap(), visited_bytes());
+        let peeked = peek(endpoint, &body).unwrap();
+        let before = visited_bytes();
         let indexed = bound_peeked(endpoint, &peeked, &body, images);
         let visited = visited_bytes() - before;
         assert_eq!(indexed, bound(endpoint, &body, images), "seed {seed}");

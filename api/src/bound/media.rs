@@ -176,7 +176,8 @@ impl MediaRequest {
 
 /// The decoded bytes of all strings in a valid value, except names. `None` if one has an unpaired surrogate.
 fn text_bytes(json: Option<&[u8]>) -> Option<u64> {
-    let (mut rest, mut sum) = (std::str::from_utf8(json.unwrap_or_default()).ok()?, 0);
+    let mut rest = std::str::from_utf8(json.unwrap_or_default()).ok()?;
+    let mut sum = 0;
     while let Some(start) = rest.find('"') {
         let end = scan::string_end(rest.as_bytes(), start)?;
         sum +=

@@ -12,7 +12,8 @@ const MAX_INFLATED_BYTES: usize = 32 << 20;
 
 /// Returns `None` if the pages cannot be counted, for example in an encrypted file.
 pub(super) fn pages(file: &[u8]) -> Option<u64> {
-    let (mut pages, mut remaining_bytes) = (page_objects(file), MAX_INFLATED_BYTES);
+    let mut pages = page_objects(file);
+    let mut remaining_bytes = MAX_INFLATED_BYTES;
     for (index, at) in memmem::find_iter(file, b"/ObjStm").enumerate() {
         let rest = file.get(at..).filter(|_| index < MAX_OBJECT_STREAMS)?;
         let keyword = memmem::find(&rest[..rest.len().min(1_024)], b"stream")?;

@@ -59,7 +59,8 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<VendorExtension>, Untr
     let mut extensions = Vec::new();
     take_google_fields(fields, &mut extensions)?;
     for (vendor, name, is_required) in OTHER_VENDOR_FIELDS {
-        let (value, path) = (fields.json(name)?, fields.path_of(name));
+        let value = fields.json(name)?;
+        let path = fields.path_of(name);
         let value = value.filter(|value| value.0.get() != "[]");
         let kind = ExtensionKind::Field(name);
         extensions.extend(value.map(|value| VendorExtension { vendor, kind, value, path, is_required }));
@@ -171,7 +172,8 @@ pub(crate) fn supported<'a>(
 
 /// Adds extensions to an encoded request. They override translated values.
 pub(crate) fn apply(body: Vec<u8>, extensions: &[&VendorExtension]) -> Bytes {
-    let (mut draft, mut tools) = (Draft::read(Bytes::from(body)), Vec::new());
+    let mut draft = Draft::read(Bytes::from(body));
+    let mut tools = Vec::new();
     for VendorExtension { kind, value, .. } in extensions {
         let json = value.0.get();
         match kind {

@@ -129,7 +129,8 @@ fn check_stream(case: &Path, (client, upstream): (&Codec, &Codec), echo: Arc<Ech
     let asks = read(&case.join("client.json")).is_some_and(|body| body.contains("include_usage"));
     let mut encoder = (client.encoder)(&EncoderOptions { show_usage: asks, created_s: 0, echo });
     let mut decoder = (upstream.decoder)();
-    let (mut events, mut out) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut out = Vec::new();
     for event in stream.split_terminator("\n\n") {
         let name = event.lines().find_map(|line| line.strip_prefix("event: "));
         let data = event.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();

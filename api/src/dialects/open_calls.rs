@@ -28,7 +28,8 @@ impl OpenCalls {
 
     /// Appends an arguments fragment. Returns `None` if the block is not an open call or there is no text.
     pub(super) fn append_arguments(&mut self, block: u64, text: Option<String>) -> Option<Event> {
-        let (call, text) = (self.open.get_mut(&block)?, text?);
+        let call = self.open.get_mut(&block)?;
+        let text = text?;
         call.has_arguments = true;
         Some(Event::ToolCallArguments { index: call.index, text })
     }

@@ -68,7 +68,8 @@ impl SeededRng {
     }
 
     fn usage(&mut self) -> Usage {
-        let (cached_input, cache_creation_input) = (self.below(9), self.below(9));
+        let cached_input = self.below(9);
+        let cache_creation_input = self.below(9);
         let input = cached_input + cache_creation_input + self.below(99);
         let output = self.below(99);
         let reasoning = self.below(output + 1);
@@ -409,7 +410,8 @@ fn assistant(rng: &mut SeededRng, wire_format: WireFormat) -> Turn {
     };
     parts.push(text(rng, wire_format));
     parts.extend(rng.list_of(3, |rng| {
-        let (id, name) = (rng.identifier("call"), rng.identifier("tool"));
+        let id = rng.identifier("call");
+        let name = rng.identifier("tool");
         let content = Content::ToolCall { id, name, arguments: rng.arguments() };
         part(content, cache(rng, wire_format))
     }));

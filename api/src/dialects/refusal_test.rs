@@ -237,7 +237,9 @@ fn a_converse_upstream() {
 #[test]
 fn converse_tool_options_depend_on_the_vendor() {
     let call = r#"{"role":"assistant","tool_calls":[{"id":"c","function":{"name":"f","arguments":"{}"}}]}"#;
-    let (claude, profile, llama) = ("anthropic.claude-x", "arn:aws:bedrock:r:1:p/x", "meta.llama3");
+    let claude = "anthropic.claude-x";
+    let profile = "arn:aws:bedrock:r:1:p/x";
+    let llama = "meta.llama3";
     #[rustfmt::skip]
     let cases = [
         // model   messages  member                            refused

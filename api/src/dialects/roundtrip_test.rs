@@ -146,7 +146,8 @@ fn through(codec: &Codec, events: &[Event]) -> Vec<Event> {
 
 /// Converts a reply to stream events, with text split at random and tool calls sometimes interleaved.
 fn events(reply: &Reply, rng: &mut SeededRng) -> Vec<Event> {
-    let (id, model) = (reply.id.clone(), reply.model.clone());
+    let id = reply.id.clone();
+    let model = reply.model.clone();
     let mut events = vec![Event::Started { id, model, created_s: 0, usage: None }];
     let mut calls: Vec<Vec<Event>> = Vec::new();
     for block in &reply.blocks {
@@ -210,7 +211,9 @@ pub(super) fn collected(events: &[Event]) -> Reply {
     for event in events {
         match event {
             Event::Started { id, model, usage, .. } => {
-                (reply.id, reply.model, reply.usage) = (id.clone(), model.clone(), *usage);
+                reply.id = id.clone();
+                reply.model = model.clone();
+                reply.usage = *usage;
             }
             Event::Text(more) => match reply.blocks.last_mut() {
                 Some(Block::Text(text)) => text.push_str(more),
@@ -236,7 +239,8 @@ pub(super) fn collected(events: &[Event]) -> Reply {
             }
             Event::ToolCallStarted { index, id, name } => {
                 assert_eq!(*index, calls.len());
-                let (id, name) = (id.clone(), name.clone());
+                let id = id.clone();
+                let name = name.clone();
                 calls.push(Block::ToolCall { id, name, arguments: String::new() });
             }
             Event::ToolCallArguments { index, text } => {

@@ -39,7 +39,8 @@ pub(super) fn content(kind: &str, fields: &mut Fields<'_>) -> Result<Option<Cont
     }
     // The second names are those of Envoy AI Gateway's content parts.
     let name = |first, second| if fields.has(first) || !fields.has(second) { first } else { second };
-    let (text, data) = (name("thinking", "text"), name("data", "redactedContent"));
+    let text = name("thinking", "text");
+    let data = name("data", "redactedContent");
     if kind == "redacted_thinking" {
         return Ok(Some(Content::RedactedThinking { data: fields.required(data)? }));
     }

@@ -42,7 +42,8 @@ impl<'a> Splice<'a> {
         items: impl Iterator<Item = T>,
         mut keep: impl FnMut(&mut Self, T) -> bool,
     ) -> Option<usize> {
-        let (mut items, mut kept_end) = (items.peekable(), None);
+        let mut items = items.peekable();
+        let mut kept_end = None;
         while let Some(item) = items.next() {
             let range = scan::range(self.text, item.as_ref());
             if keep(self, item) {

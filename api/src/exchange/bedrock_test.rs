@@ -110,7 +110,8 @@ fn anthropic_events_pass_through_unchanged() {
 
 #[test]
 fn how_streams_end() {
-    let (chat, messages) = (Wire::ChatCompletions, Wire::Messages);
+    let chat = Wire::ChatCompletions;
+    let messages = Wire::Messages;
     let start = chunks(&[MESSAGES_START, MESSAGES].concat());
     let cut = |mut stream: Vec<u8>| {
         stream.truncate(stream.len() - 1);

@@ -124,7 +124,8 @@ pub(super) fn translate_request(
     peek: &Peek,
     target: &Target<'_>,
 ) -> Option<Result<(Bytes, Echo), Untranslatable>> {
-    let (from, to) = (envelope(client)?, envelope(wire)?);
+    let from = envelope(client)?;
+    let to = envelope(wire)?;
     let chat = (from.unwrap_chat)(body);
     let translated = if from.inner == to.inner {
         Ok((chat, Echo::default()))

@@ -130,7 +130,8 @@ fn embedding_inputs_keep_their_titles_and_task_types() {
 fn budgets_cover_repeated_titles_and_pdfs_sent_as_images() {
     let of =
         |endpoint: Endpoint, body: &Value| bound(endpoint, body.to_string().as_bytes(), ImageRule::UNKNOWN);
-    let (title, texts) = ("t".repeat(1_000), vec!["a"; 100]);
+    let title = "t".repeat(1_000);
+    let texts = vec!["a"; 100];
     for body in
         [json!({"input": texts, "title": title}), json!({"input": [{"content": texts, "title": title}]})]
     {

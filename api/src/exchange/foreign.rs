@@ -60,7 +60,9 @@ struct Repaired {
 
 /// Repairs a JSON array of messages. Returns `None` if nothing changes or `text` is not such an array.
 fn repair(text: &Bytes) -> Option<Repaired> {
-    let (mut splice, mut lost, mut has_results) = (Splice::new(text), false, false);
+    let mut splice = Splice::new(text);
+    let mut lost = false;
+    let mut has_results = false;
     splice.retain(scan::elements(text), |splice, message| {
         let first = |name| scan::members(message).find(|member| member.is(name)).map(|member| member.value);
         let Some(content) = first("content").filter(|content| content.starts_with(b"[")) else { return true };

@@ -53,7 +53,8 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
 fn parse_markdown(parts: &mut Vec<Part>, short_images: &mut usize) {
     for mut part in std::mem::take(parts) {
         if let Content::Text(text) = &mut part.content {
-            let (mut rest, mut done) = (text.as_str(), 0);
+            let mut rest = text.as_str();
+            let mut done = 0;
             while let Some((before, image, after)) = Image::split_markdown(rest) {
                 let is_short = image.data.len() < MIN_IMAGE_BYTES;
                 *short_images += usize::from(is_short);

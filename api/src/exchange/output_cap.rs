@@ -27,7 +27,8 @@ pub(super) fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), 
     let is_given = |draft: &Draft, field: &str| draft.value(field).is_some_and(|value| *value != *b"null");
     // Move the cap to `max_tokens` if the upstream may ignore `max_completion_tokens`.
     let cap_field = default_cap_field(wire, fields);
-    let (newer, older) = (MaxTokensField::MaxCompletionTokens.name(), MaxTokensField::MaxTokens.name());
+    let newer = MaxTokensField::MaxCompletionTokens.name();
+    let older = MaxTokensField::MaxTokens.name();
     if wire == Wire::ChatCompletions
         && cap_field == Some(older)
         && is_given(draft, newer)

@@ -141,7 +141,8 @@ pub fn prepare(
     let gathers = target.gathers && !peek.stream && can_gather(wire);
     let upstream_peek =
         if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
-    let (wants_usage, peek) = (peek.wants_usage, &*upstream_peek);
+    let wants_usage = peek.wants_usage;
+    let peek = &*upstream_peek;
     let fields = LazyCell::new(|| target.chat_fields()); // A request that is forwarded unchanged needs none.
 
     let needs_cap = (translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
@@ -415,7 +416,8 @@ pub(super) fn translate(
     peek: &Peek,
     target: &Target<'_>,
 ) -> Option<Result<(Bytes, Echo), Untranslatable>> {
-    let (from, to) = (client.codec()?, wire.codec()?);
+    let from = client.codec()?;
+    let to = wire.codec()?;
     // The gateway itself reads a request that it converted from Converse.
     let fields = if client == Wire::Converse {
         ChatFields::for_gateway(target.chat_fields())

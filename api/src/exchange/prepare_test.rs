@@ -262,7 +262,8 @@ fn headers_that_are_set() {
 fn selects_responses_or_chat_completions() {
     const TOOLS: &str = r#""tools":[{"name":"f","input_schema":{}}]"#;
     const FUNCTIONS: &str = r#""tools":[{"type":"function","function":{"name":"f"}}]"#;
-    let (responses, chat) = ("/v1/responses", "/v1/chat/completions");
+    let responses = "/v1/responses";
+    let chat = "/v1/chat/completions";
     #[rustfmt::skip]
     let cases = [
         // endpoint      model      has              members                                               path        why

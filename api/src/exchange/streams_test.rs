@@ -139,7 +139,8 @@ fn chat_hides_only_the_usage_that_the_client_did_not_ask_for() {
     // 2 bytes of reasoning, 4 of content, 5 of arguments.
     let expected = complete_stats(Some(CHAT_TOKENS), (11, 3));
     for (ends, name) in [("\n", "LF"), ("\r\n", "CRLF"), ("\r", "CR")] {
-        let (stream, hidden) = (stream.replace('\n', ends), [CHAT, DONE].concat().replace('\n', ends));
+        let stream = stream.replace('\n', ends);
+        let hidden = [CHAT, DONE].concat().replace('\n', ends);
         let asked = pass_at_every_split(|| begin(Wire::ChatCompletions, true), &stream);
         assert_eq!(asked, (stream.clone(), expected.clone(), Ok(())), "{name}, asked");
         let not_asked = pass_at_every_split(|| begin(Wire::ChatCompletions, false), &stream);
@@ -265,7 +266,9 @@ fn bytes_are_not_copied() {
 /// Name and JSON of each event; `[DONE]` as a string.
 pub(super) fn events(parts: &[Bytes]) -> Vec<(String, Value)> {
     let stream = parts.concat();
-    let (mut splitter, mut at, mut events) = (Splitter::new(), 0, Vec::new());
+    let mut splitter = Splitter::new();
+    let mut at = 0;
+    let mut events = Vec::new();
     while let Some(event) = splitter.next(&stream, &mut at).unwrap() {
         let data = serde_json::from_slice(&event.data);
         let data = data.unwrap_or_else(|_| Value::from(String::from_utf8_lossy(&event.data)));

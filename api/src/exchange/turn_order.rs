@@ -12,7 +12,8 @@ pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
     let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
     let mut ordered: Vec<Turn> = Vec::with_capacity(turns.len());
     // The index of the last assistant turn, if it called tools, and whether only system turns have followed it.
-    let (mut caller, mut only_system_since) = (None::<usize>, false);
+    let mut caller = None::<usize>;
+    let mut only_system_since = false;
     for mut turn in std::mem::take(turns) {
         only_system_since &= turn.role != Role::User;
         match (turn.role, caller) {

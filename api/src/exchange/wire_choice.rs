@@ -27,7 +27,8 @@ pub(super) fn upstream_wire(
     peek: &Peek,
     target: &Target<'_>,
 ) -> Option<Wire> {
-    let (client, wire) = (Wire::of(endpoint), default_wire(endpoint, target)?);
+    let client = Wire::of(endpoint);
+    let wire = default_wire(endpoint, target)?;
     // Gemini's `responseModalities` is nested, so `peek` does not see it.
     let has_modalities = || {
         peek.has_modalities

@@ -30,7 +30,9 @@ pub(crate) fn read(lines: &[u8]) -> Result<Disposition, String> {
         return Err(format!("expected `Content-Disposition: form-data`, not `{}`", kind.trim()));
     }
     let mut name = None;
-    let (mut kind, mut plain, mut extended) = (PartKind::Text, None, None);
+    let mut kind = PartKind::Text;
+    let mut plain = None;
+    let mut extended = None;
     for (parameter, value) in parameters(rest)? {
         match &*parameter {
             "name" if name.is_some() => return Err("expected one `name`, not two".to_owned()),
@@ -38,8 +40,14 @@ pub(crate) fn read(lines: &[u8]) -> Result<Disposition, String> {
             "name" if value.contains('\\') => return Err("expected a `name` without backslashes".to_owned()),
             "name" => name = Some(value),
             "name*" => return Err("expected a plain `name`, not `name*`".to_owned()),
-            "filename" => (kind, plain) = (PartKind::File, Some(value)),
-            "filename*" => (kind, extended) = (PartKind::File, decode_extended(&value)),
+            "filename" => {
+                kind = PartKind::File;
+                plain = Some(value);
+            }
+            "filename*" => {
+                kind = PartKind::File;
+                extended = decode_extended(&value);
+            }
             _ => {}
         }
     }

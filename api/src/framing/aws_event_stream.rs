@@ -85,7 +85,8 @@ fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
     check("prelude", numbers, checksum)?;
     let (total, headers) = numbers.split_at(4);
     let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | usize::from(*byte));
-    let (total, headers) = (number(total), number(headers));
+    let total = number(total);
+    let headers = number(headers);
     if total > EVENT_LIMIT_BYTES {
         return Err(Malformed::new(format!(
             "the upstream sent an event of {total} bytes; the limit is {EVENT_LIMIT_BYTES}"
@@ -109,8 +110,11 @@ fn check(what: &str, bytes: &[u8], expected: &[u8]) -> Result<(), Malformed> {
 
 /// Determines a frame's type from its headers.
 fn kind(mut headers: &[u8]) -> Result<Kind<'_>, Malformed> {
-    let (mut message_type, mut event, mut exception) = ("event", "", "");
-    let (mut code, mut message) = ("", "");
+    let mut message_type = "event";
+    let mut event = "";
+    let mut exception = "";
+    let mut code = "";
+    let mut message = "";
     while !headers.is_empty() {
         let (name, value) = header(&mut headers)
             .ok_or_else(|| Malformed::new("the upstream sent an event whose headers cannot be read"))?;

@@ -7,7 +7,8 @@ use super::super::aws_event_stream::frame;
 use super::BedrockEvents;
 
 fn rewritten(stream: &[u8]) -> (String, Result<(), String>) {
-    let (mut events, mut out) = (BedrockEvents::default(), Vec::new());
+    let mut events = BedrockEvents::default();
+    let mut out = Vec::new();
     let fed = events.feed(stream, &mut out).and_then(|()| events.finish());
     (String::from_utf8(out).unwrap(), fed.map_err(|error| error.message))
 }

@@ -87,7 +87,8 @@ fn an_event_has_a_limit() {
 fn blocks_add_up_to_the_stream_and_comments_are_not_delayed() {
     let stream = b": ping\ndata: a\r\n\r\nevent: b\n: inside\ndata: c\n\ndata: d";
     for size in 1..stream.len() {
-        let (mut splitter, mut blocks) = (Splitter::new(), Vec::new());
+        let mut splitter = Splitter::new();
+        let mut blocks = Vec::new();
         for chunk in stream.chunks(size) {
             let mut at = 0;
             while let Some(block) = splitter.next_block(chunk, &mut at).unwrap() {

@@ -18,7 +18,8 @@ fn gathered(
     piece: usize,
     truncated_usage: Option<Usage>,
 ) -> (Value, ResponseStats) {
-    let (mut gather, mut stats) = (Gather::new(wire).unwrap(), ResponseStats::default());
+    let mut gather = Gather::new(wire).unwrap();
+    let mut stats = ResponseStats::default();
     for piece in stream.as_bytes().chunks(piece) {
         gather.feed(piece, &mut stats).unwrap();
     }
@@ -224,7 +225,8 @@ fn truncated_response_has_the_dialects_stop_reason() {
 
 #[test]
 fn incomplete_stream_is_an_error() {
-    let (mut gather, mut stats) = (Gather::new(Wire::ChatCompletions).unwrap(), ResponseStats::default());
+    let mut gather = Gather::new(Wire::ChatCompletions).unwrap();
+    let mut stats = ResponseStats::default();
     gather.feed(&chat().as_bytes()[..400], &mut stats).unwrap();
     assert!(gather.finish(&mut stats).is_err());
 }

@@ -22,7 +22,9 @@ impl Message {
             Some(Value::Object(part)) => part,
             _ => Map::new(),
         };
-        let (message, block, delta) = (part("message"), part("content_block"), part("delta"));
+        let message = part("message");
+        let block = part("content_block");
+        let delta = part("delta");
         if !message.is_empty() {
             update(&mut self.members, message);
         } else if !block.is_empty() {

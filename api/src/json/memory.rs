@@ -36,13 +36,18 @@ pub fn forwarded_message_bytes(body: &[u8]) -> usize {
 
 /// The value of a member of a top-level member that is named `opaque` counts as text.
 fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
-    let (mut at, mut content_bytes, mut structure_bytes) = (0, 0, FIXED_BYTES);
+    let mut at = 0;
+    let mut content_bytes = 0;
+    let mut structure_bytes = FIXED_BYTES;
     // Bit 0 says whether the innermost container is an array.
-    let (mut arrays, mut depth) = (0_u128, 0_usize);
+    let mut arrays = 0_u128;
+    let mut depth = 0_usize;
     // `schema_depth` is that of the member with schemas that is being read.
-    let (mut is_content, mut schema_depth) = (false, usize::MAX);
+    let mut is_content = false;
+    let mut schema_depth = usize::MAX;
     while let Some(byte) = body.get(at) {
-        let (mut end, mut bytes) = (at + 1, 0);
+        let mut end = at + 1;
+        let mut bytes = 0;
         match byte {
             b'"' => {
                 end = scan::string_end(body, at).unwrap_or(body.len());
@@ -65,13 +70,25 @@ fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
                     is_content = !may_be_schema && is_in(&CONTENT);
                 }
             }
-            b'{' => (arrays, depth, bytes) = (arrays << 1, depth + 1, OBJECT_BYTES),
-            b'[' => (arrays, depth, bytes) = (arrays << 1 | 1, depth + 1, ELEMENT_BYTES),
-            b'}' | b']' => (arrays, depth) = (arrays >> 1, depth.saturating_sub(1)),
+            b'{' => {
+                arrays = arrays << 1;
+                depth = depth + 1;
+                bytes = OBJECT_BYTES;
+            }
+            b'[' => {
+                arrays = arrays << 1 | 1;
+                depth = depth + 1;
+                bytes = ELEMENT_BYTES;
+            }
+            b'}' | b']' => {
+                arrays = arrays >> 1;
+                depth = depth.saturating_sub(1);
+            }
             b',' => bytes = if arrays & 1 == 1 { ELEMENT_BYTES } else { MEMBER_BYTES },
             _ => {}
         }
-        (at, structure_bytes) = (end, structure_bytes.saturating_add(bytes));
+        at = end;
+        structure_bytes = structure_bytes.saturating_add(bytes);
     }
     // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again.
     let escapes = memchr::memchr_iter(b'\\', body).count();

@@ -76,8 +76,8 @@ impl Step {
 
 impl Meter {
     fn new(body: String) -> Self {
-        let (charged_bytes, uncharged_bytes) =
-            (parsed_bytes(body.as_bytes()), body.len() * 3 / 2 + 32 * 1024);
+        let charged_bytes = parsed_bytes(body.as_bytes());
+        let uncharged_bytes = body.len() * 3 / 2 + 32 * 1024;
         // A clone of `Bytes` allocates the first time.
         Self { body: Bytes::from(body).clone(), charged_bytes, uncharged_bytes, steps: Vec::new() }
     }
@@ -86,7 +86,8 @@ impl Meter {
         let before = scan::visited_bytes();
         let heap = allocation_counter::measure(|| drop(black_box(step(&self.body))));
         let work = [(scan::visited_bytes() - before) as u64, heap.count_total, heap.bytes_total];
-        let (body_bytes, max_bytes) = (self.body.len() as u64, max_bytes as u64);
+        let body_bytes = self.body.len() as u64;
+        let max_bytes = max_bytes as u64;
         self.steps.push(Step {
             name: name.to_owned(),
             body_bytes,
@@ -150,7 +151,8 @@ impl Meter {
 
     fn converse_request(&mut self) {
         for path in ["/model/claude/converse", "/model/other/converse"] {
-            let (adapter, mut dropped) = (Adapter::of_path(path).unwrap(), Dropped::default());
+            let adapter = Adapter::of_path(path).unwrap();
+            let mut dropped = Dropped::default();
             self.charged(path, |body| adapter.request(&mut HeaderMap::new(), body.clone(), &mut dropped));
         }
     }
@@ -186,7 +188,9 @@ fn violations(case: &str, body: impl Fn(usize) -> String, steps: impl Fn(&mut Me
         steps(&mut meter);
         meter.steps
     };
-    let (small, large, mut found) = (run(1), run(4), Vec::new());
+    let small = run(1);
+    let large = run(4);
+    let mut found = Vec::new();
     // A step may change its method at some size, such as when an index is full. Quadratic work jumps every time.
     let larger = LazyCell::new(|| run(16));
     for (index, (before, step)) in small.iter().zip(&large).enumerate() {
@@ -217,9 +221,11 @@ fn grown(request: &str, changes: &[(Place, Shape)], percent: u64, steps: impl Fn
 
 #[test]
 fn the_requests_reach_every_encoder() {
-    let (edits, mut refused) = (BodyEdits::default(), Vec::new());
+    let edits = BodyEdits::default();
+    let mut refused = Vec::new();
     for (endpoint, request) in &MODEL_REQUESTS[..5] {
-        let (body, peeked) = (Bytes::from(*request), peek_any(*endpoint, request.as_bytes()).unwrap());
+        let body = Bytes::from(*request);
+        let peeked = peek_any(*endpoint, request.as_bytes()).unwrap();
         for target in targets(&edits) {
             let error = exchange::prepare(*endpoint, &HeaderMap::new(), &body, &peeked, &target).err();
             refused
@@ -302,7 +308,8 @@ fn long_forms_take_linear_time_and_memory() {
         &|bytes| field(&"n".repeat(1_000), "").repeat(bytes / 256),
     ];
     for fields in forms {
-        let (endpoint, edits) = (Endpoint::ImageEdits, BodyEdits::default());
+        let endpoint = Endpoint::ImageEdits;
+        let edits = BodyEdits::default();
         let steps = |meter: &mut Meter| {
             // The positions of up to 1,000 fields.
             meter.measure("form", meter.uncharged_bytes + (128 << 10), |body| {

@@ -44,7 +44,8 @@ pub(super) fn places(request: &str) -> Vec<Place> {
             scan::members(parent).map(|one| (scan::text(one.key).unwrap().into(), one.json, one.value));
         let elements = scan::elements(parent).enumerate().map(|(index, one)| (index.to_string(), one, one));
         for (name, json, value) in members.chain(elements) {
-            let (path, start) = (format!("{path}/{name}"), scan::range(request, json).start);
+            let path = format!("{path}/{name}");
+            let start = scan::range(request, json).start;
             collect(request, value, &path, found);
             found.push(Place { path, start, value: scan::range(request, value) });
         }
@@ -59,7 +60,8 @@ pub(super) fn grow(request: &str, changes: &[(Place, Shape)], bytes: usize) -> S
     let mut edits: Vec<_> =
         changes.iter().map(|(place, shape)| edit(request, place, *shape, bytes)).collect();
     edits.sort_by_key(|(range, _)| (range.start, range.end));
-    let (mut grown, mut done) = (String::new(), 0);
+    let mut grown = String::new();
+    let mut done = 0;
     for (range, text) in edits {
         if range.start >= done {
             grown.extend([&request[done..range.start], &text]);

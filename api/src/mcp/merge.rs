@@ -178,10 +178,8 @@ mod tests {
     fn merged_list_has_the_strictest_ttl_and_cache_scope() {
         let naming = Naming { server: "a".to_owned(), index: 0, is_prefixed: true, is_passthrough: false };
         let page = |text: &str| Page::read("tools/list", &fields(text), &naming, |name| name != "hidden");
-        let (long, short) = (
-            page(r#"{"tools":[{"name":"x"},{"name":"hidden"}],"ttlMs":9000,"cacheScope":"public"}"#),
-            page(r#"{"tools":[{"name":"y"}],"ttlMs":500,"cacheScope":"private","nextCursor":"n"}"#),
-        );
+        let long = page(r#"{"tools":[{"name":"x"},{"name":"hidden"}],"ttlMs":9000,"cacheScope":"public"}"#);
+        let short = page(r#"{"tools":[{"name":"y"}],"ttlMs":500,"cacheScope":"private","nextCursor":"n"}"#);
         #[rustfmt::skip]
         let rows = [
             (vec![long.clone()],        true,  r#"{"tools":[{"name":"a__x"}],"resultType":"complete","ttlMs":9000,"cacheScope":"public"}"#),

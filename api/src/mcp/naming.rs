@@ -236,8 +236,8 @@ mod tests {
 
     #[test]
     fn client_names_map_to_server_names() {
-        let (tool, uri) =
-            (|text: &str| Subject::Tool(text.to_owned()), |text: &str| Subject::Resource(text.to_owned()));
+        let tool = |text: &str| Subject::Tool(text.to_owned());
+        let uri = |text: &str| Subject::Resource(text.to_owned());
         #[rustfmt::skip]
         let rows = [
             // outside                          inside                        prefixed

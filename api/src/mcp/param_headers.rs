@@ -15,7 +15,8 @@ pub struct ParamHeaders(Vec<(String, Vec<String>)>);
 impl ParamHeaders {
     /// Reads the `x-mcp-header` annotations of an input schema. Only those reachable through `properties` count.
     pub fn read(schema: &Value) -> Self {
-        let (mut headers, mut unvisited) = (Vec::new(), vec![(Vec::new(), schema)]);
+        let mut headers = Vec::new();
+        let mut unvisited = vec![(Vec::new(), schema)];
         while let Some((path, schema)) = unvisited.pop().filter(|_| headers.len() < MAX_HEADERS) {
             for (name, property) in schema["properties"].as_object().into_iter().flatten() {
                 unvisited.push(([&path[..], std::slice::from_ref(name)].concat(), property));

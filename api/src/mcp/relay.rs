@@ -67,10 +67,12 @@ impl Default for Reader {
 impl Reader {
     /// Processes a chunk and returns its complete events, without comments and empty events.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<Vec<Block>, Malformed> {
-        let (mut blocks, mut at) = (Vec::new(), 0);
+        let mut blocks = Vec::new();
+        let mut at = 0;
         while let Some(block) = self.0.next_block(chunk, &mut at)? {
             let data = block.event().data.into_owned();
-            let (mut id, mut retry) = (None, None);
+            let mut id = None;
+            let mut retry = None;
             for line in block.raw.split(|byte| matches!(byte, b'\n' | b'\r')) {
                 let (name, value) = sse::field(line);
                 let value = || std::str::from_utf8(value).ok();
@@ -184,7 +186,8 @@ impl Relay {
             return None;
         }
         let contains = |member: &str| memmem::find(&data, member.as_bytes()).is_some();
-        let (has_tasks, hides_scope) = (contains("\"taskId"), self.is_private && contains("\"cacheScope\""));
+        let has_tasks = contains("\"taskId");
+        let hides_scope = self.is_private && contains("\"cacheScope\"");
         if self.naming.is_passthrough && self.subscription.is_none() && !has_tasks && !hides_scope {
             return Some(data);
         }
@@ -251,8 +254,8 @@ mod tests {
         let naming = Naming { server: "x".to_owned(), index: 2, is_prefixed: true, is_passthrough: false };
         for size in [1, 2, 7, stream.len()] {
             let mut relay = Relay::new(naming.clone(), "tools/call", Box::new(str::to_owned));
-            let (mut out, mut cursor) =
-                (Vec::new(), EventCursor { is_response: true, ..EventCursor::default() });
+            let mut out = Vec::new();
+            let mut cursor = EventCursor { is_response: true, ..EventCursor::default() };
             for chunk in stream.as_bytes().chunks(size) {
                 relay.feed(chunk, &mut cursor, &mut out).unwrap();
             }

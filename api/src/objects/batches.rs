@@ -278,7 +278,8 @@ mod tests {
             r#"{"batch":{"inputConfig":{"requests":{"requests":[{"request":{"contents":[]}}]}}}}"#,
             r#"{"name":"b","done":true,"response":{"inlinedResponses":{"inlinedResponses":[{"response":{}}]}}}"#,
         ];
-        let (mut state, mut found) = (1_usize, 0);
+        let mut state = 1_usize;
+        let mut found = 0;
         for sample in samples.iter().cycle().take(20_000) {
             state = state.wrapping_mul(1_103_515_245).wrapping_add(12_345) % (1 << 31);
             let mut text = sample.as_bytes().to_vec();

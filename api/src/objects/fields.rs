@@ -97,10 +97,12 @@ pub fn find_in_request(body: &[u8]) -> Result<Vec<Field<'_>>, Malformed> {
 }
 
 fn search(text: &[u8], author: Author) -> Result<Vec<Field<'_>>, Malformed> {
-    let (mut fields, mut levels) = (Vec::new(), SmallVec::<[Level<'_>; 8]>::new());
+    let mut fields = Vec::new();
+    let mut levels = SmallVec::<[Level<'_>; 8]>::new();
     // An item's `type` may follow its `encrypted_content`, which therefore waits here with its depth.
     let mut encrypted: Vec<(usize, Field<'_>)> = Vec::new();
-    let (mut at, mut key) = (memchr(b'{', text).unwrap_or(text.len()), Cow::Borrowed(""));
+    let mut at = memchr(b'{', text).unwrap_or(text.len());
+    let mut key = Cow::Borrowed("");
     while let Some(byte) = text.get(at) {
         let end = match byte {
             b'"' => scan::string_end(text, at).inspect(|end| {
@@ -112,7 +114,8 @@ fn search(text: &[u8], author: Author) -> Result<Vec<Field<'_>>, Malformed> {
                     key = name.and_then(unescape).unwrap_or_default();
                 } else if key == "type" {
                     if let Some(level) = levels.last_mut().filter(|level| !level.has_type) {
-                        (level.has_type, level.encrypted_role) = (true, encrypted_role(string));
+                        level.has_type = true;
+                        level.encrypted_role = encrypted_role(string);
                     }
                 } else if let Some(role) = role(string, &key, &levels, author)
                     && let Some(value) = unescape(string).filter(|value| is_stored(&key, value))
@@ -183,7 +186,8 @@ pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, St
     changes.first()?;
     let length =
         changes.iter().fold(text.len(), |length, (range, quoted)| length + quoted.len() - range.len());
-    let (mut out, mut copied) = (Vec::with_capacity(length), 0);
+    let mut out = Vec::with_capacity(length);
+    let mut copied = 0;
     for (range, quoted) in changes {
         out.extend_from_slice(&text[copied..range.start]);
         out.extend_from_slice(quoted.as_bytes());

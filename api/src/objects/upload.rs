@@ -62,7 +62,8 @@ impl HeadReader {
                 if self.head.push_file(headers, rest)? {
                     return Ok(Some(std::mem::take(&mut self.head)));
                 }
-                (self.headers_end, self.searched) = (Some(found.start), found.end);
+                self.headers_end = Some(found.start);
+                self.searched = found.end;
                 continue;
             };
             let headers =
@@ -75,7 +76,8 @@ impl HeadReader {
             } else {
                 self.head.bytes.extend_from_slice(&self.received[self.part..next]);
             }
-            (self.part, self.searched) = (next, next);
+            self.part = next;
+            self.searched = next;
         }
         if self.received.len() > MAX_HEAD_BYTES {
             let message = format!("no file starts in the form's first {MAX_HEAD_BYTES} bytes");
@@ -131,7 +133,8 @@ impl Head {
 fn with_plain_name(headers: &[u8]) -> Result<(Vec<u8>, usize), String> {
     let disposition::Disposition { name, file_name, .. } = disposition::read(headers)?;
     let file_name = file_name.ok_or("expected a `filename`, or a `filename*` in UTF-8")?;
-    let (mut lines, mut name_at) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut name_at = 0;
     for line in String::from_utf8_lossy(headers).split("\r\n") {
         if line
             .split(':')
@@ -188,7 +191,8 @@ mod tests {
 
     /// Reads `form` in chunks of `size` bytes. The bytes that the reader did not need are appended to the head.
     fn read(content_type: &str, form: &[u8], size: usize) -> Result<Option<Head>, Malformed> {
-        let (mut reader, mut chunks) = (HeadReader::new(content_type)?, form.chunks(size));
+        let mut reader = HeadReader::new(content_type)?;
+        let mut chunks = form.chunks(size);
         while let Some(chunk) = chunks.next() {
             if let Some(mut head) = reader.push(chunk)? {
                 head.bytes.extend(chunks.flatten());

@@ -51,7 +51,8 @@ impl StreamObserver for GeminiObserver {
         }
         let is_blocked = chunk.prompt_feedback.as_ref().is_some_and(|feedback| feedback.block_reason.0);
         if is_blocked && chunk.candidates.as_ref().is_none_or(Vec::is_empty) {
-            (self.started, self.finished) = (1, 1);
+            self.started = 1;
+            self.finished = 1;
         }
         stats.stopped = self.all_finished();
         chunk.record(&event.data, stats);

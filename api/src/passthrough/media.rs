@@ -217,9 +217,11 @@ mod tests {
             (vec![r#"{"choices":[{"delta":{"content":"ab"}}]}"#.into(), "[DONE]".into()],               (None, None, 2, true),         "as vLLM has it"),
         ];
         for (events, expected, why) in rows {
-            let (mut stats, mut splitter) = (ResponseStats::default(), Splitter::new());
+            let mut stats = ResponseStats::default();
+            let mut splitter = Splitter::new();
             for data in events {
-                let (text, mut at) = (format!("data: {data}\n\n"), 0);
+                let text = format!("data: {data}\n\n");
+                let mut at = 0;
                 let event = splitter.next(text.as_bytes(), &mut at).unwrap().unwrap();
                 MediaObserver.observe(&event, &mut stats);
             }

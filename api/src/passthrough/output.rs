@@ -37,7 +37,8 @@ impl Output {
     }
 
     pub(super) fn finish(&mut self, item: &RawValue) {
-        (self.current, self.text) = (None, String::new());
+        self.current = None;
+        self.text = String::new();
         let item = self.retain_item(item);
         self.done.extend(item);
     }

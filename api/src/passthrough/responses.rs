@@ -69,7 +69,10 @@ impl StreamObserver for ResponsesObserver {
             _ => {}
         }
         match &*parsed.r#type {
-            "response.completed" | "response.incomplete" => (stats.stopped, stats.complete) = (true, true),
+            "response.completed" | "response.incomplete" => {
+                stats.stopped = true;
+                stats.complete = true;
+            }
             "response.failed" => {
                 stats.complete = true;
                 stats.fail(|| ApiError::from_event(&event.data));

@@ -26,7 +26,10 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, body: &[u8]) -> Re
     if model.is_empty() {
         return Err(Malformed::at("model", "the path must name a model"));
     }
-    let (mut config, mut is_duplicate, mut camel_tier, mut snake_tier) = (None, false, None, None);
+    let mut config = None;
+    let mut is_duplicate = false;
+    let mut camel_tier = None;
+    let mut snake_tier = None;
     let mut index = json::BodyIndex::new(body);
     json::indexed_object(body, &mut index, |name, value| match name {
         "serviceTier" => camel_tier = Some(value),

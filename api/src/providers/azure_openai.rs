@@ -23,7 +23,8 @@ fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
             "a backend with schema AzureOpenAI must set `version`, which is sent as api-version",
         )
     })?;
-    let (endpoint, version) = (address.wire.path(), encoded(version));
+    let endpoint = address.wire.path();
+    let version = encoded(version);
     // These endpoints take the model from the body instead of the path.
     let deployment = if matches!(address.wire, Wire::Responses | Wire::InputTokens | Wire::Compact) {
         String::new()

@@ -41,7 +41,9 @@ impl BodyIndex {
     #[expect(clippy::cast_possible_truncation, reason = "only bodies below 4 GiB are indexed")]
     pub(super) fn add(&mut self, Range { start, end }: Range<usize>, text_bytes: Option<usize>) {
         if end - start >= MIN_VALUE_BYTES && self.values.len() < self.body.1 / BODY_BYTES_PER_VALUE {
-            let (start, end, text_bytes) = (start as u32, end as u32, text_bytes.map(|bytes| bytes as u32));
+            let start = start as u32;
+            let end = end as u32;
+            let text_bytes = text_bytes.map(|bytes| bytes as u32);
             let contents = self.values.iter().rev().take_while(|value| value.start > start).count();
             self.values.insert(self.values.len() - contents, LongValue { start, end, text_bytes });
         }

@@ -37,7 +37,8 @@ pub(super) fn valid_string_end(text: &[u8], start: usize) -> Option<usize> {
 /// Like [`valid_string_end`], and also returns the decoded length, unless the string has escaped surrogates.
 pub(super) fn measure_string(text: &[u8], start: usize) -> Option<(usize, Option<usize>)> {
     // Each escape is one byte longer than its character, and a `\u` escape has up to four more.
-    let (mut excess, mut has_surrogates) = (0, false);
+    let mut excess = 0;
+    let mut has_surrogates = false;
     let end = find_end(text, start, |block| {
         excess += (block.escaped & block.inside).count_ones() as usize;
         is_valid(text, block, |digits| match [digits[0] | 0x20, digits[1] | 0x20, digits[2] | 0x20] {
@@ -76,7 +77,8 @@ pub(crate) fn to_escape(text: &[u8]) -> impl Iterator<Item = usize> {
 }
 
 fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = usize> {
-    let (mut end, mut found) = (0, 0_u32);
+    let mut end = 0;
+    let mut found = 0_u32;
     iter::from_fn(move || {
         while found == 0 {
             found = mask(load(text.get(end..)?));
@@ -122,7 +124,9 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
 /// The length of the leading pairs of blocks without quotes, backslashes and control characters.
 fn plain_prefix(text: &[u8]) -> usize {
     // Flipping this bit puts the quote directly after the control characters, so one comparison finds both.
-    let (bit, quote, backslash) = (u8x32::splat(2), u8x32::splat(b'"' ^ 2), u8x32::splat(b'\\'));
+    let bit = u8x32::splat(2);
+    let quote = u8x32::splat(b'"' ^ 2);
+    let backslash = u8x32::splat(b'\\');
     let is_plain = |pair: &&[[u8; BLOCK_BYTES]; 2]| {
         let [one, other] = pair.map(u8x32::from_array);
         let lowest = (one ^ bit).min(other ^ bit);

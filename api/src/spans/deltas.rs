@@ -73,7 +73,8 @@ struct Reader<'a> {
 impl Deltas {
     /// Reads the data of an event.
     pub fn read(event: &[u8]) -> Self {
-        let (mut reader, root) = (Reader { event, deltas: Self::default() }, Node(event));
+        let mut reader = Reader { event, deltas: Self::default() };
+        let root = Node(event);
         root.at("choices").items().for_each(|choice| reader.choice(choice));
         root.at("candidates").items().for_each(|candidate| reader.candidate(candidate));
         reader.typed(root, &root.at("type").text());
@@ -100,7 +101,8 @@ impl Reader<'_> {
     /// Chat completions and completions.
     fn choice(&mut self, choice: Node<'_>) {
         use TextKind::{Arguments, Plain, Signed};
-        let (lane, delta) = (choice.index("index"), choice.at("delta"));
+        let lane = choice.index("index");
+        let delta = choice.at("delta");
         self.add(&lane, ("text", Plain), choice.at("text"));
         for name in ["content", "refusal", "reasoning_content", "reasoning", "audio.transcript"] {
             self.add(&lane, (name, Plain), delta.at(name));
@@ -175,7 +177,9 @@ impl Reader<'_> {
             () if name.contains("reasoning") => TextKind::Signed,
             () => TextKind::Plain,
         };
-        let (lane, delta, is_audio) = (event.item(), event.at("delta"), name.ends_with("audio"));
+        let lane = event.item();
+        let delta = event.at("delta");
+        let is_audio = name.ends_with("audio");
         let name = format!("{name} {} {}", event.index("content_index"), event.index("summary_index"));
         match last {
             "delta" if is_audio && !delta.0.is_empty() => {

@@ -200,7 +200,8 @@ impl<'w, 'v> Walker<'w, 'v> {
             _ if place.depth > MAX_DEPTH => Err(InvalidBody),
             Some(b'"') if self.skipped.iter().any(|range| range.start == self.at) => self.skip().map(drop),
             Some(first @ (b'{' | b'[')) if !place.is_free_form && LOGPROBS.contains(&place.name) => {
-                let (range, text) = (self.skip()?, if first == b'[' { "[]" } else { "null" }.to_owned());
+                let range = self.skip()?;
+                let text = if first == b'[' { "[]" } else { "null" }.to_owned();
                 self.logprobs.push(Replacement { range, text });
                 Ok(())
             }
@@ -272,7 +273,8 @@ impl<'w, 'v> Walker<'w, 'v> {
     fn string(&mut self) -> Result<(usize, Cow<'w, str>), InvalidBody> {
         let start = (self.peek() == Some(b'"')).then_some(self.at).ok_or(InvalidBody)?;
         self.at = scan::string_end(self.json.as_bytes(), start).ok_or(InvalidBody)?;
-        let (quoted, content) = (&self.json[start..self.at], &self.json[start + 1..self.at - 1]);
+        let quoted = &self.json[start..self.at];
+        let content = &self.json[start + 1..self.at - 1];
         // An unpaired surrogate stays as it is written.
         let lossy = || slice::char_indices(content).map(|(_, char)| char).collect::<String>().into();
         Ok((start + 1, slice::string(quoted).unwrap_or_else(lossy)))
@@ -283,8 +285,8 @@ impl<'w, 'v> Walker<'w, 'v> {
         let rest = &self.json[self.at..];
         let text = &rest
             [..rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count()];
-        let (range, is_number) =
-            (self.at..self.at + text.len(), text.starts_with(|c: char| c == '-' || c.is_ascii_digit()));
+        let range = self.at..self.at + text.len();
+        let is_number = text.starts_with(|c: char| c == '-' || c.is_ascii_digit());
         self.at = range.end;
         if is_number && place.is_free_form {
             let replacements = self.show(text, place, true);
@@ -350,11 +352,13 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Adds replacements in the text of the string whose content starts at `start`.
     fn add_escaped(&mut self, start: usize, replacements: Vec<Replacement>) {
-        let (mut raw, mut decoded) = (start, 0);
+        let mut raw = start;
+        let mut decoded = 0;
         let mut position = |target: usize| {
             while decoded < target {
                 let (raw_bytes, decoded_bytes) = next_char(&self.json[raw..]);
-                (raw, decoded) = (raw + raw_bytes, decoded + decoded_bytes);
+                raw = raw + raw_bytes;
+                decoded = decoded + decoded_bytes;
             }
             raw
         };
@@ -368,9 +372,11 @@ impl<'w, 'v> Walker<'w, 'v> {
 
 /// Escapes the replacements within the strings of JSON that has no escapes, and quotes those of numbers.
 fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
-    let (mut quotes, mut counted) = (0, 0);
+    let mut quotes = 0;
+    let mut counted = 0;
     for Replacement { range, text } in replacements {
-        (quotes, counted) = (quotes + json[counted..range.start].matches('"').count(), range.start);
+        quotes = quotes + json[counted..range.start].matches('"').count();
+        counted = range.start;
         if quotes % 2 == 1 {
             *text = escaped(text);
         } else if json[range.clone()].bytes().all(|byte| byte.is_ascii_digit()) {

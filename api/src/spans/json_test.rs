@@ -63,7 +63,8 @@ fn planted(position: usize, value: &str) -> (Vec<String>, usize) {
 #[test]
 fn a_value_is_replaced_at_every_position_and_nothing_else_changes() {
     for position in 0..planted(0, "").1 {
-        let (before, expected) = (planted(position, SECRET).0, planted(position, "[\"x\"]").0);
+        let before = planted(position, SECRET).0;
+        let expected = planted(position, "[\"x\"]").0;
         assert_ne!(before, expected);
         for (body, expected) in before.iter().zip(expected) {
             let visited = visit(body, &mut mask).unwrap();
@@ -154,7 +155,8 @@ fn files_are_masked_in_their_own_encoding() {
         format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect()
     };
     let files = |value: &str| -> [(Format<'_>, Vec<u8>); 8] {
-        let (form, json) = ("multipart/form-data; boundary=b", json!({"id": value}));
+        let form = "multipart/form-data; boundary=b";
+        let json = json!({"id": value});
         let field = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
         [
             (Format::File, format!("a;{value}\r\n").into()),

@@ -39,7 +39,8 @@ pub type Visitor<'v> = dyn FnMut(Span<'_>) -> Vec<Replacement> + 'v;
 
 /// Applies replacements, which are in order and do not overlap.
 pub fn splice(text: &str, replacements: &[Replacement]) -> String {
-    let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
+    let mut result = String::with_capacity(text.len());
+    let mut copied = 0;
     for Replacement { range, text: new } in replacements {
         result.extend([&text[copied..range.start], new]);
         copied = range.end;
@@ -100,9 +101,11 @@ impl Visited {
         parts: impl IntoIterator<Item = &'b [u8]>,
         mut visit: impl FnMut(&'b [u8]) -> Self,
     ) -> Self {
-        let (mut all, mut copied) = (Self::default(), 0);
+        let mut all = Self::default();
+        let mut copied = 0;
         for part in parts {
-            let (Self { body: new, has_unreadable }, range) = (visit(part), crate::scan::range(body, part));
+            let Self { body: new, has_unreadable } = visit(part);
+            let range = crate::scan::range(body, part);
             all.has_unreadable |= has_unreadable;
             if let Some(new) = new {
                 all.body.get_or_insert_default().extend([&body[copied..range.start], &new].concat());

@@ -92,7 +92,8 @@ fn streams_of_messages() {
         let stream = mutate::events(rng, &stream);
         let read = |size: usize| {
             let mut relay = Relay::new(naming(true), "tools/call", Box::new(str::to_owned));
-            let (mut out, mut cursor) = (Vec::new(), EventCursor::default());
+            let mut out = Vec::new();
+            let mut cursor = EventCursor::default();
             for chunk in stream.chunks(size) {
                 relay.feed(chunk, &mut cursor, &mut out).unwrap();
             }

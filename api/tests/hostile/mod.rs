@@ -75,7 +75,8 @@ fn requests() {
         BodyEdits::new(vec![("user".to_owned(), "\"x\"".to_owned())], vec!["model".to_owned()]).unwrap();
     let none = BodyEdits::default();
     run_rounds("requests", |rng| {
-        let (body, other) = (rng.pick(&corpus.requests).clone(), rng.pick(&corpus.requests).clone());
+        let body = rng.pick(&corpus.requests).clone();
+        let other = rng.pick(&corpus.requests).clone();
         let body = mutate::structure(rng, &body);
         let body = Bytes::from(if rng.below(2) == 0 { mutate::bytes(rng, &body, &other) } else { body });
         for endpoint in Endpoint::ALL {
@@ -127,7 +128,8 @@ fn whole_answers() {
     let corpus = Corpus::read();
     let exchanges = corpus::exchanges();
     run_rounds("whole_answers", |rng| {
-        let (body, other) = (rng.pick(&corpus.replies).clone(), rng.pick(&corpus.replies).clone());
+        let body = rng.pick(&corpus.replies).clone();
+        let other = rng.pick(&corpus.replies).clone();
         let body = mutate::structure(rng, &body);
         let body = if rng.below(2) == 0 { mutate::bytes(rng, &body, &other) } else { body };
         for (endpoint, schema, replies) in &exchanges {

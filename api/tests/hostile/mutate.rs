@@ -98,7 +98,8 @@ pub(crate) fn structure(rng: &mut SeededRng, body: &[u8]) -> Vec<u8> {
 pub(crate) fn events(rng: &mut SeededRng, stream: &str) -> Vec<u8> {
     let mut blocks: Vec<String> = stream.split_terminator("\n\n").map(str::to_owned).collect();
     for _ in 0..=rng.below(3) {
-        let (at, other) = (rng.below(blocks.len()), rng.below(blocks.len()));
+        let at = rng.below(blocks.len());
+        let other = rng.below(blocks.len());
         match rng.below(4) {
             0 if blocks.len() > 1 => drop(blocks.remove(at)),
             1 => blocks.swap(at, other),

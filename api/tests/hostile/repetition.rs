@@ -65,7 +65,8 @@ fn tools_calls_and_schemas_are_translated_in_linear_time() {
         (Endpoint::Responses, chain),
         (Endpoint::GenerateContent, calls),
     ] {
-        let (edits, peek) = (BodyEdits::default(), Peek { model: "m".to_owned(), ..Peek::default() });
+        let edits = BodyEdits::default();
+        let peek = Peek { model: "m".to_owned(), ..Peek::default() };
         let target = corpus::target(Schema::Anthropic, &edits, Some(9));
         prepare(endpoint, &HeaderMap::new(), &Bytes::from(body), &peek, &target).unwrap();
     }

@@ -57,8 +57,8 @@ fn imported(document: &str) -> Value {
 fn compiled(entries: &[Value], why: &str) -> std::sync::Arc<PriceTable> {
     let mut loaded = Vec::new();
     for (number, prices) in entries.chunks(100).enumerate() {
-        let (metadata, spec) =
-            (json!({"name": format!("p{number}")}), json!({"layer": "Catalog", "prices": prices}));
+        let metadata = json!({"name": format!("p{number}")});
+        let spec = json!({"layer": "Catalog", "prices": prices});
         let list = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": "PriceList", "metadata": metadata, "spec": spec});
         let (resources, problems) = crate::parse_as_is("import.json", &list.to_string());
         assert!(problems.is_empty(), "{why}: {problems:?}");
@@ -211,11 +211,13 @@ fn bad_input_is_refused_with_what_was_expected() {
 
 #[test]
 fn importing_the_same_data_again_changes_nothing() {
-    let (wrapped, with_bom) = (format!(r#"{{"providers":{GENAI_PRICES}}}"#), format!("\u{feff}{LITELLM}"));
+    let wrapped = format!(r#"{{"providers":{GENAI_PRICES}}}"#);
+    let with_bom = format!("\u{feff}{LITELLM}");
     for document in [GENAI_PRICES, LITELLM, &wrapped, &with_bom] {
         let read = || Import::read(document, TODAY).unwrap();
         assert_eq!((read().other_vendors, read().unsupported), (1, 1), "{document}");
-        let (mut own, built_in) = (Catalog::default(), Catalog::default());
+        let mut own = Catalog::default();
+        let built_in = Catalog::default();
         assert_eq!(own.update(read().catalog, &built_in).added.len(), 2, "{document}");
 
         // The second import starts from what the cluster stored.
@@ -331,10 +333,12 @@ fn whatever_is_imported_from_damaged_data_is_a_valid_price_list() {
         [[]],
         {}
     ]);
-    let (odd, mut accepted) = (odd.as_array().unwrap(), 0);
+    let odd = odd.as_array().unwrap();
+    let mut accepted = 0;
     for seed in 0..400 {
         for original in [GENAI_PRICES, LITELLM] {
-            let (mut state, mut document) = (seed, parse(original));
+            let mut state = seed;
+            let mut document = parse(original);
             for _ in 0..=below(&mut state, 4) {
                 let donor = descendant(&mut state, &mut document).clone();
                 let replacement = odd.get(below(&mut state, odd.len() + 6)).cloned().unwrap_or(donor);
@@ -359,7 +363,8 @@ fn every_built_in_entry_is_valid_and_belongs_to_a_vendor() {
     // A node finds a vendor's entries by the start of the line, and compiles them on first use.
     let compile_rows = table.built_in.unwrap();
     for (vendor, name, _) in Vendor::ALL {
-        let (start, count) = (format!(r#"{{"vendor":"{name}""#), lines.len());
+        let start = format!(r#"{{"vendor":"{name}""#);
+        let count = lines.len();
         lines.retain(|line| !line.starts_with(&start));
         assert!(lines.len() < count && vendor.name() == name, "no entries for {name}");
         compile_rows(Some(vendor));

@@ -94,7 +94,8 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     }
     let mut tiers = token_prices(model.as_object()?)?;
     let tokens = tiers.remove("")?;
-    let (mode, has) = (model["mode"].as_str()?, |kind: &str| tokens.per_million_tokens.contains_key(kind));
+    let mode = model["mode"].as_str()?;
+    let has = |kind: &str| tokens.per_million_tokens.contains_key(kind);
     let is_chat = ["chat", "responses", "completion", "realtime"].contains(&mode);
     let is_covered = if is_chat {
         has("output")
@@ -147,8 +148,8 @@ fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
         let hours = &window["hours_utc"];
         for range in hours.as_array().map_or(std::slice::from_ref(hours), Vec::as_slice) {
             let (from, until) = range.as_str()?.split_once('-')?;
-            let (from_hour, until_hour) =
-                (hour(from)?, hour(until).map(|hour| if hour == 0 { 24 } else { hour })?);
+            let from_hour = hour(from)?;
+            let until_hour = hour(until).map(|hour| if hour == 0 { 24 } else { hour })?;
             let is_valid = from_hour < until_hour
                 && weekdays.len() <= 7
                 && weekdays.iter().all(|day| (1..=7).contains(day));

@@ -183,7 +183,9 @@ impl Catalog {
     pub fn update(&mut self, new: Self, built_in: &Self) -> Changes {
         let in_effect =
             |own: &Self| Self { models: own.models.iter().chain(&built_in.models).cloned().collect() };
-        let (before, mut changes, mut unchanged) = (in_effect(self), Changes::default(), Vec::new());
+        let before = in_effect(self);
+        let mut changes = Changes::default();
+        let mut unchanged = Vec::new();
         for mut model in new.models {
             let listed = model.patterns.iter().find_map(|pattern| before.find(model.vendor, pattern));
             if let (Some(listed), [entry]) = (listed, &mut model.entries[..]) {
@@ -270,7 +272,8 @@ impl Model {
         let values = |model: &Self| {
             model.entries.iter().flat_map(Entry::values).collect::<std::collections::BTreeMap<_, _>>()
         };
-        let (before, after) = (old.map(values).unwrap_or_default(), values(self));
+        let before = old.map(values).unwrap_or_default();
+        let after = values(self);
         // The standard prices have the shortest paths, and come first.
         let mut paths: Vec<&String> =
             before.keys().chain(after.keys()).collect::<BTreeSet<_>>().into_iter().collect();

@@ -19,7 +19,8 @@ impl Catalog {
     /// The lines of `names.txt`: the IDs in `source` that this catalog covers. A model that `source` lacks is either
     /// retired or very new. It is taken to be new if it has a cache price, and is then listed by its first pattern.
     pub fn names(&self, source: &Self) -> Vec<String> {
-        let (mut names, mut covered) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut covered = BTreeSet::new();
         for Model { vendor, patterns, .. } in &source.models {
             if let Some(own) = self.find(*vendor, &patterns[0]) {
                 names.insert((*vendor, &patterns[0]));

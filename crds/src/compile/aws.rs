@@ -53,7 +53,9 @@ pub(super) fn read(
 pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
     let mut found = false;
     let mut in_profile = false;
-    let (mut id, mut secret, mut token) = (None, None, None);
+    let mut id = None;
+    let mut secret = None;
+    let mut token = None;
     for line in file.trim_start_matches('\u{feff}').lines().map(str::trim) {
         if line.is_empty() || line.starts_with(['#', ';']) {
             continue;

@@ -166,7 +166,8 @@ pub(super) fn report_invalid(
     expected: impl Into<String>,
     problems: &mut Vec<Problem>,
 ) -> String {
-    let (Loaded { kind, name, .. }, expected) = (loaded, expected.into());
+    let Loaded { kind, name, .. } = loaded;
+    let expected = expected.into();
     // In Kubernetes, a Secret or ConfigMap has no status that could show its problem.
     let cause = if loaded.is_from_api_server() && matches!(*kind, "Secret" | "ConfigMap") {
         format!("{name}, {field}: expected {expected}")
@@ -204,7 +205,8 @@ mod tests {
     #[test]
     fn server_certificate_and_key_are_validated() {
         let own = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
-        let (key, other) = (own.signing_key.serialize_pem(), KeyPair::generate().unwrap().serialize_pem());
+        let key = own.signing_key.serialize_pem();
+        let other = KeyPair::generate().unwrap().serialize_pem();
         let version_3 = own.cert.der().to_vec();
         let version_1 = swapped(&version_3, &[0xa0, 3, 2, 1, 2], &[0xa0, 3, 2, 1, 0]);
         let mut cut = version_3.clone();

@@ -71,7 +71,8 @@ impl ClientPolicies {
     /// Gives a listener the settings of its own policy, or else those of its Gateway's policy.
     pub(super) fn apply(&self, listener: &mut Listener) {
         let find = |section| self.by_target.get(&Target::Gateway(listener.gateway.clone(), section));
-        let (own, of_gateway) = (find(Some(listener.name.clone())), find(None));
+        let own = find(Some(listener.name.clone()));
+        let of_gateway = find(None);
         let Some(settings) = own.or(of_gateway) else { return };
         let ClientSettings { max_body_bytes, address_detection, health_path, early_headers, validation } =
             settings.clone();

@@ -149,8 +149,8 @@ impl Reader<'_, '_> {
     }
 
     fn read_pem<T: PemObject>(&mut self, reference: &SecretReference, key: &str) -> Result<Vec<T>, String> {
-        let (SecretReference { group, kind, name, namespace }, own) =
-            (reference, &self.loaded.name.namespace);
+        let SecretReference { group, kind, name, namespace } = reference;
+        let own = &self.loaded.name.namespace;
         let target = ResourceName::new(namespace.as_deref().unwrap_or(own), &**name);
         grants::check(self.index, (self.loaded.group(), self.loaded.kind, own), (group, kind), &target)?;
         let (holder, field, text) =

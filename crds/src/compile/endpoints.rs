@@ -98,7 +98,8 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let BackendObjectReference { group, kind, name, namespace, port } = reference;
         let own_ns = loaded.name.namespace.as_str();
         let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), name);
-        let (group, kind) = (&**group, &**kind);
+        let group = &**group;
+        let kind = &**kind;
         if group != TOLLGATE_GROUP {
             grants::check(self.index, (AI_GROUP, "AIServiceBackend", own_ns), (group, kind), &target)?;
         }
@@ -126,7 +127,8 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         target: &ResourceName,
         problems: &mut Vec<Problem>,
     ) -> Result<Upstream, String> {
-        let (group, kind) = (&*reference.group, &*reference.kind);
+        let group = &*reference.group;
+        let kind = &*reference.kind;
         let own_ns = loaded.name.namespace.as_str();
         grants::check(self.index, (GATEWAY_GROUP, "HTTPRoute", own_ns), (group, kind), target)?;
         match (group, kind) {
@@ -256,7 +258,8 @@ fn compile_backend(
         problems.push(loaded.problem("spec.type", "DynamicResolver", expected));
         return Err(());
     }
-    let (mut found, mut localities) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut localities = Vec::new();
     for (i, endpoint) in endpoints.iter().flatten().enumerate() {
         let Some(address) = address(loaded, (i, endpoint), problems) else { continue };
         found.push(address);

@@ -87,7 +87,9 @@ pub(super) fn compile(
         }
         let conditions = read_matches(loaded, (&path, matches), problems);
         let rule_filters = Filters::read(loaded, (&path, filters), problems);
-        let (mut candidates, mut candidate_changes, mut invalid_weight) = (Vec::new(), Vec::new(), 0);
+        let mut candidates = Vec::new();
+        let mut candidate_changes = Vec::new();
+        let mut invalid_weight = 0;
         for (number, reference) in backend_refs.iter().enumerate().filter(|_| rule_filters.is_some()) {
             let path = format!("{path}.backendRefs[{number}]");
             if let Some((candidate, changes)) = candidate(context, loaded, (&path, reference), http, problems)
@@ -159,7 +161,8 @@ fn candidate(
     let upstream = found
         .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)));
     let filters = Filters::read(loaded, (path, filters), problems);
-    let (upstream, Filters { changes, host, path: other_path, redirect }) = (upstream.ok()?, filters?);
+    let upstream = upstream.ok()?;
+    let Filters { changes, host, path: other_path, redirect } = filters?;
     if host.is_some() || other_path.is_some() || redirect.is_some() {
         let expected = "only header modifiers (set rewrites and redirects on the rule)";
         problems.push(loaded.not_honoured(&format!("{path}.filters"), expected));

@@ -89,7 +89,9 @@ impl Compilation {
         resources: impl Iterator<Item = Arc<Loaded>>,
         settings: &CompileSettings,
     ) -> (Self, Vec<Problem>) {
-        let (mut pending, mut problems, mut by_name) = (Pending::default(), Vec::new(), BTreeMap::new());
+        let mut pending = Pending::default();
+        let mut problems = Vec::new();
+        let mut by_name = BTreeMap::new();
         let mut compilation = Self::empty(settings, &mut pending);
         for loaded in resources {
             if !["Secret", "Consumer", "Budget"].contains(&loaded.kind) {
@@ -186,7 +188,8 @@ impl Compilation {
         if self.settings.as_ref().is_some_and(|settings| settings.platform_namespaces.is_empty()) {
             self.shared.add(loaded);
         }
-        let (name, loaded) = (&loaded.name, Arc::clone(loaded));
+        let name = &loaded.name;
+        let loaded = Arc::clone(loaded);
         match loaded.kind {
             "Secret" => {
                 self.secrets.insert(name.clone(), Arc::clone(&loaded));
@@ -228,7 +231,8 @@ impl Compilation {
     }
 
     fn compile(&mut self, Pending { is_base_outdated, secrets, mut consumers, mut budgets }: Pending) {
-        let (settings, old) = (self.settings.clone().unwrap_or_default(), Arc::clone(&self.base));
+        let settings = self.settings.clone().unwrap_or_default();
+        let old = Arc::clone(&self.base);
         if is_base_outdated || secrets.iter().any(|secret| old.snapshot.references.contains(secret)) {
             let mut problems = Vec::new();
             let index = Index::new(&self.others, &self.secrets, &settings, &mut problems);

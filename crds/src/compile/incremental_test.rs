@@ -83,7 +83,8 @@ fn budget(rng: &mut Rng) -> String {
 }
 
 fn resource(rng: &mut Rng) -> Arc<Loaded> {
-    let (own, envoy) = ("tollgate.dev/v1alpha1", "gateway.envoyproxy.io/v1alpha1");
+    let own = "tollgate.dev/v1alpha1";
+    let envoy = "gateway.envoyproxy.io/v1alpha1";
     let target = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: g}]";
     let (version, kind, content) = match rng.below(20) {
         0..7 => (own, "Consumer", consumer(rng)),
@@ -123,8 +124,8 @@ fn resource(rng: &mut Rng) -> Arc<Loaded> {
         ),
     };
     let is_common = ["Consumer", "Budget", "Secret"].contains(&kind);
-    let (namespace, name) =
-        (NAMESPACES[rng.below(5) % 3 * rng.below(2)], rng.pick(&NAMES[..if is_common { 4 } else { 2 }]));
+    let namespace = NAMESPACES[rng.below(5) % 3 * rng.below(2)];
+    let name = rng.pick(&NAMES[..if is_common { 4 } else { 2 }]);
     let metadata = format!(
         "{{namespace: {namespace}, name: {name}, creationTimestamp: '2026-01-0{}T00:00:00Z'}}",
         1 + rng.below(2)
@@ -136,7 +137,8 @@ fn resource(rng: &mut Rng) -> Arc<Loaded> {
 
 /// All that requests and operators can see of a compilation.
 fn describe(snapshot: &Snapshot, problems: &[Problem]) -> String {
-    let (consumers, budgets) = (&snapshot.quota.consumers, &snapshot.quota.budgets);
+    let consumers = &snapshot.quota.consumers;
+    let budgets = &snapshot.quota.budgets;
     let flags = (consumers.allows_anonymous(), budgets.uses_end_user(), budgets.uses_request_attributes());
     let mut text = format!("{snapshot}{problems:#?}\n{:?}\n{flags:?}\n", snapshot.references);
     for (key, subject) in KEYS.iter().zip(NAMES) {
@@ -175,7 +177,9 @@ fn an_update_equals_a_full_compilation() {
         CompileSettings { platform_namespaces: ["default".to_owned()].into(), ..CompileSettings::NONE };
     let mut seen = String::new();
     for seed in 0..60 {
-        let (rng, mut all, mut compilation) = (&mut Rng(seed), BTreeMap::new(), Compilation::default());
+        let rng = &mut Rng(seed);
+        let mut all = BTreeMap::new();
+        let mut compilation = Compilation::default();
         let mut new: Vec<_> = parse_as_is("gateway.yaml", GATEWAY).0.into_iter().map(Arc::new).collect();
         for step in 0..60 {
             let before = all.clone();

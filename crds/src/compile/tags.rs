@@ -33,7 +33,8 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
 
 fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str> {
     let (name, value) = pair.split_once('=').ok_or("comma-separated name=value pairs")?;
-    let (name, value) = (name.trim(), value.trim());
+    let name = name.trim();
+    let value = value.trim();
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if name.is_empty() || name.len() > MAX_NAME_BYTES || !is_plain {
         return Err("tag names of 1 to 32 letters, digits, `-`, `_` and `.`");

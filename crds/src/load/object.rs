@@ -50,7 +50,8 @@ impl KindVersion {
 
 static KIND_VERSIONS: LazyLock<Vec<KindVersion>> = LazyLock::new(|| {
     let read = |definition: Definition| {
-        let (versions, definition) = (definition.versions, Arc::new(definition));
+        let versions = definition.versions;
+        let definition = Arc::new(definition);
         let version = move |version: &&'static str| KindVersion {
             definition: Arc::clone(&definition),
             version,
@@ -148,7 +149,8 @@ fn load_one(
         None => DEFAULT_NAMESPACE.to_owned(),
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
-    let (kind, source) = (known.definition.kind, origin.source.clone());
+    let kind = known.definition.kind;
+    let source = origin.source.clone();
     let object = Loaded::new(resource, kind, name, Details { json, metadata, models, inline, lines }, source);
     if !object.is_rejected() {
         problems.extend(unexpanded::warnings(&object, suspects));
@@ -181,7 +183,8 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
             String::new()
         }
     };
-    let (api_version, kind) = (text("apiVersion"), text("kind"));
+    let api_version = text("apiVersion");
+    let kind = text("kind");
     if !errors.is_empty() {
         return Err(errors);
     }

@@ -26,8 +26,8 @@ impl ResourceSource {
         let kind = kind.or_else(|| Some(intended::kind(&value)?.kind.to_owned())).unwrap_or_default();
         let is_all_secret =
             kind == "Secret" || self.item.is_some_and(|item| item.hidden) || !value.is_object();
-        let (view, shape) =
-            (View { audience, has_variables: self.variables.is_some() }, object::shape_of(&kind));
+        let view = View { audience, has_variables: self.variables.is_some() };
+        let shape = object::shape_of(&kind);
         if is_all_secret {
             hide_all(&mut value);
             return value;

@@ -37,7 +37,8 @@ fn every_marked_field_is_hidden_and_restored() {
     let mut count = 0;
     for kind in kinds() {
         for (path, mut object) in planted(object::shape_of(kind.kind).unwrap()) {
-            (object["apiVersion"], object["kind"]) = (kind.api_version().into(), kind.kind.into());
+            object["apiVersion"] = kind.api_version().into();
+            object["kind"] = kind.kind.into();
             object["metadata"] = json!({"name": "a"});
             let (loaded, problems) = crate::parse_as_is("a.yaml", &object.to_string());
             let shown = loaded[0].source().redacted(Audience::Others);
@@ -109,7 +110,8 @@ fn a_key_in_the_url_of_the_short_form_is_hidden_and_restored() {
             format!("kind: AIServiceBackend\nmetadata: {{name: a}}\nspec: {{url: 'http://a/{key}/v1'}}");
         crate::parse("a.yaml", &text, &|_| None).0.remove(0)
     };
-    let (stored, shown) = (backend("0123456789abcdef0123"), backend(REDACTED));
+    let stored = backend("0123456789abcdef0123");
+    let shown = backend(REDACTED);
     assert_eq!(stored.source().redacted(Audience::Admins)["spec"]["url"], "http://a/REDACTED/v1");
     assert_eq!(
         shown.with_secrets_of(Some(&stored)).unwrap().unwrap().to_raw_json(),

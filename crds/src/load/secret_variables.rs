@@ -13,7 +13,8 @@ pub(super) fn substitute(
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<DocumentError> {
     let annotations = object["metadata"]["annotations"].as_object().filter(|_| object["kind"] == "Secret");
-    let (mut values, mut warnings) = (Map::new(), Vec::new());
+    let mut values = Map::new();
+    let mut warnings = Vec::new();
     for (annotation, name) in annotations.into_iter().flatten() {
         let (Some(source), Some(name)) = (annotation.strip_prefix(PREFIX), name.as_str()) else { continue };
         let expected = match source.strip_prefix("env/").map(|key| (key, variable(name))) {

@@ -62,7 +62,9 @@ impl ResourceSource {
 
     /// Creates a source without variable substitution.
     pub fn plain(file: &str, text: &str) -> Self {
-        let (file, label, text) = (file.to_owned(), "document 1".to_owned(), text.into());
+        let file = file.to_owned();
+        let label = "document 1".to_owned();
+        let text = text.into();
         Self { file, line: 1, label, text, variables: None, item: None }
     }
 

@@ -18,19 +18,24 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Returns the documents that contain more than comments and directives.
 pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
     let mut documents = Vec::new();
-    let (mut start, mut first_line, mut offset) = (0, 1, 0);
+    let mut start = 0;
+    let mut first_line = 1;
+    let mut offset = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
         let next = offset + line.len();
         let bare = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
         let begin = next - bare.len();
         if is_marker(bare, "---") && offset > start {
             documents.push(Document { text: &text[start..offset], first_line });
-            (start, first_line) = (begin, number);
+            start = begin;
+            first_line = number;
         } else if begin > offset && !text[start..offset].lines().any(has_content) {
-            (start, first_line) = (begin, number);
+            start = begin;
+            first_line = number;
         } else if is_marker(line, "...") {
             documents.push(Document { text: &text[start..offset], first_line });
-            (start, first_line) = (next, number + 1);
+            start = next;
+            first_line = number + 1;
         }
         offset = next;
     }

@@ -127,7 +127,8 @@ fn the_schema_of_every_kind_is_read() {
     Shape::read(&crate::resources::metadata_schema()).unwrap().compile_all();
     for definition in definitions() {
         for version in definition.versions {
-            let (kind, schema) = (definition.kind, definition.schema_for(version));
+            let kind = definition.kind;
+            let schema = definition.schema_for(version);
             let shape = Shape::read(&schema).unwrap_or_else(|error| panic!("{kind} {version}: {error}"));
             let declared =
                 [r#""rule":""#, r#""pattern":""#].map(|key| schema.to_string().matches(key).count());

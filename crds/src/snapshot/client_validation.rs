@@ -78,7 +78,8 @@ fn common_name(subject: &[u8]) -> Option<String> {
     let mut found = Vec::new();
     let mut read_attribute = |attribute: yasna::BERReader<'_, '_>| {
         attribute.read_sequence(|pair| {
-            let (kind, value) = (pair.next().read_oid()?, pair.next().read_tagged_der()?);
+            let kind = pair.next().read_oid()?;
+            let value = pair.next().read_tagged_der()?;
             found.extend(
                 (kind.components()[..] == COMMON_NAME).then(|| String::from_utf8(value.value().to_vec())),
             );

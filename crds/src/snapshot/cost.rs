@@ -243,8 +243,11 @@ fn check_complexity(text: &str) -> Result<(), String> {
     // String literals are skipped only if their quotes are unambiguous: no escapes or triple quotes. Otherwise the
     // characters inside literals also count as operators and brackets.
     let simple = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
-    let (mut depth, mut max_depth, mut operators) = (0_usize, 0, 0_usize);
-    let (mut quote, mut previous) = (None, b' ');
+    let mut depth = 0_usize;
+    let mut max_depth = 0;
+    let mut operators = 0_usize;
+    let mut quote = None;
+    let mut previous = b' ';
     for byte in text.bytes() {
         match byte {
             b'"' | b'\'' if simple => match quote {

@@ -150,7 +150,8 @@ impl HttpTable {
         for (matches, rule, attachments) in entries {
             let matches = Arc::new(matches);
             for (host, listener_ids) in by_host(&attachments) {
-                let (matches, rule) = (Arc::clone(&matches), Arc::clone(&rule));
+                let matches = Arc::clone(&matches);
+                let rule = Arc::clone(&rule);
                 table.hosts.entry(host).push(Entry { listener_ids, matches, rule });
             }
         }

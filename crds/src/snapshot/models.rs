@@ -34,7 +34,8 @@ impl Snapshot {
     /// The limits and prices of `model` at the backend that `rule` tries first, on `day` (days since 1970-01-01, UTC).
     pub fn model_details(&self, rule: &Rule, model: &str, day: u32) -> ModelDetails {
         let Some(candidate) = first_choices(rule).next() else { return ModelDetails::default() };
-        let (prices, upstream) = (&self.quota.prices, candidate.model(model));
+        let prices = &self.quota.prices;
+        let upstream = candidate.model(model);
         let facts = prices.facts(&candidate.backend, &upstream, day);
         let rates = prices.find(&candidate.backend, &upstream, day).map(|price| price.prices.rates);
         ModelDetails {

@@ -70,7 +70,8 @@ impl AddressDetection {
             }
             Self::Proxies(proxies) => {
                 let is_proxy = |address| proxies.iter().any(|network| network.contains(address));
-                let (mut client, mut earlier) = (peer, forwarded_for(headers));
+                let mut client = peer;
+                let mut earlier = forwarded_for(headers);
                 while is_proxy(client)
                     && let Some(address) = earlier.next()
                 {

@@ -84,7 +84,8 @@ fn shape(value: &ValueMatch) -> Shape {
 /// Returns `None` if the anchored pattern contains anything other than literal characters, `.*` and `.+`.
 fn wildcard_shape(anchored: &str) -> Option<Shape> {
     let mut characters = anchored.strip_prefix("^(?:")?.strip_suffix(")$")?.chars();
-    let (mut literals, mut stars) = (0, 0);
+    let mut literals = 0;
+    let mut stars = 0;
     while let Some(character) = characters.next() {
         match character {
             '.' if matches!(characters.next(), Some('*' | '+')) => stars += 1,

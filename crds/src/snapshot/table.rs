@@ -165,7 +165,8 @@ impl RouteTable {
             entry.listener_ids.contains(&listener_id)
                 && headers.is_none_or(|headers| conditions.all(|header| header.matches("", headers)))
         };
-        let (mut rules, mut seen) = (Vec::new(), HashSet::new());
+        let mut rules = Vec::new();
+        let mut seen = HashSet::new();
         for (_, table) in self.hosts.matching(host) {
             let mut entries: Vec<_> =
                 table.by_model.values().flatten().chain(&table.other).filter(is_match).collect();

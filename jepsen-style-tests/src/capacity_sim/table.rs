@@ -62,7 +62,8 @@ pub fn variations(base: &Scenario) -> Vec<(&'static str, Scenario)> {
 
 /// The same scenario with two backlogged teams on different nodes, whose weights are 3 and 1.
 pub fn with_two_backlogs(scenario: &Scenario) -> Scenario {
-    let (first, second) = (scenario.teams[0].clone(), scenario.teams[1].clone());
+    let first = scenario.teams[0].clone();
+    let second = scenario.teams[1].clone();
     let teams =
         vec![Team { weight: 3, ..first }, Team { nodes: vec![1], percent: 300, priority: 0, ..second }];
     Scenario { teams, ..scenario.clone() }
@@ -100,9 +101,11 @@ pub(crate) fn row((provider, name): (&str, &str), outcome: Option<&Outcome>, sha
     let cells = outcome.map_or_else(
         || " | | |".to_owned(),
         |Outcome { teams, used, throttled }| {
-            let (refused, wait_ms) = (teams[1].refused, teams[1].p95_wait_ms());
-            let (count, used, throttled) =
-                (refused + teams[1].served() as u64, 100.0 * used, 100.0 * throttled);
+            let refused = teams[1].refused;
+            let wait_ms = teams[1].p95_wait_ms();
+            let count = refused + teams[1].served() as u64;
+            let used = 100.0 * used;
+            let throttled = 100.0 * throttled;
             format!("{refused} of {count} | {wait_ms} ms | {used:.1} % | {throttled:.2} %")
         },
     );

@@ -67,7 +67,8 @@ pub(super) struct World<'a> {
 
 impl<'a> World<'a> {
     pub(super) fn new(scenario: &'a Scenario) -> Self {
-        let (settings, mut ledger) = (Arc::new(settings(scenario)), Ledger::new(1));
+        let settings = Arc::new(settings(scenario));
+        let mut ledger = Ledger::new(1);
         for budget in Source::ALL.into_iter().filter_map(|source| source.budget(CAPACITY, &settings)) {
             ledger.apply(&Command::SetBudget(Box::new(budget)), START);
         }
@@ -101,7 +102,8 @@ impl<'a> World<'a> {
     }
 
     pub(super) fn run(mut self) -> Outcome {
-        let (rates, mut before) = (self.scenario.rates(), [0; 3]);
+        let rates = self.scenario.rates();
+        let mut before = [0; 3];
         for now_ms in (0..WARM_UP_MS + MEASURED_MS).step_by(usize::try_from(STEP_MS).unwrap_or(1)) {
             self.now_ms = now_ms;
             if now_ms == WARM_UP_MS {
@@ -137,7 +139,8 @@ impl<'a> World<'a> {
             let _may_be_refused = self.provider.arrive(demand(size), self.now_ms);
             return;
         };
-        let (node, demand) = (self.rng.pick(&known.nodes), demand(self.rng.pick(&known.sizes)));
+        let node = self.rng.pick(&known.nodes);
+        let demand = demand(self.rng.pick(&known.sizes));
         let node = if self.nodes[node].is_dead { (node + 1) % NODES } else { node };
         self.enqueue(Call { team, node, demand, arrived_ms: self.now_ms, retries: 0 });
     }
@@ -158,7 +161,8 @@ impl<'a> World<'a> {
     }
 
     fn step(&mut self, index: usize) {
-        let (now, node) = (NodeTime(self.now_ms), &mut self.nodes[index]);
+        let now = NodeTime(self.now_ms);
+        let node = &mut self.nodes[index];
         if node.is_dead {
             return;
         }
@@ -189,8 +193,9 @@ impl<'a> World<'a> {
         let duration_ms = if result.is_ok() { call.demand.duration_ms } else { 20 };
         if self.now_ms >= WARM_UP_MS {
             let (sent, throttled, busy_ms) = &mut self.totals;
-            (*sent, *throttled, *busy_ms) =
-                (*sent + 1, *throttled + u64::from(result.is_err()), *busy_ms + duration_ms);
+            *sent = *sent + 1;
+            *throttled = *throttled + u64::from(result.is_err());
+            *busy_ms = *busy_ms + duration_ms;
             let team = &mut self.outcome.teams[call.team];
             team.tokens += result.unwrap_or(0);
             team.waits_ms.extend(result.ok().map(|_| self.now_ms - call.arrived_ms));
@@ -231,8 +236,9 @@ impl<'a> World<'a> {
     }
 
     fn end(&mut self, call: Call, turn: Turn, result: Result<(), u64>, standings: [Option<Standing>; 3]) {
-        let (now, queue, vendor) =
-            (NodeTime(self.now_ms), &mut self.nodes[call.node].queue, self.provider.vendor());
+        let now = NodeTime(self.now_ms);
+        let queue = &mut self.nodes[call.node].queue;
+        let vendor = self.provider.vendor();
         let meters: &[Meter] = match vendor {
             Vendor::OpenAi | Vendor::Azure => &[Meter::Requests, Meter::Tokens],
             Vendor::Anthropic => &[Meter::Requests, Meter::InputTokens, Meter::OutputTokens],

@@ -114,7 +114,8 @@ impl World {
 
     /// Forwards notices from the global ledger to a group, and reports in the other direction.
     fn relay(&mut self, region: usize) {
-        let (now_ms, latency_ms) = (self.now_ms, self.latency_ms(region));
+        let now_ms = self.now_ms;
+        let latency_ms = self.latency_ms(region);
         let (group, notices_sent, reported) = self.ledgers.groups[region];
         let borrower = self.ledgers.all[region].ledger.borrower().expect("a group's ledger is a borrower");
         let is_due = borrower.notices_applied == notices_sent && borrower.is_due(START.plus(now_ms));

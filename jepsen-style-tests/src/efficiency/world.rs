@@ -172,7 +172,8 @@ impl World {
         if let Some(phase) = self.phase(self.now_ms) {
             phase.requests += 1;
         }
-        let (node, now) = (request.node, self.clock());
+        let node = request.node;
+        let now = self.clock();
         let wallet = Arc::clone(&self.nodes[node].wallet);
         let [user, organisation] = self.allotments(&request);
         let parts = [&user, &organisation].map(|allotment| Part { allotment, amount: request.bound });

@@ -156,7 +156,8 @@ impl Model for QuotaModel {
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut world = World::clone(&last.world);
-        let (now, fault) = (self.time_at(world.clock), self.fault);
+        let now = self.time_at(world.clock);
+        let fault = self.fault;
         match action {
             Action::Send(node, kind) => {
                 let run = world.nodes[node].run.as_mut()?;

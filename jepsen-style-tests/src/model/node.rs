@@ -166,7 +166,8 @@ impl LocalLease {
     /// Pays `cost` from the reservation, then from the rest of the lease. Returns the unpaid overrun.
     pub(super) fn finish(&mut self, cost: Amount) -> Amount {
         let paid = cost.min(self.reserved + self.available());
-        (self.reserved, self.grown) = (0, 0);
+        self.reserved = 0;
+        self.grown = 0;
         self.totals.settled += paid;
         self.totals.overrun += cost - paid;
         cost - paid
@@ -225,7 +226,8 @@ impl Run {
                 lease.totals.returned = before;
             }
             if kind == BatchKind::TopUp && index == newest {
-                (item.want, item.need) = (request.want, request.need);
+                item.want = request.want;
+                item.need = request.need;
             }
             if closes || item.want > 0 || lease.reported != lease.totals || to_return > 0 {
                 items.push(item);
@@ -319,7 +321,8 @@ impl Journal {
             if reserved > 0 {
                 tally.add(Tally { requests: 1, cost: reserved });
             }
-            let (overrun, returned) = (totals.overrun, record.granted.saturating_sub(settled));
+            let overrun = totals.overrun;
+            let returned = record.granted.saturating_sub(settled);
             let target = Target::Lease(record.lease);
             items.push(Item { settled, overrun, returned, keep: Keep::Close, ..empty_item(target) });
         }

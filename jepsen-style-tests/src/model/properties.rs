@@ -112,7 +112,8 @@ fn records_only_actual(world: &World) -> bool {
                 && local.granted <= lease.record.granted
         })
     });
-    let (recorded, truth) = (recorded_total(world), world.truth.finished);
+    let recorded = recorded_total(world);
+    let truth = world.truth.finished;
     buckets && leases && recorded.requests <= truth.requests && recorded.cost <= truth.cost
 }
 

@@ -18,7 +18,8 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     for (key, row) in world.cluster.ledger.rows().rows() {
         add(recorded.entry(RowKey { hour: 0, ..key }).or_default(), sums(row));
     }
-    let (mut min, mut max) = (BTreeMap::new(), BTreeMap::new());
+    let mut min = BTreeMap::new();
+    let mut max = BTreeMap::new();
     for request in &world.truth.requests {
         let sums: Sums = match request.expected {
             ExpectedRecord::Cost(tokens) => [1, signed(tokens), 0, 0],
@@ -39,7 +40,9 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     let zero = Sums::default();
     for key in recorded.keys().chain(max.keys()) {
         let of = |from: &BTreeMap<RowKey, Sums>| from.get(key).copied().unwrap_or(zero);
-        let (recorded, min, max) = (of(&recorded), of(&min), of(&max));
+        let recorded = of(&recorded);
+        let min = of(&min);
+        let max = of(&max);
         if (0..4).any(|index| recorded[index] < min[index] || recorded[index] > max[index]) {
             let detail = format!("{key:?}: {recorded:?}, expected {min:?} to {max:?}");
             return Err(Violation::new("rows are complete", detail));

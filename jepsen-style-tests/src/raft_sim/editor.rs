@@ -48,7 +48,8 @@ pub(super) async fn run(world: World, name: &'static str) {
 pub(super) async fn linearizable_read(world: &World) -> Option<RunningNode> {
     let up = world.all_running();
     let (_, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
-    let (from_ms, acknowledged) = (now_ms(), world.with(|world| world.observer.last_acknowledged));
+    let from_ms = now_ms();
+    let acknowledged = world.with(|world| world.observer.last_acknowledged);
     let leader = running.raft.metrics().borrow_watched().current_leader;
     let running = world.running(leader?)?;
     let current = running.raft.ensure_linearizable(ReadPolicy::ReadIndex);

@@ -81,7 +81,8 @@ async fn boot(endpoint: NetworkEndpoint) -> io::Result<RunningNode> {
     if let Some(damaged) = damaged.first() {
         return Err(io::Error::other(format!("a published snapshot is incomplete: {}", damaged.error)));
     }
-    let (replica, snapshots) = (machine.replica(), machine.snapshots());
+    let replica = machine.replica();
+    let snapshots = machine.snapshots();
     let observed = ObservedStateMachine { machine, world: world.clone(), node, run };
     let config = Arc::new(config(&world)?);
     let raft = SimRaft::new(node, config, endpoint, store, observed).await.map_err(io::Error::other)?;

@@ -15,7 +15,8 @@ pub(super) type Replacement = SimJoinHandle<Option<()>>;
 /// Injects faults at random intervals for `length_ms`.
 pub(super) async fn run(world: &World, length_ms: u64) -> Option<Replacement> {
     let mut replacement = None;
-    let (mean_ms, mut left_ms) = (world.with_rng(|rng| rng.between(150, 900)), length_ms);
+    let mean_ms = world.with_rng(|rng| rng.between(150, 900));
+    let mut left_ms = length_ms;
     let is_fault_free = world.with_rng(|rng| rng.chance(1, 10));
     world.with(|world| {
         world.network.loss_percent = world.rng.pick(&[0, 0, 1, 3, 8]);

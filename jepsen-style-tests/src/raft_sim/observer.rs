@@ -121,7 +121,8 @@ impl RaftStateMachine<SimTypes> for ObservedStateMachine {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             self.ensure_running()?;
-            let (at, checksum) = (entry.log_id, entry_checksum(entry.log_id, &entry.payload));
+            let at = entry.log_id;
+            let checksum = entry_checksum(entry.log_id, &entry.payload);
             self.world.check(self.world.with(|world| world.observer.check_entry(at.index, checksum)));
             let one = stream::iter([Ok((entry, responder))]);
             RaftStateMachine::<SimTypes>::apply(&mut self.machine, one).await?;

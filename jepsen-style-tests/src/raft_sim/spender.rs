@@ -69,7 +69,9 @@ impl Spender {
             return unexpected(&world, &applied);
         };
         let session = *session;
-        let (leases, row, now) = (BTreeMap::new(), Row::default(), Timestamp(0));
+        let leases = BTreeMap::new();
+        let row = Row::default();
+        let now = Timestamp(0);
         Some(Self { world, name, session, sequence: 0, leases, row, now })
     }
 
@@ -183,7 +185,8 @@ impl LocalLease {
             Keep::Open if self.lease.recalled => self.returned += remaining / 2,
             Keep::Open => {}
         }
-        let (settled, returned) = (self.settled, self.returned);
+        let settled = self.settled;
+        let returned = self.returned;
         Item { settled, returned, keep, ..item(Target::Lease(self.lease.lease), want) }
     }
 }

@@ -64,7 +64,9 @@ async fn start(mut options: Options) -> Result<u8, String> {
         return single::run_outer(&options, &options.plan(first, &available), &out).await;
     }
     let mut signals = Signals::new()?;
-    let (options, out, available) = (&options, &out, &available);
+    let options = &options;
+    let out = &out;
+    let available = &available;
     let runs = stream::iter(first..last)
         .map(|seed| run(options, seed, available, out))
         .buffer_unordered(options.parallel_runs);
@@ -81,7 +83,8 @@ async fn start(mut options: Options) -> Result<u8, String> {
 
 /// Runs one seed in its own directory. If it passes, only the report and the console output are kept.
 async fn run(options: &Options, seed: u64, available: &[FaultKind], out: &Path) -> Option<i32> {
-    let (folder, output_path) = (out.join(format!("seed-{seed}")), out.join(format!("seed-{seed}.txt")));
+    let folder = out.join(format!("seed-{seed}"));
+    let output_path = out.join(format!("seed-{seed}.txt"));
     let args = options.to_args(&options.plan(seed, available));
     let log = File::create(&output_path).ok()?;
     let mut command = Command::new(std::env::current_exe().ok()?);

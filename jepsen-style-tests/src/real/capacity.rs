@@ -100,7 +100,9 @@ async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> 
         totals_at(WARM_UP_MS + MEASURED_MS),
         inject(scenario.fault, &fleet, start),
     );
-    let (before, after, ()) = (before?, after?, fault?);
+    let before = before?;
+    let after = after?;
+    let () = fault?;
     let [requests, tokens, output, refused] = std::array::from_fn(|index| after[index] - before[index]);
     let mut teams = vec![TeamOutcome::default(); scenario.teams.len()];
     let is_measured = |ms| (WARM_UP_MS..WARM_UP_MS + MEASURED_MS).contains(&ms);
@@ -142,7 +144,9 @@ async fn inject(fault: Option<Fault>, fleet: &Fleet, start: Instant) -> Result<(
 
 /// Sends at the scenario's rates, without waiting for responses.
 async fn send_all(scenario: &Scenario, start: Instant) -> Vec<Ended> {
-    let (rates, mut rng, mut requests) = (scenario.rates(), Rng::new(scenario.seed, 6), JoinSet::new());
+    let rates = scenario.rates();
+    let mut rng = Rng::new(scenario.seed, 6);
+    let mut requests = JoinSet::new();
     for now_ms in (0..(WARM_UP_MS + MEASURED_MS) / STEP_MS).map(|step| step * STEP_MS) {
         sleep_until(start + Duration::from_millis(now_ms)).await;
         for (index, per_hour) in rates.iter().enumerate() {

@@ -54,7 +54,8 @@ pub(super) struct RequestSpec<'a> {
 impl<'a> RequestSpec<'a> {
     /// A GET request for the admin API.
     pub(super) fn admin(path: &'a str) -> Self {
-        let (token, content_type) = (ADMIN_TOKEN, "application/yaml");
+        let token = ADMIN_TOKEN;
+        let content_type = "application/yaml";
         Self {
             method: "GET",
             path,

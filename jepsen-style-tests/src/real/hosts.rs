@@ -184,8 +184,8 @@ impl Testbed {
     pub(super) async fn nodes_without_group(&self) -> Vec<usize> {
         let mut missing = Vec::new();
         for index in regions::group_members(self.nodes, self.distance_ms) {
-            let (status, all) =
-                (admin_json(index, "/v1/status").await, admin_json(index, "/v1/regions").await);
+            let status = admin_json(index, "/v1/status").await;
+            let all = admin_json(index, "/v1/regions").await;
             let name = regions::NAMES[index % regions::NAMES.len()];
             let is_open = elements(&all).any(|region| region["name"] == name && region["quota"] == "open");
             if !is_open || status["cluster"]["wallet"]["from"] != "region" {

@@ -77,7 +77,8 @@ pub(super) enum Endpoints {
 
 /// Whether an Ethernet frame stays within one region. Nodes are assigned to three regions round-robin.
 pub(super) fn is_within_a_region(frame: &[u8], endpoints: Endpoints) -> bool {
-    let (to, from) = (frame[5], frame[11]);
+    let to = frame[5];
+    let from = frame[11];
     if to.max(from) < Host::Provider.number() { to % 3 == from % 3 } else { endpoints == Endpoints::Local }
 }
 
@@ -95,7 +96,8 @@ impl Network {
         ip(&["-n", &switch, "link", "add", SWITCH, "type", "bridge"])?;
         ip(&["-n", &switch, "link", "set", SWITCH, "up"])?;
         for host in network.hosts() {
-            let (name, peer) = (network.host_namespace(host), host.name());
+            let name = network.host_namespace(host);
+            let peer = host.name();
             ip(&["netns", "add", &name])?;
             let mac = host.mac_address();
             let veth = ["-n", &name, "link", "add", "eth0", "address", &mac, "type", "veth"];
@@ -147,7 +149,8 @@ impl Network {
     }
 
     fn set_neighbor(&self, from: usize, to: usize, mac: &str) -> Result<(), String> {
-        let (name, address) = (self.host_namespace(Host::Node(from)), Host::Node(to).address().to_string());
+        let name = self.host_namespace(Host::Node(from));
+        let address = Host::Node(to).address().to_string();
         let entry = ["neigh", "replace", &address, "lladdr", mac, "dev", "eth0", "nud", "permanent"];
         ip(&[["-n", &name].as_slice(), &entry].concat())
     }

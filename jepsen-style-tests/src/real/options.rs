@@ -56,7 +56,10 @@ impl Options {
                 "--together" => options.max_concurrent = Some(parse_number(value()?, 1, 5)?),
                 "--faults" => options.faults = Some(parse_kinds(value()?)?),
                 "--distance" => options.distance_ms = parse_number(value()?, 0, 300)?,
-                "--idle" => (options.is_idle, options.faults) = (true, Some(Vec::new())),
+                "--idle" => {
+                    options.is_idle = true;
+                    options.faults = Some(Vec::new());
+                }
                 "--binary" => options.binary = Some(value()?.into()),
                 "--older" => options.older = Some(value()?.into()),
                 "--planted" => options.planted = Some(value()?.clone()),

@@ -37,7 +37,8 @@ pub(super) async fn run(nodes: usize, endpoints: Endpoints) -> Result<(), String
     for index in 0..nodes {
         let link = SharedLink::new(Mutex::new(PERFECT_LINK));
         let [near, away] = taps(index);
-        let (near, away) = (Arc::new(open(&near)?), Arc::new(open(&away)?));
+        let near = Arc::new(open(&near)?);
+        let away = Arc::new(open(&away)?);
         let rng = |direction| Rng::new(index as u64, direction);
         tokio::spawn(forward(Arc::clone(&near), Arc::clone(&away), Arc::clone(&link), endpoints, rng(0)));
         tokio::spawn(forward(away, near, Arc::clone(&link), endpoints, rng(1)));

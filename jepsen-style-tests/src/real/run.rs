@@ -42,8 +42,10 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     let began_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
     println!("{} nodes are ready; sending requests for {} s", testbed.nodes, plan.seconds);
 
-    let (mut chats, mut probes, mut leaders, mut reads) =
-        (JoinSet::new(), JoinSet::new(), JoinSet::new(), JoinSet::new());
+    let mut chats = JoinSet::new();
+    let mut probes = JoinSet::new();
+    let mut leaders = JoinSet::new();
+    let mut reads = JoinSet::new();
     for (number, client) in (0..).zip(Client::all(testbed.nodes)) {
         chats.spawn(client.chat(busy, number));
     }

@@ -33,12 +33,14 @@ impl World {
                 for node in
                     self.nodes.iter_mut().filter(|node| node.region == region && node.life == Life::Down)
                 {
-                    (node.life, node.is_leaving) = (Life::Running, false);
+                    node.life = Life::Running;
+                    node.is_leaving = false;
                 }
             }
             Fault::Leave(region) => {
                 if let Some(node) = running(region).pop() {
-                    (self.nodes[node].life, self.nodes[node].is_leaving) = (stopping, true);
+                    self.nodes[node].life = stopping;
+                    self.nodes[node].is_leaving = true;
                 }
             }
             Fault::Join(region) => self.nodes.push(Node::new(region)),
@@ -48,7 +50,10 @@ impl World {
                 }
             }
             Fault::FixClocks => {
-                self.nodes.iter_mut().for_each(|node| (node.wall_ahead_ms, node.cluster_ahead_ms) = (0, 0));
+                self.nodes.iter_mut().for_each(|node| {
+                    node.wall_ahead_ms = 0;
+                    node.cluster_ahead_ms = 0;
+                });
             }
             Fault::ToggleGroups => self.plan.has_groups = !self.plan.has_groups,
             Fault::LowerLimit => self.limit = (self.plan.limit / 5).max(1),
@@ -75,7 +80,8 @@ impl World {
 
     fn boot_ahead(&mut self, index: usize, ahead_ms: u64) {
         self.crash(index);
-        let (now, region) = (self.true_time(), self.nodes[index].region);
+        let now = self.true_time();
+        let region = self.nodes[index].region;
         let reading = |node: &Node| Reading {
             wall: now.plus(node.wall_ahead_ms),
             cluster: now.plus(node.cluster_ahead_ms),
@@ -91,6 +97,8 @@ impl World {
         // Without a peer the node has no quorum either, and it compares clocks again before it gets one.
         let cluster_ahead_ms = if peers.is_empty() { 0 } else { own.cluster.since(now) };
         let node = &mut self.nodes[index];
-        (node.life, node.wall_ahead_ms, node.cluster_ahead_ms) = (Life::Running, ahead_ms, cluster_ahead_ms);
+        node.life = Life::Running;
+        node.wall_ahead_ms = ahead_ms;
+        node.cluster_ahead_ms = cluster_ahead_ms;
     }
 }

@@ -49,7 +49,8 @@ impl World {
         }
         let voters = &self.ledgers.get(&id)?.voters;
         let mut running = voters.iter().map(|voter| &self.nodes[*voter]).filter(|voter| voter.is_up());
-        let (leader, _second) = (running.next()?, running.next()?);
+        let leader = running.next()?;
+        let _second = running.next()?;
         Some(self.true_time().plus(leader.cluster_ahead_ms))
     }
 
@@ -130,15 +131,18 @@ impl World {
         for id in self.groups() {
             let Some(at) = self.leader_time(id) else { continue };
             let Replica { ledger, region, voters, sent_report, sent_notices } = &self.ledgers[&id];
-            let (borrower, region, now_ms) =
-                (ledger.borrower().expect("a group is a borrower"), *region, self.now_ms);
-            let (applied, is_due) = (borrower.notices_applied, borrower.is_due(at.max(ledger.now())));
+            let borrower = ledger.borrower().expect("a group is a borrower");
+            let region = *region;
+            let now_ms = self.now_ms;
+            let applied = borrower.notices_applied;
+            let is_due = borrower.is_due(at.max(ledger.now()));
             let is_new =
                 |report: &&Report| sent_report.0 < report.sequence || now_ms >= sent_report.1 + RESEND_MS;
             let mut commands = Vec::new();
             if let Some(report) = borrower.report.as_ref().filter(is_new) {
                 let voters: Vec<_> = voters.iter().map(|voter| NodeId(*voter as u64)).collect();
-                let (by, sessions) = (voters[0], ledger.last_sequences());
+                let by = voters[0];
+                let sessions = ledger.last_sequences();
                 commands.push(RegionCommand::Report { group: id, voters, report: report.clone() });
                 if borrower.has_closed() && self.version == Version::Current {
                     commands.push(RegionCommand::ListSessions { group: id, by, sessions });
@@ -209,7 +213,8 @@ impl World {
         let is_forgotten = |node: NodeId| {
             (0..).zip(&self.nodes).any(|(id, own)| id == node.0 && own.life == Life::Forgotten)
         };
-        let (forgotten, is_ahead) = (ledger.nodes_to_forget(is_forgotten), ledger.is_ahead_of(at));
+        let forgotten = ledger.nodes_to_forget(is_forgotten);
+        let is_ahead = ledger.is_ahead_of(at);
         let gone = voters.iter().position(|voter| self.nodes[*voter].life != Life::Running);
         let spare = self.running_in(region).find(|node| !voters.contains(node));
         if let Some((gone, spare)) = gone.zip(spare) {

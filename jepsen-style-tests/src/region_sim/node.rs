@@ -106,8 +106,11 @@ impl World {
             self.sync(index);
             self.stop_if_due(index)?;
         }
-        let (now, now_ms, node) = (self.node_time(), self.now_ms, &mut self.nodes[index]);
-        let (region, mut batches) = (node.region, Vec::new());
+        let now = self.node_time();
+        let now_ms = self.now_ms;
+        let node = &mut self.nodes[index];
+        let region = node.region;
+        let mut batches = Vec::new();
         for (id, purse) in &mut node.purses {
             self.requests.woken.extend(purse.wallet.tick(now).into_iter().map(|result| (index, *id, result)));
             if let Some(batch) = purse.wallet.poll(now) {
@@ -148,7 +151,8 @@ impl World {
 
     /// Follows the global state, and opens and closes wallets accordingly.
     fn sync(&mut self, index: usize) {
-        let (region, now) = (self.nodes[index].region, self.node_time());
+        let region = self.nodes[index].region;
+        let now = self.node_time();
         if !self.is_cut[region] {
             let budget = self.global().budget("budget").filter(|(_, budget)| !budget.is_retired());
             let mut budget = budget.map(|(id, budget)| (id, budget.clone()));
@@ -158,7 +162,8 @@ impl World {
             }
             let mut groups = self.global().groups().iter().filter(|(_, group)| group.phase == Phase::Open);
             let group = groups.find(|(id, _)| self.ledgers[id].region == region).map(|(id, _)| *id);
-            (self.nodes[index].budget, self.nodes[index].group) = (budget, group);
+            self.nodes[index].budget = budget;
+            self.nodes[index].group = group;
             self.nodes[index].is_bypassing =
                 self.bucket().is_some_and(|name| self.global().bypasses_groups(&name));
         }
@@ -219,7 +224,9 @@ impl World {
     fn stop_if_due(&mut self, index: usize) -> Result<(), Violation> {
         let node = &self.nodes[index];
         let Life::Stopping { since_ms } = node.life else { return Ok(()) };
-        let (region, is_leaving, mut must_wait) = (node.region, node.is_leaving, !node.purses.is_empty());
+        let region = node.region;
+        let is_leaving = node.is_leaving;
+        let mut must_wait = !node.purses.is_empty();
         if let Some((&id, replica)) = self.ledgers.iter().find(|(_, replica)| replica.voters.contains(&index))
         {
             let voters: Vec<_> = replica.voters.iter().map(|voter| NodeId(*voter as u64)).collect();

@@ -172,7 +172,8 @@ impl Plan {
 fn draw_faults(rng: &mut Rng) -> Vec<(u64, Fault)> {
     let mut faults = Vec::new();
     for _ in 0..rng.between(1, 5) {
-        let (at_ms, region) = (rng.between(FAULTS_MS.0, FAULTS_MS.1), 1 + rng.index(REGIONS - 1));
+        let at_ms = rng.between(FAULTS_MS.0, FAULTS_MS.1);
+        let region = 1 + rng.index(REGIONS - 1);
         let (fault, repair) = match rng.below(16) {
             0..4 => (Fault::Partition(region), Some(Fault::Heal(region))),
             4 => (Fault::Crash(region), Some(Fault::Start(region))),

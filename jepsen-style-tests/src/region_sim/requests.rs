@@ -110,7 +110,8 @@ impl World {
     }
 
     fn admit(&mut self, request: Request) -> Result<(), Violation> {
-        let (node, now) = (&self.nodes[request.node], self.node_time());
+        let node = &self.nodes[request.node];
+        let now = self.node_time();
         let ledger = node.paying_ledger(self.now_ms);
         let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&ledger)) else {
             return Ok(());
@@ -135,7 +136,8 @@ impl World {
         ledger: SessionId,
         result: Result<WalletReservation, Refused>,
     ) -> Result<(), Violation> {
-        let (node, now_ms) = (&self.nodes[request.node], self.now_ms);
+        let node = &self.nodes[request.node];
+        let now_ms = self.now_ms;
         let mut reservation = match result {
             Ok(reservation) => reservation,
             Err(Refused { reason, .. }) => {

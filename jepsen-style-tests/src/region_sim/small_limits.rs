@@ -16,7 +16,9 @@ pub fn print() {
     println!("| Arrivals | Limit per second | Refused | Median wait | Max wait |\n{}|", "| --- ".repeat(5));
     for (is_random, percent) in LOADS {
         for limit in LIMITS_PER_S {
-            let (mut refused_per_mille, mut median_ms, mut max_ms) = (0, 0, 0);
+            let mut refused_per_mille = 0;
+            let mut median_ms = 0;
+            let mut max_ms = 0;
             for mut plan in plans(limit) {
                 plan.traffic.is_random = is_random;
                 plan.traffic.interval_us = 100_000_000 / (percent * limit);

@@ -53,7 +53,9 @@ pub(super) struct Truth {
 impl World {
     /// "Never overspent", and "current window": a request is paid from the window in which it is admitted.
     pub(super) fn check_admission(&mut self, request: Request, window: Span) -> Result<(), Violation> {
-        let (now, now_ms, limit) = (self.true_time(), self.now_ms, self.plan.limit);
+        let now = self.true_time();
+        let now_ms = self.now_ms;
+        let limit = self.plan.limit;
         self.truth.outcome.admitted.push((request.arrived_ms, now_ms - request.arrived_ms));
         let spent = self.truth.spent.entry(window.start).or_default();
         spent[self.nodes[request.node].region] += 1;
@@ -90,7 +92,8 @@ impl World {
     }
 
     fn has_room(&self, request: Request) -> bool {
-        let (traffic, region) = (&self.plan.traffic, self.nodes[request.node].region);
+        let traffic = &self.plan.traffic;
+        let region = self.nodes[request.node].region;
         let silent = self.global().groups().iter().filter(|(id, _)| !self.global().is_active(**id));
         let advanced: Amount =
             silent.clone().flat_map(|(_, group)| group.advances()).map(|(_, amount)| amount).sum();
@@ -207,8 +210,8 @@ impl World {
             return Err(self.violation("groups finish closing", format_args!("{id:?} is still closing")));
         }
         let rows = global.rows().entries(&mut Cursor::default(), usize::MAX);
-        let (recorded, reported) =
-            (rows.iter().map(|entry| entry.row.requests).sum::<u64>(), self.truth.reported);
+        let recorded = rows.iter().map(|entry| entry.row.requests).sum::<u64>();
+        let reported = self.truth.reported;
         if recorded > reported || recorded < reported && self.ledgers.keys().all(|id| has_quorum(*id)) {
             return Err(self.violation(
                 "rows are complete",

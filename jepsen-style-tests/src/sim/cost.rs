@@ -12,13 +12,15 @@ pub(super) const EXPRESSION: &str = "input + 4 * output";
 pub(super) fn usage(tokens: u64) -> Usage {
     let input = tokens / 3;
     let output = tokens - input;
-    let (cached_input, reasoning) = (input / 2, output / 4);
+    let cached_input = input / 2;
+    let reasoning = output / 4;
     Usage { input, cached_input, cache_creation_input: 0, output, reasoning, total: tokens }
 }
 
 /// The additional usage when a request grows from `from` to `to` tokens.
 pub(super) fn usage_between(from: u64, to: u64) -> Usage {
-    let (before, after) = (usage(from), usage(to));
+    let before = usage(from);
+    let after = usage(to);
     Usage {
         input: after.input - before.input,
         cached_input: after.cached_input - before.cached_input,

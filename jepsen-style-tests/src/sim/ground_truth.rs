@@ -277,7 +277,8 @@ impl GroundTruth {
             }
         };
         for request in self.requests.iter_mut().filter(|request| request.session == old) {
-            (request.session, request.reserved_at) = (new, 0);
+            request.session = new;
+            request.reserved_at = 0;
             request.ended_at = request.ended_at.map(|_| 0);
             request.extensions.iter_mut().for_each(|(at, _)| *at = 0);
             request.unspent.iter_mut().for_each(|(source, _)| moved(source));
@@ -290,7 +291,8 @@ impl GroundTruth {
     /// Records that a process died and its journal kept `kept` bytes. Open requests may count in full, and requests
     /// that ended in the lost part have an unknown outcome.
     pub fn truncate_journal(&mut self, session: SessionId, kept: usize) {
-        let (mut remainders, mut excesses) = (Vec::new(), Vec::new());
+        let mut remainders = Vec::new();
+        let mut excesses = Vec::new();
         for request in self.requests.iter_mut().filter(|request| request.session == session) {
             let reserved = request.reserved_at <= kept;
             let is_lost = match (request.ended_at, request.expected) {
@@ -383,10 +385,11 @@ impl GroundTruth {
                 forgotten: 0,
             });
             if now >= expiry.at {
-                (expiry.count, expiry.forgotten) = (expiry.count + 1, expiry.leased);
+                expiry.count = expiry.count + 1;
+                expiry.forgotten = expiry.leased;
             }
-            (expiry.at, expiry.leased) =
-                (now.plus(idle_ms), self.spent.get(bucket).map_or(0, |spent| spent.leased));
+            expiry.at = now.plus(idle_ms);
+            expiry.leased = self.spent.get(bucket).map_or(0, |spent| spent.leased);
         }
     }
 

@@ -25,7 +25,8 @@ impl World {
                 amount(&self.plan.config.budgets[number].unit, job.max_tokens),
             )
         };
-        let (parts, id) = (budgets.map(part).collect(), JobId(u128::from(self.queue.pushed()).to_le_bytes()));
+        let parts = budgets.map(part).collect();
+        let id = JobId(u128::from(self.queue.pushed()).to_le_bytes());
         let command = Command::Job(Box::new(JobCommand::Reserve { id, parts, task: String::new() }));
         self.truth.jobs.insert(id, (job, None));
         for delay_ms in PROPOSALS_MS {
@@ -40,8 +41,8 @@ impl World {
         let job = *job;
         *ends_at_ms = Some(self.now_ms + job.duration_ms);
         for part in &self.cluster.ledger.jobs().open[id].parts {
-            let (budget, bucket) =
-                (&self.truth.budgets[&part.bucket.budget], (part.bucket.clone(), part.start));
+            let budget = &self.truth.budgets[&part.bucket.budget];
+            let bucket = (part.bucket.clone(), part.start);
             let leased = amount(&budget.unit, job.actual);
             // A rolling bucket is not refunded what it has refilled.
             let unjournaled =
@@ -75,8 +76,8 @@ impl World {
                 .parts
                 .iter()
                 .map(|part| amount(&self.truth.budgets[&part.bucket.budget].unit, job.actual));
-            let (rows, receipt) =
-                (vec![(self.row_key(job.user), row(job.actual))], (String::new(), 3_600_000));
+            let rows = vec![(self.row_key(job.user), row(job.actual))];
+            let receipt = (String::new(), 3_600_000);
             (ends_at_ms? <= self.now_ms).then(|| JobCommand::Settle {
                 id: *id,
                 actual: actual.collect(),

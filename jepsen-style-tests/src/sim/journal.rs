@@ -74,7 +74,8 @@ impl Disk {
     /// Continues the journal in a new file. The old files are kept or deleted at random.
     pub fn rotate(&mut self, rng: &mut Rng) {
         let Some(ActiveJournal { session, state, .. }) = &self.current else { return };
-        let (session, state) = (*session, state.clone());
+        let session = *session;
+        let state = state.clone();
         let (writer, bytes) = self.checkpoint(&state);
         let files = self.files.entry(session).or_default();
         let base = files.last().map_or(0, |file| file.base + file.bytes.len());

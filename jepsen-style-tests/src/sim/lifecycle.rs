@@ -34,7 +34,8 @@ impl World {
     }
 
     pub(super) fn send_open(&mut self, node: usize) {
-        let (process, incarnation) = ((node, self.nodes[node].run), self.nodes[node].incarnation);
+        let process = (node, self.nodes[node].run);
+        let incarnation = self.nodes[node].incarnation;
         self.send(node, || Event::ToLeader(process, NodeMessage::Open(incarnation)));
     }
 
@@ -98,7 +99,8 @@ impl World {
         }
         let last = if host.send_count == 1 { LastBatch::Refused } else { LastBatch::Unknown };
         serving.lost = Some(last);
-        let (session, flight) = (serving.session, host.in_flight.take());
+        let session = serving.session;
+        let flight = host.in_flight.take();
         if let (LastBatch::Unknown, Some(batch)) = (last, flight) {
             self.truth.abandon_batch(batch);
         }
@@ -116,7 +118,9 @@ impl World {
         let opened = host.opened_record(session);
         host.disk.flush();
         host.disk.resume(opened, last);
-        (host.last_sequence, host.send_count, host.in_flight) = (0, 0, None);
+        host.last_sequence = 0;
+        host.send_count = 0;
+        host.in_flight = None;
         let now = host.clock(self.now_ms);
         let ProcessState::Serving(serving) = &mut host.process else { return };
         let old = std::mem::replace(&mut serving.session, session);

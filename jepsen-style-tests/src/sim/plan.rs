@@ -207,7 +207,8 @@ fn add_streams(rng: &mut Rng, actions: &mut [Action]) {
             && matches!(request.behavior, Behavior::Settles | Behavior::Extends)
             && rng.chance(1, 2)
         {
-            let (chunk_tokens, rate) = (rng.pick(&[1, 4, 12, 40]), rng.pick(&[20, 60, 100, 100, 1_000]));
+            let chunk_tokens = rng.pick(&[1, 4, 12, 40]);
+            let rate = rng.pick(&[20, 60, 100, 100, 1_000]);
             let output_limit = if rng.chance(1, 6) { OutputLimit::Ignored } else { OutputLimit::Unset };
             request.behavior = Behavior::Streams(StreamProfile {
                 chunk_tokens,
@@ -223,7 +224,8 @@ fn jobs(rng: &mut Rng, config: &SimConfig, load: &Load) -> Vec<Action> {
     let count = if rng.chance(1, 3) { rng.between(1, 30) } else { 0 };
     let job = |_| {
         let max_tokens = rng.between(20, 1_000);
-        let (actual, duration_ms) = (rng.between(1, max_tokens), rng.between(0, 30_000));
+        let actual = rng.between(1, max_tokens);
+        let duration_ms = rng.between(0, 30_000);
         let kind = ActionKind::Job(Job { user: load.user(rng), max_tokens, actual, duration_ms });
         Action { at_ms: rng.below(config.length_ms), kind }
     };
@@ -257,8 +259,8 @@ fn fault(rng: &mut Rng, config: &SimConfig, load: &Load) -> Action {
         11..15 => ActionKind::NewLeader(rng.between(50, 6_000), skew(rng)),
         15..17 => ActionKind::SetLimit(budget, rng.between(10, 300)),
         17 if rng.chance(1, 2) => {
-            let (recreate, omit): (RemoveBudget, RemoveBudget) =
-                (ActionKind::RecreateBudget, ActionKind::OmitBudget);
+            let recreate: RemoveBudget = ActionKind::RecreateBudget;
+            let omit: RemoveBudget = ActionKind::OmitBudget;
             let (action, gap_ms) = rng.pick(&[(recreate, 0), (omit, 400), (recreate, 500), (omit, 20_000)]);
             action(budget, gap_ms)
         }

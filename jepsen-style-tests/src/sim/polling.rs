@@ -24,7 +24,8 @@ impl World {
                 }
             }
             ProcessState::Closing(session) => {
-                let (session, process) = (*session, (node, self.nodes[node].run));
+                let session = *session;
+                let process = (node, self.nodes[node].run);
                 self.send(node, || Event::ToLeader(process, NodeMessage::Close(session)));
             }
             ProcessState::Serving(serving) => {

@@ -128,7 +128,8 @@ impl World {
             excess: Vec::new(),
         });
         self.next_request += 1;
-        let (number, process) = (self.next_request, (node, self.nodes[node].run));
+        let number = self.next_request;
+        let process = (node, self.nodes[node].run);
         self.log(|| {
             format!("node {node} sends request {number} of u{}, at most {bound} tokens", request.user)
         });

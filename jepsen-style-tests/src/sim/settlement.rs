@@ -46,7 +46,9 @@ impl World {
             |part: ReservedPart| (source_of(&part, session, &running.parts), part.leased + part.allowance);
         let rest = running.reservation.reserved_parts().map(unspent).collect();
         let sent = &mut self.truth.requests[running.sent];
-        (sent.ended_at, sent.expected, sent.unspent) = (Some(ended_at), ExpectedRecord::Nothing, rest);
+        sent.ended_at = Some(ended_at);
+        sent.expected = ExpectedRecord::Nothing;
+        sent.unspent = rest;
         sent.is_spent = true;
         running.reservation.release();
     }
@@ -82,7 +84,8 @@ impl World {
         if self.continues_immediately() {
             self.settle(node, number);
         } else {
-            let (at_ms, process) = (self.random_later_ms(), (node, self.nodes[node].run));
+            let at_ms = self.random_later_ms();
+            let process = (node, self.nodes[node].run);
             self.queue.push(at_ms, Event::Settle(process, number));
         }
     }
@@ -105,11 +108,13 @@ impl World {
         };
         let ended_at = host.disk.append(&record);
         let sent = &mut self.truth.requests[ending.sent];
-        (sent.ended_at, sent.expected) = (Some(ended_at), ExpectedRecord::Cost(ending.tokens));
+        sent.ended_at = Some(ended_at);
+        sent.expected = ExpectedRecord::Cost(ending.tokens);
         if self.continues_immediately() {
             self.record_row(node, number);
         } else {
-            let (at_ms, process) = (self.random_later_ms(), (node, self.nodes[node].run));
+            let at_ms = self.random_later_ms();
+            let process = (node, self.nodes[node].run);
             self.queue.push(at_ms, Event::RecordRow(process, number));
         }
     }

@@ -323,8 +323,9 @@ impl World {
     /// Sends a message, which may be lost, delayed or duplicated.
     pub fn send(&mut self, node: usize, mut event: impl FnMut() -> Event) {
         let config = &self.plan.config;
-        let (delay_ms, lost_per_mille, duplicated_per_mille) =
-            (config.delay_ms, config.lost_per_mille, config.duplicated_per_mille);
+        let delay_ms = config.delay_ms;
+        let lost_per_mille = config.lost_per_mille;
+        let duplicated_per_mille = config.duplicated_per_mille;
         if self.nodes[node].cut_off_until > self.now_ms
             || !self.healed && self.rng.chance(lost_per_mille, 1_000)
         {

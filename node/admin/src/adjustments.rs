@@ -95,7 +95,8 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
         let reason = format!("expected the content type {JSON}, got `{}`", body.media_type);
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
     }
-    let (member, is_top_up) = (&admin.gateway.member, uri.path() == GIVE_PATH);
+    let member = &admin.gateway.member;
+    let is_top_up = uri.path() == GIVE_PATH;
     let mut request: AdjustmentRequest = body.json().await?;
     let by = principal.audit_name(request.by.as_deref().unwrap_or(DEFAULT_OPERATOR));
     request.by = Some(by);
@@ -110,7 +111,8 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
     };
     catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
     wait_until_reconciled(&admin.gateway.config, member).await;
-    let (selection, config) = (Selection::new(&admin, &principal, Vec::new()), admin.gateway.config.latest());
+    let selection = Selection::new(&admin, &principal, Vec::new());
+    let config = admin.gateway.config.latest();
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     let entries = member.node.replica().with_state(|state| {
         entries(Adjuster { ledger: state.quota(), operator }, &request, &id, clock::stamp())

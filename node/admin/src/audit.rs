@@ -65,7 +65,8 @@ pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
     let history = &admin.gateway.history;
     let Some((resource, action)) = path.trim_start_matches("/v1/").rsplit_once('/') else { return };
     let detail = format!("on node {}", history.cluster.node().member().name);
-    let (action, resource) = (action.to_owned(), resource.to_owned());
+    let action = action.to_owned();
+    let resource = resource.to_owned();
     let change = AuditEntry { at: clock::stamp(), by, action, resource, detail };
     if history.is_detailed()
         && let Err(error) = history.cluster.record(Record::Audit(change))
@@ -97,7 +98,8 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> 
 /// Retains the records that match the query, and returns the query's limit.
 fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, ParamError> {
     let pairs = pairs(query);
-    let (now, mut limit) = (params::now(&pairs)?, DEFAULT_LIMIT);
+    let now = params::now(&pairs)?;
+    let mut limit = DEFAULT_LIMIT;
     for (name, value) in &pairs {
         let pattern = format!("*{}*", params::pattern(name, value)?.to_lowercase().replace([' ', '/'], "*"));
         match name.as_str() {

@@ -49,7 +49,8 @@ pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Bi
     let no_quorum =
         |error: String| ApiError::unavailable(format!("a backup needs the cluster's leader: {error}"));
     if cluster.with_state(State::keeps_history) {
-        let (action, resource) = ("backup".to_owned(), "cluster".to_owned());
+        let action = "backup".to_owned();
+        let resource = "cluster".to_owned();
         let detail = format!("on node {}", node.member().name);
         let entry = AuditEntry { at: clock::stamp(), by: operator, action, resource, detail };
         cluster.record(Record::Audit(entry)).map_err(no_quorum)?;

@@ -48,8 +48,9 @@ pub(super) fn of(admin: &Admin, edits: &Edits) -> Vec<BudgetEffect> {
     if changed.is_empty() || changed.len() > MAX_BUDGETS {
         return Vec::new();
     }
-    let (cluster, config, mut used) =
-        (&admin.gateway.history.cluster, admin.gateway.config.latest(), Vec::new());
+    let cluster = &admin.gateway.history.cluster;
+    let config = admin.gateway.config.latest();
+    let mut used = Vec::new();
     survey::for_each(cluster, |usage| {
         used.extend(changed.iter().any(|new| new.budget.name == usage.budget.name).then_some(usage));
     });

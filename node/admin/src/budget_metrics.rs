@@ -43,8 +43,8 @@ pub(crate) fn render(
         }
     }
     for check in checks.all() {
-        let (account, comparison) =
-            ([Label::new("account", check.report.account.clone())], check.report.comparison.as_ref());
+        let account = [Label::new("account", check.report.account.clone())];
+        let comparison = check.report.comparison.as_ref();
         set(RECONCILIATION_SUCCESS, &account, f64::from(u8::from(comparison.is_some())));
         if let Some(amounts) = comparison.map(|comparison| comparison.amounts) {
             set(RECONCILIATION_BILLED, &account, amounts.provider_nano_usd as f64 / 1e9);
@@ -57,7 +57,8 @@ pub(crate) fn render(
             }
         }
     }
-    let (archive, setup) = (archiver.archive(), &archiver.setup);
+    let archive = archiver.archive();
+    let setup = &archiver.setup;
     let (rows, waiting) =
         cluster.with_state(|state| (state.quota().rows().count(), state.history().warnings.pending.len()));
     let missing =

@@ -41,9 +41,11 @@ struct Queue {
 
 /// Handles `/v1/capacities`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<QueueList> {
-    let (gateway, config) = (&admin.gateway, admin.gateway.config.latest());
+    let gateway = &admin.gateway;
+    let config = admin.gateway.config.latest();
     let asked = gateway.member.node.inquiry().clone().query_all(PeerRequest::Queues.encode(), PEER_TIMEOUT);
-    let (mut states, mut unanswered) = (overview::of(&gateway.queues), Vec::new());
+    let mut states = overview::of(&gateway.queues);
+    let mut unanswered = Vec::new();
     for result in gateway.member.runtime().spawn(asked).await.unwrap_or_default() {
         let parsed = result.response.map_err(|error| error.to_string()).and_then(|bytes| {
             serde_json::from_slice::<Vec<QueueState>>(&bytes)

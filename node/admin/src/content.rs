@@ -51,8 +51,8 @@ pub(super) async fn read(Call { admin, principal, operator, uri, path, .. }: Cal
         ));
     }
     let skip = params::only(uri.query(), "skip", params::count).map_err(ApiError::bad_request)?.unwrap_or(0);
-    let (history, id) =
-        (&admin.gateway.history, params::pattern("id", path[0].trim()).map_err(ApiError::bad_request)?);
+    let history = &admin.gateway.history;
+    let id = params::pattern("id", path[0].trim()).map_err(ApiError::bad_request)?;
     let (fetched, unanswered) = fetch(history, &id)?;
     let cipher = history.content.cipher();
     let mut all: Vec<_> =
@@ -82,7 +82,9 @@ pub(super) async fn read(Call { admin, principal, operator, uri, path, .. }: Cal
     };
     history.cluster.record(Record::Audit(audit)).map_err(unaudited)?;
     all.sort_by_key(|(header, _)| header.time_ms);
-    let (count, mut entries, mut bytes) = (all.len(), Vec::new(), 0);
+    let count = all.len();
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     for (header, entry) in all.into_iter().skip(skip).take(PAGE.0) {
         let body =
             cipher.body(entry).ok_or_else(|| ApiError::unavailable("the stored content is damaged"))?;
@@ -102,7 +104,8 @@ fn fetch(history: &History, id: &str) -> Result<(Vec<u8>, Vec<String>), ApiError
     if !local.is_empty() {
         return Ok((local, Vec::new()));
     }
-    let (cluster, mut unanswered) = (&history.cluster, Vec::new());
+    let cluster = &history.cluster;
+    let mut unanswered = Vec::new();
     let others = cluster.broadcast::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
     for PeerResponse { node, name, response } in others.map_err(ApiError::unavailable)? {
         if response.flatten().map_err(|why| unanswered.push(format!("node {name} did not respond: {why}")))

@@ -142,7 +142,8 @@ enum CallerError {
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
     let request: ExplainRequest = body.json().await?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
-    let (gateway, config) = (&admin.gateway, admin.gateway.config.latest());
+    let gateway = &admin.gateway;
+    let config = admin.gateway.config.latest();
     let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
     let named = match named_caller(&config.snapshot.quota.consumers, &request) {
         Ok(named) => named,
@@ -159,7 +160,8 @@ pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explan
     explanation.backends = backends(gateway, &config.snapshot, &sample, &run);
     if let Some(refusal) = run.refusal() {
         explanation.refused = Some(describe(refusal));
-        (explanation.status, explanation.reason) = (Some(refusal.status().as_u16()), Some(refusal.name()));
+        explanation.status = Some(refusal.status().as_u16());
+        explanation.reason = Some(refusal.name());
     }
     Ok(Json(explanation))
 }
@@ -288,10 +290,14 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
 fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
     let standing = quota::standing_of_key(&gateway.member, configured, key)?;
     gateway.history.cluster.with_state(|state| {
-        let (ledger, now) = (state.quota(), clock::stamp().max(state.quota().now()));
+        let ledger = state.quota();
+        let now = clock::stamp().max(state.quota().now());
         let (id, budget) = ledger.budget(&configured.budget.name)?;
-        let (name, window) = (BucketName { budget: id, key: Key(key.into()) }, budget.window.span_at(now)?);
-        let (budget, spent, allowed) = (Arc::new(budget.clone()), standing.spent, standing.limit);
+        let name = BucketName { budget: id, key: Key(key.into()) };
+        let window = budget.window.span_at(now)?;
+        let budget = Arc::new(budget.clone());
+        let spent = standing.spent;
+        let allowed = standing.limit;
         Some(BucketUsage { budget, bucket: (window.end, name), window, spent, allowed })
     })
 }

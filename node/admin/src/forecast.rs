@@ -71,7 +71,8 @@ pub(super) fn parameters() -> Vec<Parameter> {
 
 /// Handles `/v1/budgets/forecast`.
 pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<Forecast> {
-    let (cluster, listing) = (&admin.gateway.history.cluster, Listing::parse(uri.query(), DEFAULT_LIMIT)?);
+    let cluster = &admin.gateway.history.cluster;
+    let listing = Listing::parse(uri.query(), DEFAULT_LIMIT)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
     let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {

@@ -66,7 +66,8 @@ struct Found {
 pub struct NoGuardrail(String);
 
 pub(super) async fn test(Call { admin, body, .. }: Call) -> JsonResult<TestReport> {
-    let (request, config) = (body.json().await?, admin.gateway.config.latest());
+    let request = body.json().await?;
+    let config = admin.gateway.config.latest();
     let report = run(&config.snapshot, &request, Some((&admin.gateway, &config))).await;
     report.map(Json).map_err(|error| ApiError::bad_request(error.to_string()))
 }
@@ -77,7 +78,8 @@ pub async fn run(
     TestRequest { text, guardrail, response }: &TestRequest,
     node: Option<(&Arc<Gateway>, &Arc<ActiveConfig>)>,
 ) -> Result<TestReport, NoGuardrail> {
-    let (pattern, mut guardrails) = (guardrail.as_deref().unwrap_or("*"), Vec::new());
+    let pattern = guardrail.as_deref().unwrap_or("*");
+    let mut guardrails = Vec::new();
     let phase = if *response { Phase::Response } else { Phase::Request };
     let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
     for guardrail in snapshot.quota.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
@@ -105,12 +107,15 @@ fn describe(
         .iter()
         .filter(|one| !is_located(&one.rule))
         .map(|one| format!("{}: {}", one.rule, one.result));
-    let (notes, mut line, mut counted) = (notes.collect(), 1, 0);
+    let notes = notes.collect();
+    let mut line = 1;
+    let mut counted = 0;
     let findings = findings.into_iter().map(|(rule, finding)| {
         line += text[std::mem::replace(&mut counted, finding.range.start)..finding.range.start]
             .matches('\n')
             .count();
-        let (action, label) = (format!("{:?}", rule.action), finding.label.into());
+        let action = format!("{:?}", rule.action);
+        let label = finding.label.into();
         Found { rule: rule.name.to_string(), action, label, line, text: text[finding.range].to_owned() }
     });
     GuardrailReport {

@@ -93,7 +93,8 @@ pub(super) fn search_scope(
     principal: &Principal,
     search: &Search,
 ) -> Result<SearchResult, ApiError> {
-    let (history, mut search) = (&admin.gateway.history, search.clone());
+    let history = &admin.gateway.history;
+    let mut search = search.clone();
     search.filters.extend(principal.scope().map(|Filter { field, pattern }| (field.to_string(), pattern)));
     if search.filters.iter().all(|(field, _)| field != USER) {
         return search_cluster(history, &search);
@@ -158,7 +159,8 @@ impl SearchResult {
 
 fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
     let pairs = pairs(query);
-    let (now, mut search) = (params::now(&pairs)?, Search::default());
+    let now = params::now(&pairs)?;
+    let mut search = Search::default();
     for (name, value) in &pairs {
         match name.as_str() {
             "since" => search.since_ms = parse_time_ms(name, value, &now)?,

@@ -55,7 +55,8 @@ pub(super) async fn difference(Call { admin, path, .. }: Call) -> JsonResult<Pro
 
 pub(super) async fn promote(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
     let view = current_view(&admin).await?;
-    let (promotion, mut registry) = (preview(&admin, &view, &path[0]).await?, view.registry.clone());
+    let promotion = preview(&admin, &view, &path[0]).await?;
+    let mut registry = view.registry.clone();
     registry.promote(find(&view.registry, &path[0])?.0);
     write(&admin, view, registry).await?;
     Ok(Json(Promotion { promoted: true, ..promotion }))
@@ -63,7 +64,8 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> JsonResult<Promot
 
 /// Returns the remaining clusters.
 pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
-    let (view, name) = (current_view(&admin).await?, &path[0]);
+    let view = current_view(&admin).await?;
+    let name = &path[0];
     let (number, cluster) = find(&view.registry, name)?;
     if number == view.registry.config {
         return Err(ApiError::conflict(format!("{name} is the config cluster: promote another one first")));
@@ -137,7 +139,8 @@ async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotio
 }
 
 async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Difference, CompareError> {
-    let (member, watcher) = (&admin.gateway.member, cluster.watcher.ok_or(CompareError::NoWatcher)?);
+    let member = &admin.gateway.member;
+    let watcher = cluster.watcher.ok_or(CompareError::NoWatcher)?;
     if watcher == member.node.id() {
         let requests = admin.differences.clone();
         let task = member.runtime().spawn_blocking(move || requests.request());
@@ -145,7 +148,8 @@ async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Diffe
     }
     let address =
         member.node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
-    let (inquiry, target) = (member.node.inquiry().clone(), (watcher, address.unwrap_or_default()));
+    let inquiry = member.node.inquiry().clone();
+    let target = (watcher, address.unwrap_or_default());
     let query = async move {
         inquiry.query(target, PeerRequest::KubernetesDifference.encode(), DIFFERENCE_TIMEOUT).await
     };

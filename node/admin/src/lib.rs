@@ -135,9 +135,11 @@ pub fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), Unp
 /// Serves until the process exits. Blocks, so it needs a dedicated thread.
 pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (prometheus, port) = (admin.prometheus.clone(), admin.port.clone());
+    let prometheus = admin.prometheus.clone();
+    let port = admin.port.clone();
     let admin = Arc::new(admin);
-    let (router, handle) = (router::new(Arc::clone(&admin)), runtime.handle().clone());
+    let router = router::new(Arc::clone(&admin));
+    let handle = runtime.handle().clone();
     std::thread::Builder::new()
         .name("revocations".to_owned())
         .spawn(move || revocation::reconcile::run(&admin, &handle))?;
@@ -155,7 +157,8 @@ pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<(
                     continue;
                 }
             };
-            let (router, port) = (router.clone(), port.clone());
+            let router = router.clone();
+            let port = port.clone();
             tokio::spawn(async move {
                 let Some((stream, link)) = port.accept(stream).await else { return };
                 let service = service_fn(move |request| {

@@ -116,7 +116,8 @@ fn with_silent_nodes(ledger: &Ledger, nodes: &Nodes<'_>) -> Vec<MissingRegion> {
 
 impl MissingRegion {
     fn new(region: &str, reason: &'static str, since: Timestamp, cause: &str) -> Self {
-        let (name, time) = (describe_region(region), format_time(since.0));
+        let name = describe_region(region);
+        let time = format_time(since.0);
         let message = format!("usage in {name} may be missing since {time}: {cause}");
         Self { region: region.to_owned(), reason, since_ms: since.0, message }
     }

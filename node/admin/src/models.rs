@@ -101,7 +101,8 @@ pub(super) async fn list(request: Call) -> JsonResult<ModelList> {
     let sees_all = request.principal.scope().is_none() && !request.headers.contains_key(KEY_HEADER);
     let is_url_configured = request.admin.client_port.url.is_some();
     let list = on_worker(&request, async move {
-        let (needs_key, listed) = (anonymous.models().await.is_err(), call.models().await);
+        let needs_key = anonymous.models().await.is_err();
+        let listed = call.models().await;
         let refused = listed.as_ref().err().map(ToString::to_string);
         let listed = listed.unwrap_or_else(|_| if sees_all { all_models(&call) } else { Vec::new() });
         let models = listed.into_iter().map(|listed| model(&call, listed)).collect();
@@ -113,7 +114,8 @@ pub(super) async fn list(request: Call) -> JsonResult<ModelList> {
 /// Handles `/v1/models/try`.
 pub(super) async fn trial(mut request: Call) -> JsonResult<Trial> {
     let TrialRequest { model, prompt } = request.body.take().json().await?;
-    let ((call, _), started) = (console_call(&request, model, prompt)?, Instant::now());
+    let (call, _) = console_call(&request, model, prompt)?;
+    let started = Instant::now();
     let response = on_worker(&request, async move { call.chat().await }).await?;
     let text = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let body =
@@ -143,7 +145,8 @@ fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 /// The call as it would arrive at the address for clients, and that address.
 fn console_call(request: &Call, model: String, prompt: String) -> Result<(ConsoleCall, String), ApiError> {
     let Call { admin, principal, headers, uri, .. } = request;
-    let (ClientPort { url, port, .. }, config) = (&admin.client_port, admin.gateway.config.latest());
+    let ClientPort { url, port, .. } = &admin.client_port;
+    let config = admin.gateway.config.latest();
     let host = call::host_of(url.as_ref().unwrap_or(uri), headers);
     let of_url = url.as_ref().map(|url| {
         let (protocol, default) =
@@ -197,7 +200,8 @@ fn console_call(request: &Call, model: String, prompt: String) -> Result<(Consol
 
 /// The models of the address, whoever may use them.
 fn all_models(call: &ConsoleCall) -> Vec<ListedModel> {
-    let (snapshot, host) = (&call.config.snapshot, &call.sample.host);
+    let snapshot = &call.config.snapshot;
+    let host = &call.sample.host;
     let Some(listener) = call.ingress().listener else { return Vec::new() };
     let mut models = snapshot.routes.models(listener, host);
     let mut seen: BTreeSet<String> = models.iter().map(|model| model.id.clone()).collect();

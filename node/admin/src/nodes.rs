@@ -174,8 +174,10 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
 
 /// Returns the Raft, lease and journal state for `/v1/status`.
 pub(super) fn summary(member: &Member) -> ClusterStatus {
-    let (node, stats) = (&member.node, member.wallet.stats());
-    let (metrics, batcher) = (node.metrics(), node.batcher().stats());
+    let node = &member.node;
+    let stats = member.wallet.stats();
+    let metrics = node.metrics();
+    let batcher = node.batcher().stats();
     let applied = metrics.last_applied.as_ref().map_or(0, |at| at.index);
     let last = metrics.last_log_index.unwrap_or(0);
     ClusterStatus {
@@ -214,7 +216,8 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
 
 /// Permanently removes a stopped node.
 pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
-    let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
+    let member = &admin.gateway.member;
+    let node = node_id(&path[0])?;
     if is_serving(member, node) {
         let reason = format!(
             "node {node} is still serving: stop it first, or make it leave the cluster (tollgate node leave)"
@@ -233,7 +236,8 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
 
 /// Makes a node a voter, replacing another voter if necessary. After a timeout, the promotion stays pending.
 pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
-    let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
+    let member = &admin.gateway.member;
+    let node = node_id(&path[0])?;
     catch_up(member).await.map_err(ApiError::unavailable)?;
     let known = member.node.replica().with_state(|state| {
         state.nodes().check_registered(node).map_err(|refused| refused.to_string())?;

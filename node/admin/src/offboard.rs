@@ -69,7 +69,8 @@ struct Credentials {
 pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonResult<OffboardResult> {
     let mut request: OffboardRequest = body.json().await?;
     request.user = request.user.trim().to_lowercase();
-    let (user, undo) = (&request.user, request.undo);
+    let user = &request.user;
+    let undo = request.undo;
     if !(1..=MAX_USER_BYTES).contains(&user.len()) || user.contains(|c: char| c == '*' || c.is_control()) {
         return Err(ApiError::bad_request(format!(
             "user: expected one name of up to {MAX_USER_BYTES} bytes, without `*`"
@@ -105,7 +106,8 @@ pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonRe
     } else {
         write().await?;
     }
-    let (mut credentials, mut warnings) = (request.revoke_keys(&admin, &operator).await?, Vec::new());
+    let mut credentials = request.revoke_keys(&admin, &operator).await?;
+    let mut warnings = Vec::new();
     request.delete_tokens(&admin, &operator, &mut credentials, &mut warnings).await?;
     if undo {
         write().await?;
@@ -146,7 +148,8 @@ impl OffboardRequest {
         snapshot: &Snapshot,
         found: &mut Credentials,
     ) -> Vec<ResourceSource> {
-        let (consumers, mut manifests) = (&snapshot.quota.consumers, Vec::new());
+        let consumers = &snapshot.quota.consumers;
+        let mut manifests = Vec::new();
         for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
             let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };
             let is_own = self.is_user(consumer.user.as_deref());
@@ -155,9 +158,11 @@ impl OffboardRequest {
             }
             let editable =
                 stored.written.as_deref().filter(|_| stored.is_valid() && stored.entry.source == Source::Api);
-            let (mut manifest, mut is_changed) = (editable.and_then(ConsumerManifest::read), false);
+            let mut manifest = editable.and_then(ConsumerManifest::read);
+            let mut is_changed = false;
             for record in consumers.keys_of(consumer) {
-                let (name, key) = (keys::short_name(record), record.key.to_string());
+                let name = keys::short_name(record);
+                let key = record.key.to_string();
                 let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
                 let is_personal = match origin.filter(|origin| self.is_user(origin.by.as_deref())) {
                     _ if is_own => true,
@@ -194,9 +199,11 @@ impl OffboardRequest {
         found: &mut Credentials,
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
-        let (config, mut deleted) = (admin.gateway.config.latest(), Vec::new());
+        let config = admin.gateway.config.latest();
+        let mut deleted = Vec::new();
         for token in config.snapshot.admin_tokens.all() {
-            let (name, key) = (tokens::short_name(&token.name), tokens::key(&token.name));
+            let name = tokens::short_name(&token.name);
+            let key = tokens::key(&token.name);
             let is_own = self.is_user(token.grant.user.as_deref());
             if !is_own
                 && !matches!(Creator::of(&config, token), Creator::Admin(user) if self.is_user(user.as_deref()))

@@ -80,7 +80,8 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
 }
 
 fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
-    let (config, shared) = (admin.gateway.config.latest(), admin.token.as_deref());
+    let config = admin.gateway.config.latest();
+    let shared = admin.token.as_deref();
     let finder = CredentialFinder { headers: request.headers(), query: "" };
     let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
     if shared.is_some() && super::authorized(shared, request.headers()) {
@@ -127,7 +128,8 @@ fn authenticate_bearer(
             if !creator.still_has_role(snapshot, token) {
                 return Some(Err(ApiError::unauthorized("the token's creator no longer has its role")));
             }
-            let (name, not_after_s) = (super::tokens::short_name(&token.name), token.not_after_s);
+            let name = super::tokens::short_name(&token.name);
+            let not_after_s = token.not_after_s;
             return Some(Ok(Principal {
                 grant: token.grant.clone(),
                 credential: Credential::Token { name, creator, not_after_s },

@@ -81,7 +81,8 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
             "names: expected 1 to {MAX_NAMES} names of 1 to {MAX_KEY_BYTES} bytes"
         )));
     }
-    let (history, config) = (&admin.gateway.history, admin.gateway.config.latest());
+    let history = &admin.gateway.history;
+    let config = admin.gateway.config.latest();
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
@@ -143,8 +144,8 @@ fn change_files(
     person: &Pseudonymizer,
     unreached: &mut Vec<String>,
 ) -> Result<u64, ApiError> {
-    let (request, local) =
-        (LedgerRequest::Pseudonymize(person.person.clone()), history.pseudonymize_files(person));
+    let request = LedgerRequest::Pseudonymize(person.person.clone());
+    let local = history.pseudonymize_files(person);
     Ok(on_all_nodes(history, (&request, local), "the incidents and segment files", unreached)?.iter().sum())
 }
 
@@ -154,8 +155,8 @@ fn change_logs(
     person: &Pseudonymizer,
     unreached: &mut Vec<String>,
 ) -> Result<[u64; 2], ApiError> {
-    let (request, local) =
-        (LedgerRequest::PseudonymizeLogs(person.person.clone()), history.pseudonymize_logs(person));
+    let request = LedgerRequest::PseudonymizeLogs(person.person.clone());
+    let local = history.pseudonymize_logs(person);
     let all = on_all_nodes(history, (&request, local), "the request log and the content", unreached)?;
     Ok([0, 1].map(|index| all.iter().map(|counts| counts[index]).sum()))
 }

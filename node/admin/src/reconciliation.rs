@@ -69,7 +69,8 @@ pub(super) async fn with_reports(Call { admin, uri, .. }: Call) -> JsonResult<Re
     let until = selection.until.unwrap_or(Day::MAX).min(today() + 1);
     let days = checked(selection.since.unwrap_or(until.saturating_sub(DEFAULT_DAYS))..until)?;
     let missing_regions = refresh(&admin).await?;
-    let (config, pattern) = (admin.gateway.config.latest(), selection.names.as_deref().unwrap_or("*"));
+    let config = admin.gateway.config.latest();
+    let pattern = selection.names.as_deref().unwrap_or("*");
     let all = config.snapshot.billing_accounts.iter();
     let accounts: Vec<_> = all.filter(|account| matches_name(pattern, &account.name.to_string())).collect();
     let invalid = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected).filter_map(
@@ -113,10 +114,10 @@ pub(super) async fn with_exports(Call { admin, uri, body, .. }: Call) -> JsonRes
         |name: &str| if name.contains('/') { name.trim().to_owned() } else { format!("*/{}", name.trim()) };
     let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
     let accounts = exports.into_iter().map(|mut export| {
-        let ([first, end], scope) =
-            (export.days, named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors())));
-        let (days, covered) =
-            (since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end), coverage(first..end));
+        let [first, end] = export.days;
+        let scope = named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors()));
+        let days = since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end);
+        let covered = coverage(first..end);
         if days.is_empty() {
             return Err(ApiError::bad_request(format!("the period has no day of the export: {covered}")));
         }
@@ -158,7 +159,8 @@ async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
 impl Selection {
     /// `filter` is the parameter that has names.
     fn parse(query: Option<&str>, filter: &str) -> Result<Self, ParamError> {
-        let (now, mut selection) = (params::now(&[])?, Self::default());
+        let now = params::now(&[])?;
+        let mut selection = Self::default();
         for (name, value) in &params::pairs(query) {
             match name.as_str() {
                 "since" => selection.since = Some(day_of(params::parse_time(name, value, &now)?)),
@@ -191,7 +193,8 @@ struct DailyCheck {
 
 /// Handles `/v1/reconciliation/daily`. It asks no provider.
 pub(super) async fn daily(Call { admin, .. }: Call) -> JsonResult<DailyChecks> {
-    let (history, config) = (&admin.gateway.history, admin.gateway.config.latest());
+    let history = &admin.gateway.history;
+    let config = admin.gateway.config.latest();
     let mut all = history.checks.summaries();
     if all.is_empty() && config.snapshot.billing_accounts.iter().any(|account| account.daily.is_some()) {
         let others =

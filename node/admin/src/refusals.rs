@@ -54,7 +54,8 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
         let truncated = scope.spawn(|| search_scope(&admin, &principal, &truncated));
         (search_scope(&admin, &principal, &refused), truncated.join().expect("a search does not panic"))
     });
-    let (mut all, truncated) = (refused?, truncated?);
+    let mut all = refused?;
+    let truncated = truncated?;
     all.incidents.extend(truncated.incidents);
     all.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
     all.unanswered.extend(truncated.unanswered);

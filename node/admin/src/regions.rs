@@ -92,7 +92,8 @@ pub(super) struct Released {
 /// Handles `/v1/regions`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
     let node = &admin.gateway.member.node;
-    let (metrics, seen) = (node.metrics(), node.gossip().peers().borrow().clone());
+    let metrics = node.metrics();
+    let seen = node.gossip().peers().borrow().clone();
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let groups = groups(node);
     let mut regions: BTreeMap<&str, BTreeSet<u64>> =

@@ -75,7 +75,8 @@ fn search_cluster(history: &History, search: &Search) -> Result<Vec<PeerResponse
             local.join().expect("a search does not panic"),
         )
     });
-    let (mut all, node) = (others.map_err(ApiError::unavailable)?, history.cluster.node());
+    let mut all = others.map_err(ApiError::unavailable)?;
+    let node = history.cluster.node();
     all.push(PeerResponse { node: node.id(), name: node.member().name.clone(), response: Ok(local) });
     Ok(all)
 }
@@ -83,7 +84,8 @@ fn search_cluster(history: &History, search: &Search) -> Result<Vec<PeerResponse
 /// The page ends where the first node's does, so that the next one skips nothing.
 fn merge(all: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
     let position = |request: &Request<'_>| (request.time_ms, request.request_id.to_string());
-    let (mut list, mut end) = (RequestList::default(), None::<Position>);
+    let mut list = RequestList::default();
+    let mut end = None::<Position>;
     for PeerResponse { node, name, response } in all {
         let Found { requests, more, incomplete } =
             response.unwrap_or_else(|why| Found { incomplete: Some(why), ..Found::default() });
@@ -104,7 +106,8 @@ fn merge(all: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
 
 fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
     let pairs = pairs(query);
-    let (now, mut search) = (params::now(&pairs)?, Search { limit: DEFAULT_LIMIT, ..Search::default() });
+    let now = params::now(&pairs)?;
+    let mut search = Search { limit: DEFAULT_LIMIT, ..Search::default() };
     let mut ends: Vec<Position> = Vec::new();
     for (name, value) in &pairs {
         let invalid = |expected: &str| ParamError::invalid_value(name, value, expected);

@@ -204,7 +204,8 @@ async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiEr
 
 impl Manifests {
     fn load(&self) -> Result<ApplyRequest, ApiError> {
-        let (mut loaded, mut problems) = (Vec::new(), Vec::new());
+        let mut loaded = Vec::new();
+        let mut problems = Vec::new();
         match self {
             Self::Text { name, text } => (loaded, problems) = tollgate_crds::parse_as_is(name, text),
             Self::Written(all) => {
@@ -228,7 +229,8 @@ pub(super) async fn change(
     options: ChangeOptions,
     by: &str,
 ) -> JsonResult<ChangeResult> {
-    let (store, ChangeOptions { is_dry_run, scope, revision: expected }) = (&admin.store, options);
+    let store = &admin.store;
+    let ChangeOptions { is_dry_run, scope, revision: expected } = options;
     let mut conflict = String::new();
     for _ in 0..MAX_ATTEMPTS {
         if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {
@@ -334,7 +336,8 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
     let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
-    let (kind, active) = (kind.map_err(ApiError::bad_request)?, admin.gateway.config.latest());
+    let kind = kind.map_err(ApiError::bad_request)?;
+    let active = admin.gateway.config.latest();
     let resources = &active.view.resources;
     let mut all: Vec<_> = match kind {
         Some(kind) => known_kinds(&kind).flat_map(|known| of_kind(resources, known.kind)).collect(),
@@ -365,7 +368,8 @@ pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult
 
 /// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
 fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<StoredResource>), ApiError> {
-    let (kind, name) = (&segments[0], &segments[segments.len() - 1]);
+    let kind = &segments[0];
+    let name = &segments[segments.len() - 1];
     let namespace = if let [_, namespace, _] = segments { namespace } else { "" };
     let found = known_kinds(kind).find_map(|known| {
         let key = ResourceKey {
@@ -386,7 +390,8 @@ fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<
 
 /// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
 pub fn is_kind(requested: &str, kind: &str) -> bool {
-    let (requested, kind) = (requested.to_ascii_lowercase(), kind.to_ascii_lowercase());
+    let requested = requested.to_ascii_lowercase();
+    let kind = kind.to_ascii_lowercase();
     let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
     requested == kind || requested == plural
 }

@@ -33,7 +33,8 @@ struct InvalidRetention {
 /// Handles `/v1/volumes/retention`.
 pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<VolumeList> {
     let RetentionChange { keep, confirm } = body.json().await?;
-    let (days, history) = (parse(&keep).map_err(ApiError::bad_request)?, &admin.gateway.history);
+    let days = parse(&keep).map_err(ApiError::bad_request)?;
+    let history = &admin.gateway.history;
     let cluster = &history.cluster;
     cluster.catch_up().map_err(ApiError::unavailable)?;
     let (format, now, archive) = cluster.with_state(|state| {
@@ -74,9 +75,11 @@ fn parse(text: &str) -> Result<Option<u32>, InvalidRetention> {
 
 /// Describes what a change deletes. Returns `None` if it deletes nothing now and shortens nothing.
 fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option<String> {
-    let (next, days) = (archive.retention.with_days(days, now), days?);
+    let next = archive.retention.with_days(days, now);
+    let days = days?;
     let expiring = || archive.volumes.iter().filter(|volume| next.expires(volume.end_hour));
-    let (count, rows) = (expiring().count(), expiring().map(|volume| volume.rows).sum::<u64>());
+    let count = expiring().count();
+    let rows = expiring().map(|volume| volume.rows).sum::<u64>();
     let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
     (count > 0 || archive.retention.days.is_none_or(|current| days < current)).then(|| {
         format!(

@@ -94,11 +94,13 @@ async fn dispatch(
         Kind::LedgerQuery => &admin.limits.queries,
     };
     call.body.receive_start().await.map_err(|reason| ApiError::new(StatusCode::REQUEST_TIMEOUT, reason))?;
-    let (permit, runtime) = (limit.acquire(&call.principal).await, Handle::current());
+    let permit = limit.acquire(&call.principal).await;
+    let runtime = Handle::current();
     // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
     let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let (uri, operator) = (call.uri.clone(), call.operator.clone());
+        let uri = call.uri.clone();
+        let operator = call.operator.clone();
         let response = runtime.block_on((route.handler)(call));
         if route.is_audited && response.status().is_success() {
             audit::record_operation(&admin, uri.path(), operator);
@@ -114,10 +116,13 @@ fn authorize(admin: &Admin, route: &Route, request: &Request) -> Result<Principa
         return Ok(Principal::unauthenticated());
     }
     let principal = principal::authenticate(admin, request)?;
-    let (role, allowed) = (principal.grant.role, route.access.roles());
+    let role = principal.grant.role;
+    let allowed = route.access.roles();
     if !allowed.contains(&role) {
         let allowed: Vec<String> = allowed.iter().map(ToString::to_string).collect();
-        let (method, path, allowed) = (&route.method, route.path, allowed.join(" or "));
+        let method = &route.method;
+        let path = route.path;
+        let allowed = allowed.join(" or ");
         return Err(ApiError::forbidden(format!(
             "{method} {path} needs the role {allowed}, and yours is {role}"
         )));
@@ -153,7 +158,8 @@ fn call(
 
 /// For backward compatibility, the status depends on the method and not on whether the path exists.
 async fn unmatched(State(admin): State<Arc<Admin>>, request: Request) -> Response {
-    let (method, path) = (request.method(), request.uri().path());
+    let method = request.method();
+    let path = request.uri().path();
     let is_lookup = matches!(*method, Method::GET | Method::HEAD)
         || (method == Method::DELETE && path.starts_with(resources::PATH));
     let status = if is_lookup { StatusCode::NOT_FOUND } else { StatusCode::METHOD_NOT_ALLOWED };

@@ -104,7 +104,9 @@ fn usage() -> Vec<Route> {
 
 #[rustfmt::skip]
 fn configuration() -> Vec<Route> {
-    let (all, namespaced, unnamespaced) = (resources::PATH, "/v1/resources/{kind}/{namespace}/{name}", "/v1/resources/{kind}/{name}");
+    let all = resources::PATH;
+let namespaced = "/v1/resources/{kind}/{namespace}/{name}";
+let unnamespaced = "/v1/resources/{kind}/{name}";
     vec![
         Route::new(Method::GET, all, Readers, resources::list, "List the resources and their problems.")
             .query(resources::LIST_PARAMETERS),

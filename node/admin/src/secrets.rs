@@ -62,7 +62,8 @@ pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKey
     let member = &admin.gateway.member;
     let (old, new) = {
         let home = member.node.identity();
-        let (cluster, secret) = (home.name().cluster, home.secret().clone());
+        let cluster = home.name().cluster;
+        let secret = home.secret().clone();
         let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
         let fresh: [u8; 32] = rand::random();
         let stored =

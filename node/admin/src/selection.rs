@@ -67,7 +67,8 @@ impl Selection {
     /// Blocks.
     pub(super) fn new(admin: &Admin, principal: &Principal, mut filters: Vec<Filter>) -> Self {
         filters.extend(principal.scope());
-        let (config, recent) = (admin.gateway.config.latest(), recent_callers(admin));
+        let config = admin.gateway.config.latest();
+        let recent = recent_callers(admin);
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         let configured = config.snapshot.quota.consumers.all().map(|one| Caller {
             organization: text(&one.organization),
@@ -96,8 +97,9 @@ impl Selection {
         let names = |name: fn(&Caller) -> &String| {
             callers.iter().map(name).filter(|name| !name.is_empty()).cloned().collect()
         };
-        let (teams, users, consumers) =
-            (names(|one| &one.team), names(|one| &one.user), names(|one| &one.consumer));
+        let teams = names(|one| &one.team);
+        let users = names(|one| &one.user);
+        let consumers = names(|one| &one.consumer);
         Self {
             filters,
             callers: callers.into_iter().collect(),
@@ -165,7 +167,8 @@ impl Selection {
         let ranges = budget.covers.matchers.iter().filter_map(|matcher| {
             let column = DIMENSIONS.iter().position(|dimension| *dimension == matcher.dimension)?;
             let [only] = &matcher.patterns[..] else { return None };
-            let (order, only) = (&orders[column], Some(only.as_str()).filter(|only| !only.contains('*'))?);
+            let order = &orders[column];
+            let only = Some(only.as_str()).filter(|only| !only.contains('*'))?;
             let later = &order[order.partition_point(|at| value(column, *at) < Some(only))..];
             Some(&later[..later.partition_point(|at| value(column, *at) == Some(only))])
         });
@@ -266,7 +269,8 @@ mod tests {
         let select = |column, pattern: &str| {
             Selection::of(vec![Filter { field: Field::Column(column), pattern: pattern.into() }], callers.iter().cloned())
         };
-        let (team, user) = (select(Column::Team, "a"), select(Column::User, "ann"));
+        let team = select(Column::Team, "a");
+let user = select(Column::User, "ann");
         let rows = [
             // match,            per,                key,                 team a, ann
             (None,               vec![],             "",                  false, false),

@@ -83,7 +83,8 @@ impl Reply for LedgerReply {
 pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
     let mut request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
     request.query.filters.extend(principal.scope());
-    let (history, query) = (&admin.gateway.history, &request.query);
+    let history = &admin.gateway.history;
+    let query = &request.query;
     let member = &admin.gateway.member;
     let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
@@ -198,7 +199,8 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
 }
 
 fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
-    let (consumers, rules) = (snapshot.quota.consumers.all(), snapshot.routes.rules().iter());
+    let consumers = snapshot.quota.consumers.all();
+    let rules = snapshot.routes.rules().iter();
     match column {
         Column::Consumer => consumers.map(|one| one.full_name.clone()).collect(),
         Column::Key => snapshot

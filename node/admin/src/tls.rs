@@ -48,7 +48,8 @@ impl CertificateFiles {
             if let (Err(error), false) = (&result, state.is_failing) {
                 tracing::warn!("the admin port keeps its previous certificate: {error}");
             }
-            let (is_failing, key) = (result.is_err(), result.unwrap_or_else(|_| Arc::clone(&state.key)));
+            let is_failing = result.is_err();
+            let key = result.unwrap_or_else(|_| Arc::clone(&state.key));
             *state = State { read_at: Instant::now(), key, is_failing };
         }
         Arc::clone(&state.key)

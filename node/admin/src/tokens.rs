@@ -120,7 +120,8 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
 }
 
 pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) -> JsonResult<ChangeResult> {
-    let (config, name) = (admin.gateway.config.latest(), &path[0]);
+    let config = admin.gateway.config.latest();
+    let name = &path[0];
     let names = [name.clone(), personal_name(&principal, name)];
     let found = names.iter().find_map(|name| {
         visible(&config.snapshot, &principal).find(|token| short_name(&token.name) == *name)

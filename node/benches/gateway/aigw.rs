@@ -25,7 +25,8 @@ pub(crate) fn packages() -> Result<PathBuf, String> {
 /// Writes the configuration and returns the command that runs the gateway at the port of `address`.
 pub(crate) fn command(packages: &Path, address: SocketAddr, launcher: &Launcher) -> Result<Command, String> {
     let home = launcher.folder.join(format!("aigw-{}", address.port()));
-    let (file, envoy) = (home.join("aigw.yaml"), home.join("envoy-versions").join(ENVOY_VERSION));
+    let file = home.join("aigw.yaml");
+    let envoy = home.join("envoy-versions").join(ENVOY_VERSION);
     let own = RESOURCES
         .replace("PORT", &address.port().to_string())
         .replace("VERSION", ENVOY_VERSION)

@@ -149,10 +149,12 @@ impl Connection {
     /// Reads more data into the buffer. Returns false if the connection is closed.
     async fn fill(&mut self) -> Result<bool, String> {
         if self.start == self.end {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         } else if self.end == self.buffer.len() {
             self.buffer.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
+            self.end = self.end - self.start;
+            self.start = 0;
         }
         if self.end == self.buffer.len() {
             return Err(format!("the headers or a line are longer than {BUFFER_BYTES} bytes"));

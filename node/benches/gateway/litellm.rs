@@ -45,7 +45,8 @@ fn configure(
 ) -> Result<Command, String> {
     let models = Model::ALL.map(|model| {
         let (provider, prefix) = if model.is_anthropic() { ("anthropic", "") } else { ("openai", "/v1") };
-        let (model, api_base) = (model.name(), format!("http://{}{prefix}", launcher.upstream));
+        let model = model.name();
+        let api_base = format!("http://{}{prefix}", launcher.upstream);
         let params =
             json!({"model": format!("{provider}/{model}"), "api_base": api_base, "api_key": "bench"});
         json!({"model_name": model, "litellm_params": params})

@@ -97,7 +97,8 @@ pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String
     let state = Arc::new(SharedState::default());
     let mut clients = JoinSet::new();
     for number in 0..plan.connections {
-        let (plan, state) = (Arc::clone(&plan), Arc::clone(&state));
+        let plan = Arc::clone(&plan);
+        let state = Arc::clone(&state);
         clients.spawn(async move { client(number, &plan, &state).await });
     }
     sleep(plan.spread + plan.warm_up).await;

@@ -89,7 +89,8 @@ fn run_role(address: &str, upstream: Option<&str>) -> Result<(), String> {
     let parse = |text: &str| {
         text.parse::<SocketAddr>().map_err(|error| format!("expected an address, got {text}: {error}"))
     };
-    let (address, upstream) = (parse(address)?, upstream.map(parse).transpose()?);
+    let address = parse(address)?;
+    let upstream = upstream.map(parse).transpose()?;
     let runtime =
         tokio::runtime::Runtime::new().map_err(|error| format!("cannot start the runtime: {error}"))?;
     runtime.block_on(async {
@@ -115,7 +116,8 @@ fn run(options: Option<Options>) -> Result<(), String> {
         .map_err(|error| format!("cannot start the runtime: {error}"))?;
     runtime.block_on(async {
         let stop = |kind| signal(kind).map_err(|error| format!("cannot install a signal handler: {error}"));
-        let (mut interrupt, mut terminate) = (stop(SignalKind::interrupt())?, stop(SignalKind::terminate())?);
+        let mut interrupt = stop(SignalKind::interrupt())?;
+        let mut terminate = stop(SignalKind::terminate())?;
         // Leaving this block drops the child processes, which stops them.
         tokio::select! {
             result = measure(&options) => result,

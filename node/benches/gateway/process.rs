@@ -46,7 +46,8 @@ impl Process {
 
     /// The process and its descendants.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        let (mut pids, mut visited) = (vec![self.pid()], 0);
+        let mut pids = vec![self.pid()];
+        let mut visited = 0;
         while let Some(pid) = pids.get(visited) {
             let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
             for children in

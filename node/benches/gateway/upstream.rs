@@ -39,7 +39,8 @@ pub(crate) async fn serve(listener: TcpListener) -> Result<(), String> {
 async fn serve_connection(stream: TcpStream, responses: &Responses) -> Result<(), String> {
     let mut connection = Connection::new(stream).map_err(|error| error.to_string())?;
     while let Some(mut head) = connection.read_head().await? {
-        let (mut prefix, mut suffix) = (Vec::with_capacity(PREFIX_BYTES), Vec::new());
+        let mut prefix = Vec::with_capacity(PREFIX_BYTES);
+        let mut suffix = Vec::new();
         let mut found = None;
         while let Some(data) = connection.next_data(&mut head.body).await? {
             if found.is_none() {

@@ -99,7 +99,8 @@ fn entries(first: u64, batch: u64) -> Vec<Record> {
 
 /// Measures one round. Appends from index `next` and advances it.
 fn measure(append: &mut Append, next: &mut u64, batch: u64) -> io::Result<Measurement> {
-    let (started, cpu) = (Instant::now(), cpu_seconds()?);
+    let started = Instant::now();
+    let cpu = cpu_seconds()?;
     let mut latencies = Vec::new();
     while started.elapsed() < ROUND_DURATION {
         let append_started = Instant::now();

@@ -41,7 +41,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     while round(&nodes).await > 0 {}
     let sent = |nodes: &[Gossip]| nodes.iter().map(Gossip::sent_bytes).sum::<u64>();
-    let (before, mut wrong) = (sent(&nodes), 0);
+    let before = sent(&nodes);
+    let mut wrong = 0;
     for _ in 0..MEASURED_ROUNDS {
         wrong += round(&nodes).await;
     }

@@ -18,7 +18,8 @@ const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 /// Milliseconds since boot.
 pub fn now() -> NodeTime {
     let now = clock_gettime(BOOT_CLOCK);
-    let (seconds, nanos) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
+    let seconds = now.tv_sec.unsigned_abs();
+    let nanos = now.tv_nsec.unsigned_abs();
     NodeTime(seconds * 1_000 + nanos / 1_000_000)
 }
 
@@ -110,7 +111,8 @@ impl JumpFilter {
         };
         self.pending_jump = since.map(|since| (observed, since));
         if since.is_none_or(|since| uptime_ms - since >= ACCEPT_JUMP_AFTER_MS) {
-            (self.offset_ms, self.pending_jump) = (Some(observed), None);
+            self.offset_ms = Some(observed);
+            self.pending_jump = None;
             return wall_ms;
         }
         uptime_ms + offset

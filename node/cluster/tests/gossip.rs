@@ -231,7 +231,8 @@ async fn node_without_the_key_is_excluded() {
 async fn key_rotation_loses_no_updates() {
     let nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
-    let (old, new) = (key(1), key(2));
+    let old = key(1);
+    let new = key(2);
     let steps = [
         Keyring { send: old.clone(), also: Some(new.clone()) },
         Keyring { send: new.clone(), also: Some(old) },
@@ -275,7 +276,8 @@ async fn junk_datagrams_do_not_disrupt_gossip() {
     until_all_see(&nodes, &[1, 2, 3]).await;
     let stranger = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let fewest = Arc::new(AtomicUsize::new(3));
-    let (mut views, seen) = (nodes[1].peers(), Arc::clone(&fewest));
+    let mut views = nodes[1].peers();
+    let seen = Arc::clone(&fewest);
     tokio::spawn(async move {
         while views.changed().await.is_ok() {
             seen.fetch_min(views.borrow_and_update().len(), Ordering::Relaxed);

@@ -200,7 +200,8 @@ impl Controllers {
             };
             let history = self.histories.entry(id).or_insert_with(|| History::new(thresholds));
             let statuses = history.observe(observation, self.since.elapsed());
-            let (membership, statuses) = (&membership, &statuses);
+            let membership = &membership;
+            let statuses = &statuses;
             let input = PlanInput { leader: id, membership, statuses, voter_count: 3, preferred: &[] };
             let Some(change) = plan(input) else { continue };
             if apply_change(&raft, &change).await.is_ok() {

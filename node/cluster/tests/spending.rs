@@ -35,7 +35,8 @@ fn allotment(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<Allotment>
 /// Makes reservations of `each` until the budget is exhausted. Returns the amount spent and how often the cluster was
 /// unreachable.
 async fn spend(wallet: NodeWallet, allotment: Arc<Allotment>, each: u64) -> (u64, u64) {
-    let (mut spent, mut unreachable) = (0, 0);
+    let mut spent = 0;
+    let mut unreachable = 0;
     loop {
         let request = (&Arc::from([Arc::clone(&allotment)]), &[each][..]);
         match wallet.reserve(request, &intent("someone"), MAX_WAIT).await {

@@ -90,7 +90,8 @@ async fn reads_and_writes_fail_promptly_without_a_quorum() {
     for node in &mut others {
         node.kill().await;
     }
-    let (left, within) = (leading.pop().unwrap(), Duration::from_secs(1));
+    let left = leading.pop().unwrap();
+    let within = Duration::from_secs(1);
     for attempt in 0..3 {
         let write = left.forward.write(registration(attempt), within);
         let written = tokio::time::timeout(TIMEOUT, write).await.expect("the write gives up");

@@ -50,7 +50,8 @@ pub fn split(items: &[(Option<&Loaded>, usize)]) -> Vec<Vec<usize>> {
     let mut order: Vec<((usize, usize), usize)> = staged.zip(positions).collect();
     order.sort_unstable();
     order.extend((0..).zip(items).filter(|(_, (loaded, _))| loaded.is_none()).map(|(at, _)| ((0, 0), at)));
-    let (mut parts, mut bytes): (Vec<Vec<usize>>, _) = (Vec::new(), BATCH_BYTES);
+    let mut parts: Vec<Vec<usize>> = Vec::new();
+    let mut bytes = BATCH_BYTES;
     for together in order.chunk_by(|((one, _), _), ((other, _), _)| one == other && *one > 0) {
         if bytes >= BATCH_BYTES {
             parts.push(Vec::new());

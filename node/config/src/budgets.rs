@@ -151,7 +151,8 @@ impl Reconciler {
                 .filter_map(|compiled| Some((calendars.complete(&compiled.budget)?, compiled)))
                 .collect();
             let commands = member.node.replica().with_state(|state| {
-                let (ledger, mut commands) = (state.quota(), Vec::new());
+                let ledger = state.quota();
+                let mut commands = Vec::new();
                 for (budget, compiled) in definitions {
                     if !self.supports_sessions && (budget.is_capacity() || budget.idle_ms().is_some()) {
                         tracing::warn!("{} needs data format 8", compiled.resource);

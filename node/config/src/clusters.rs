@@ -72,7 +72,8 @@ pub struct Applicant<'a> {
 impl Registry {
     /// The registry's key in the resource store.
     pub fn key() -> ResourceKey {
-        let (group, kind) = ("internal.tollgate.dev".to_owned(), "KubernetesClusters".to_owned());
+        let group = "internal.tollgate.dev".to_owned();
+        let kind = "KubernetesClusters".to_owned();
         ResourceKey { group, kind, namespace: String::new(), name: "all".to_owned() }
     }
 
@@ -118,7 +119,8 @@ impl Registry {
         });
         cluster.nodes.insert(node, pod.map(str::to_owned));
         if cluster.watcher.is_none_or(|watcher| watcher != node && takes_over) {
-            (cluster.watcher, cluster.epoch) = (Some(node), cluster.epoch + 1);
+            cluster.watcher = Some(node);
+            cluster.epoch = cluster.epoch + 1;
         }
         if cluster.watcher != Some(node) {
             return;

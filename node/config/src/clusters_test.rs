@@ -58,7 +58,8 @@ fn the_first_cluster_stays_the_config_cluster_until_another_is_promoted() {
 
 #[test]
 fn only_the_watcher_of_the_config_cluster_sets_the_platform_namespaces() {
-    let (mut registry, platform) = (Registry::default(), BTreeSet::from(["default".to_owned()]));
+    let mut registry = Registry::default();
+    let platform = BTreeSet::from(["default".to_owned()]);
     registry.register(&Applicant { platform_namespaces: &platform, ..applicant(1, "a", "") });
     registry.register(&applicant(2, "a", ""));
     registry.register(&applicant(3, "b", ""));

@@ -122,8 +122,8 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
         let json = if revoked.is_empty() { Value::Null } else { loaded.to_json().into_owned() };
         for key in json["spec"]["apiKeys"].as_array().into_iter().flatten() {
             if let Some(hash) = key["hash"].as_str().filter(|hash| revoked.contains(hash)) {
-                let (name, secret) =
-                    (key["name"].as_str().unwrap_or_default(), revoked_keys::secret_name(hash));
+                let name = key["name"].as_str().unwrap_or_default();
+                let secret = revoked_keys::secret_name(hash);
                 warnings.push(format!(
                     "the key {}/{name} was deleted and stays revoked; `tollgate delete secret {secret}` enables it again",
                     loaded.name

@@ -85,7 +85,8 @@ mod tests {
             ("newer", PollResult::Pending),       // what was seen before that does not count
             ("newer", settled("newer")),
         ];
-        let (mut debouncer, mut loaded) = (Debouncer::default(), texts("old"));
+        let mut debouncer = Debouncer::default();
+        let mut loaded = texts("old");
         for (at, (now, want)) in polls.into_iter().enumerate() {
             let look = debouncer.poll(&loaded, texts(now));
             assert_eq!(look, want, "look {at}");

@@ -31,7 +31,8 @@ pub(super) fn is_provider_copy(stored: &StoredResource) -> bool {
 pub(super) fn referenced_providers<'a>(
     all: impl Iterator<Item = (&'a ResourceKey, &'a Value)>,
 ) -> BTreeSet<String> {
-    let (mut referenced, mut written) = (BTreeSet::new(), BTreeSet::new());
+    let mut referenced = BTreeSet::new();
+    let mut written = BTreeSet::new();
     for (key, json) in all {
         if key.kind == "AIServiceBackend" && key.namespace == NAMESPACE {
             written.insert(key.name.clone());
@@ -248,7 +249,9 @@ mod tests {
             apply_changes(stored, changes);
             count
         };
-        let (none, first, second) = (ResourceMap::new(), offered("first"), offered("second"));
+        let none = ResourceMap::new();
+        let first = offered("first");
+        let second = offered("second");
         let mut stored = ResourceMap::new();
         assert_eq!(read(&mut stored, ROUTE, &first), 1 + OF_PROVIDER.len());
         assert_eq!(
@@ -265,7 +268,8 @@ mod tests {
 
     #[test]
     fn applying_a_route_stores_its_default_providers() {
-        let (first, second) = (offered("first"), offered("second"));
+        let first = offered("first");
+        let second = offered("second");
         let mut stored = ResourceMap::new();
         let mut applied = |text: &str, offered: &ResourceMap| {
             let request = ApplyRequest {

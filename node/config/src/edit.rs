@@ -127,7 +127,8 @@ pub fn apply(
     }
     edits.sync_provider_copies(resources, &mut after, context.defaults, at_s);
     // The requested resources must be valid, and must not make other resources invalid.
-    let (before, next) = (revise(resources, context), revise(&after, context));
+    let before = revise(resources, context);
+    let next = revise(&after, context);
     problems.extend(next.too_many_budgets(&before, context));
     let known: HashSet<&Problem> = before.problems.iter().collect();
     problems.extend(
@@ -136,7 +137,8 @@ pub fn apply(
             .filter(|item| edits.actions.contains_key(&item.resource) || !known.contains(item)),
     );
     if rejected(&problems).is_empty() {
-        (edits.warnings, edits.budgets) = (problems, next.snapshot.quota.budgets);
+        edits.warnings = problems;
+        edits.budgets = next.snapshot.quota.budgets;
         Ok(edits)
     } else {
         problems.retain(|problem| problem.severity == Severity::Rejected);
@@ -182,7 +184,8 @@ pub fn delete(
     keys: &[ResourceKey],
     scope: EditScope,
 ) -> Result<Edits, Vec<Problem>> {
-    let (mut edits, mut problems) = (Edits::default(), Vec::new());
+    let mut edits = Edits::default();
+    let mut problems = Vec::new();
     for key in keys {
         let problem = |expected| rejection(name_of(key), expected);
         match resources.get(key) {

@@ -261,7 +261,8 @@ pub fn name_of(key: &ResourceKey) -> String {
 
 /// Returns a problem that rejects a whole resource.
 pub(super) fn rejection(resource: String, expected: String) -> Problem {
-    let (field, value) = (String::new(), String::new());
+    let field = String::new();
+    let value = String::new();
     Problem { resource, field, value, expected, severity: Severity::Rejected, location: None }
 }
 
@@ -320,7 +321,8 @@ mod tests {
         let route =
             "kind: MCPRoute\nmetadata: {name: a}\nspec: {backendRefs: [{name: b, path: '/mcp?key=sk-1'}]}";
         for (text, has_secret) in [(route, true), (MAP, false)] {
-            let ((key, entry), vault) = (entry(text), codec());
+            let (key, entry) = entry(text);
+            let vault = codec();
             let encrypted = vault.encrypt_old(&key, &Manifest::Plain(entry.encode()));
             assert_eq!(
                 encrypted.map(|manifest| vault.decode(&key, &manifest).unwrap().0),

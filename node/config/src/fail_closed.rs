@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn deleting_the_last_consumer_keeps_authentication_on() {
-        let (alice, bob) = (manifest("Consumer", "alice", "{}"), manifest("Consumer", "bob", "{}"));
+        let alice = manifest("Consumer", "alice", "{}");
+        let bob = manifest("Consumer", "bob", "{}");
         let budget = manifest("Budget", "b", "{unit: cost, limit: 1 USD, window: {every: day}}");
         #[rustfmt::skip]
         let rows = [

@@ -36,7 +36,8 @@ impl Synced {
     ) -> Option<Plan> {
         let [removed, added] =
             edited_documents(earlier, files.texts)?.map(|documents| parse(&documents, files));
-        let (removed, added): (BTreeSet<ResourceKey>, _) = (removed?.into_keys().collect(), added?);
+        let removed: BTreeSet<ResourceKey> = removed?.into_keys().collect();
+        let added = added?;
         let is_free = |key: &ResourceKey| {
             (removed.contains(key) || !self.0.contains_key(key))
                 && resources.get(key).is_none_or(|stored| stored.entry.source == Source::Files)
@@ -68,7 +69,8 @@ fn edited_documents<'a>(before: &'a [FileText], after: &'a [FileText]) -> Option
     let mut edited = [Vec::new(), Vec::new()];
     for versions in by_name.into_values().filter(|[old, new]| old != new) {
         let [old, new] = versions.map(|file| file.map_or(Some(Vec::new()), documents));
-        let (old, new) = (old?, new?);
+        let old = old?;
+        let new = new?;
         let is_same = |(old, new): &(&Document<'_>, &Document<'_>)| old.text == new.text;
         let start = old.iter().zip(&new).take_while(is_same).count();
         let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(is_same).count();
@@ -116,7 +118,8 @@ mod tests {
     use crate::revision::CompileContext;
 
     fn random_document(rng: &mut StdRng) -> String {
-        let (name, value) = (rng.random_range(0..40), rng.random_range(1..4));
+        let name = rng.random_range(0..40);
+        let value = rng.random_range(1..4);
         let (kind, content) = match rng.random_range(0..40) {
             0 => ("Consumer", "spec: {teams: a}".to_owned()),
             1 => ("ConfigMap\napiVersion: v1", "data: {a: b}".to_owned()),
@@ -141,8 +144,10 @@ mod tests {
         let mut edit_plans = 0;
         for seed in 0..60 {
             let mut rng = StdRng::seed_from_u64(seed);
-            let (mut files, mut earlier) = ([Vec::new(), Vec::new()], Vec::new());
-            let (mut resources, mut synced) = (ResourceMap::new(), None::<Synced>);
+            let mut files = [Vec::new(), Vec::new()];
+            let mut earlier = Vec::new();
+            let mut resources = ResourceMap::new();
+            let mut synced = None::<Synced>;
             for step in 0..20 {
                 for _ in 0..rng.random_range(1..3) {
                     let file: &mut Vec<String> = &mut files[rng.random_range(0..2)];
@@ -191,7 +196,8 @@ mod tests {
                 }
                 let chosen = narrow.unwrap_or(full);
                 resources = chosen.after.clone();
-                (synced, earlier) = (Synced::after(&chosen, &resources), texts);
+                synced = Synced::after(&chosen, &resources);
+                earlier = texts;
             }
         }
         assert!(edit_plans > 300, "{edit_plans}");

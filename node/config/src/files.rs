@@ -60,7 +60,8 @@ impl Eq for FileError {}
 /// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
 /// unreadable path does not affect the others. An `mcpServers` file is converted to manifests.
 pub fn read(paths: &[PathBuf]) -> Vec<File> {
-    let (mut files, mut converter) = (read_as_is(paths), Converter::default());
+    let mut files = read_as_is(paths);
+    let mut converter = Converter::default();
     let mut lists = Vec::new();
     for file in &mut files {
         let Some(parsed) = file.text.as_ref().ok().and_then(|text| mcp_servers::parse(&file.path, text))
@@ -201,7 +202,8 @@ mod tests {
     fn utf8_and_utf16_files_are_decoded() {
         let text = "kind: Müll\r\n";
         let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        let little = wide(u16::to_le_bytes);
+        let big = wide(u16::to_be_bytes);
         #[rustfmt::skip]
         let rows = [
             (text.as_bytes().to_vec(),                      Ok(text),     "UTF-8"),

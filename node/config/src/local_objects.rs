@@ -139,10 +139,8 @@ mod tests {
         let (mut loaded, problems) =
             tollgate_crds::parse_as_is(tollgate_crds::API_SERVER, &object.to_string());
         assert_eq!(problems, []);
-        let (key, source) = (
-            key_of(&loaded[0]),
-            Source::Kubernetes(Origin { uid: cluster.to_string(), resource_version: 1 }),
-        );
+        let key = key_of(&loaded[0]);
+        let source = Source::Kubernetes(Origin { uid: cluster.to_string(), resource_version: 1 });
         (stored_key(&key, cluster), Arc::new(StoredResource::new(loaded.remove(0), problems, source, 0)))
     }
 

@@ -130,8 +130,10 @@ fn compare<'a>(
     files: &PlanInput<'_>,
 ) -> Plan {
     let current = revise(resources, files.context);
-    let (mut plan, mut kept) = (Plan::default(), BTreeMap::<_, Vec<_>>::new());
-    let (mut after, is_clean) = (resources.clone(), desired.problems.is_empty());
+    let mut plan = Plan::default();
+    let mut kept = BTreeMap::<_, Vec<_>>::new();
+    let mut after = resources.clone();
+    let is_clean = desired.problems.is_empty();
     for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
         // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
         // read all routes.

@@ -275,7 +275,8 @@ impl FileSource {
 
     /// Stores the changes atomically, unless they are too large for that.
     fn write(&self, plan: &Plan) -> Result<(), StoreWriteError> {
-        let (author, batches) = (self.store.files_author(), split_changes(&plan.changes, &plan.after));
+        let author = self.store.files_author();
+        let batches = split_changes(&plan.changes, &plan.after);
         for (number, batch) in (1..).zip(&batches) {
             if batches.len() > 1 {
                 tracing::info!("storing the configuration files: part {number} of {}", batches.len());

@@ -86,8 +86,10 @@ struct SelectedVersion<'h> {
 /// Compiles the next revision.
 pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision {
     let Baseline { irregular, mut attempt, .. } = context.baseline.update(resources, context);
-    let (mut problems, mut invalid, mut fallbacks, mut selected) =
-        (Vec::new(), BTreeSet::new(), 0, Vec::new());
+    let mut problems = Vec::new();
+    let mut invalid = BTreeSet::new();
+    let mut fallbacks = 0;
+    let mut selected = Vec::new();
     for (key, stored) in &irregular {
         problems.extend(stored.problems.iter().cloned());
         if !stored.is_valid() {
@@ -126,7 +128,8 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
             omitted.map(|name| Replacement { old: attempt.compilation.find(&name).cloned(), new: None });
         attempt = attempt.update(&omitted.collect::<Vec<_>>(), context);
     }
-    let (snapshot, problems) = (attempt.compilation.snapshot(), deduplicate(problems));
+    let snapshot = attempt.compilation.snapshot();
+    let problems = deduplicate(problems);
     Revision { snapshot, problems, invalid, fallbacks, references, has_deferred_budget, irregular }
 }
 
@@ -146,7 +149,8 @@ impl Baseline {
     pub(crate) fn update(&self, resources: &ResourceMap, context: CompileContext<'_>) -> Self {
         let resources =
             defaults::with_defaults(resources, context.defaults).unwrap_or_else(|| resources.clone());
-        let (mut irregular, mut changes) = (self.irregular.clone(), Vec::new());
+        let mut irregular = self.irregular.clone();
+        let mut changes = Vec::new();
         for Difference { key, before, after } in differences(&self.resources, &resources) {
             match after.filter(|stored| {
                 stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
@@ -172,7 +176,8 @@ impl Attempt {
     /// An unchanged budget cannot start to conflict with the ledger, but a conflict can end.
     fn update(&self, changes: &[Replacement], context: CompileContext<'_>) -> Self {
         let compilation = self.compilation.update(changes, context.settings);
-        let (budgets, known) = (compilation.budgets(), self.conflicts.keys().map(String::as_str));
+        let budgets = compilation.budgets();
+        let known = self.conflicts.keys().map(String::as_str);
         let conflicts = budgets.changed_since(self.compilation.budgets()).chain(known).filter_map(|name| {
             let budget = budgets.get(name)?;
             let (field, expected) = (context.check_budget)(budget)?;

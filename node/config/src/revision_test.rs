@@ -258,7 +258,8 @@ fn files_do_not_override_resources_from_other_sources() {
     let mut resources = ResourceMap::new();
     apply_files(&mut resources, &[base(), a("one")]);
     let (key, stored) = resources.iter().find(|(key, _)| key.kind == "AIGatewayRoute").unwrap();
-    let (key, entry) = (key.clone(), Entry { source: Source::Api, ..stored.entry.clone() });
+    let key = key.clone();
+    let entry = Entry { source: Source::Api, ..stored.entry.clone() };
     resources.insert(key.clone(), Arc::new(StoredResource::parse(9, entry)));
 
     let planned = apply_files(&mut resources, &[base(), a("two")]);

@@ -218,7 +218,8 @@ impl Store {
     ) -> Result<u64, StoreWriteError> {
         // A deliberate bug that only test builds can enable, to prove that the tests detect it.
         if planted(Planted::AcknowledgedEarly) {
-            let (forward, proposal) = (self.member.node.forward().clone(), self.proposal(changes, author));
+            let forward = self.member.node.forward().clone();
+            let proposal = self.proposal(changes, author);
             self.member.runtime().spawn(async move { forward.write(proposal, timeout).await });
             return Ok(self.view().revision);
         }
@@ -280,10 +281,8 @@ impl Store {
             if !self.has_format(ENCRYPTION_FORMAT) || !self.has_caught_up() {
                 continue;
             }
-            let (entries, none) = (
-                self.member.node.replica().with_state(|state| state.resources().clone()),
-                Resources::default(),
-            );
+            let entries = self.member.node.replica().with_state(|state| state.resources().clone());
+            let none = Resources::default();
             let stored = entries.changes_since(&none).filter(|(key, _)| !is_numerous(key));
             let edits = stored.filter_map(|(key, resource)| {
                 let Resource { revision, manifest } = &**resource?;
@@ -332,8 +331,8 @@ impl Store {
         }
         let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
         let edit = |change @ Change { key, expects, entry }: &Change| {
-            let (key, identity) =
-                (stored_key(key, cluster), identities::assign(before, change, identity_key.as_ref()));
+            let key = stored_key(key, cluster);
+            let identity = identities::assign(before, change, identity_key.as_ref());
             Edit {
                 manifest: entry.as_ref().map(|entry| self.codec.encode(&key, entry, identity)),
                 expects: *expects,
@@ -385,7 +384,9 @@ impl StoreView {
     }
 
     fn set_registry(&mut self, entry: Option<Arc<Resource>>, own: &CompileSettings) {
-        (self.registry, self.registry_entry, self.settings) = (Registry::default(), None, own.clone());
+        self.registry = Registry::default();
+        self.registry_entry = None;
+        self.settings = own.clone();
         let Some(entry) = entry else { return };
         let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &entry.manifest;
         match serde_json::from_slice(bytes) {

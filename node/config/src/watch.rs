@@ -44,7 +44,8 @@ impl Watcher {
 /// Runs until the `Watcher` is dropped.
 fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Receiver<()>) {
     let mut debouncer = Debouncer::default();
-    let (mut seen, mut got_event) = (None, false);
+    let mut seen = None;
+    let mut got_event = false;
     loop {
         // Watch before reading, so that a change after the read produces an event.
         directories.watch(&source.paths);

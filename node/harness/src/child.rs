@@ -43,7 +43,8 @@ impl Server {
             Box::new(child.stderr.take().expect("stderr is piped")),
         ];
         for stream in streams {
-            let (sender, output) = (sender.clone(), Arc::clone(&output));
+            let sender = sender.clone();
+            let output = Arc::clone(&output);
             thread::spawn(move || {
                 for line in BufReader::new(stream).lines().map_while(Result::ok) {
                     output.lock().expect("the lock is not poisoned").push(line.clone());

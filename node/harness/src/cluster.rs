@@ -87,7 +87,8 @@ impl Cluster {
     }
 
     fn empty(target_voters: usize, manifest: &str) -> Self {
-        let (manifest, join_address) = (manifest.to_owned(), String::new());
+        let manifest = manifest.to_owned();
+        let join_address = String::new();
         Self {
             nodes: Vec::new(),
             binary: crate::binary(),

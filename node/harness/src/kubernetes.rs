@@ -105,7 +105,8 @@ impl Kubernetes {
         let folder = tempfile::tempdir().unwrap();
         let [clients, peers, port] = [(); 3].map(|()| ports::reserve());
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let (clients, peers) = (url(clients), url(peers));
+        let clients = url(clients);
+        let peers = url(peers);
         let data = folder.path().join("etcd");
         let etcd = Command::new(&programs.etcd)
             .args(["--data-dir".as_ref(), data.as_os_str()])

@@ -59,7 +59,8 @@ pub struct Mock {
 impl Mock {
     pub async fn start(respond: impl Fn(&Request<Bytes>) -> Script + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, requests) = (listener.local_addr().unwrap(), Arc::new(Mutex::new(Vec::new())));
+        let address = listener.local_addr().unwrap();
+        let requests = Arc::new(Mutex::new(Vec::new()));
         let shared = (Arc::new(respond), Arc::clone(&requests));
         let service = service_fn(move |request: Request<Incoming>| {
             let (respond, requests) = shared.clone();
@@ -72,7 +73,8 @@ impl Mock {
             }
         });
         let serving = tokio::spawn(async move {
-            let (mut builder, mut connections) = (Builder::new(TokioExecutor::new()), JoinSet::new());
+            let mut builder = Builder::new(TokioExecutor::new());
+            let mut connections = JoinSet::new();
             builder.http2().max_concurrent_streams(100); // The usual limit of providers.
             loop {
                 let (stream, _) = listener.accept().await.unwrap();

@@ -119,14 +119,16 @@ impl Process {
 
     /// Sets the process's limit on open files.
     pub fn limit_files(&self, max: u32) {
-        let (id, limit) = (self.child.id().to_string(), format!("--nofile={max}:"));
+        let id = self.child.id().to_string();
+        let limit = format!("--nofile={max}:");
         let set = Command::new("prlimit").args(["--pid", &id, &limit]).status();
         assert!(set.unwrap().success());
     }
 
     /// Sets the process's file size limit. Writes beyond it fail, as on a full disk.
     pub fn limit_file_size(&self, max: &str) {
-        let (id, limit) = (self.child.id().to_string(), format!("--fsize={max}:"));
+        let id = self.child.id().to_string();
+        let limit = format!("--fsize={max}:");
         let set = Command::new("prlimit").args(["--pid", &id, &limit]).status();
         assert!(set.unwrap().success());
     }

@@ -38,7 +38,8 @@ impl SlowDisks {
 
     /// Like [`SlowDisks::delay`], for a process ID.
     pub fn delay_process(&self, pid: u32, delay: Duration) {
-        let (draft, path) = (self.folder.path().join("draft"), self.folder.path().join(pid.to_string()));
+        let draft = self.folder.path().join("draft");
+        let path = self.folder.path().join(pid.to_string());
         fs::write(&draft, delay.as_millis().to_string()).unwrap();
         fs::rename(draft, path).unwrap();
     }

@@ -90,7 +90,8 @@ pub async fn read(stream: &mut TcpStream, address: SocketAddr) -> Option<StubReq
     loop {
         if let Some((head, body)) = String::from_utf8_lossy(&read).split_once("\r\n\r\n") {
             let method_and_path = head.lines().next()?.rsplit_once(' ')?.0.to_owned();
-            let (head, body) = (head.to_owned(), body.to_owned());
+            let head = head.to_owned();
+            let body = body.to_owned();
             let request = StubRequest { url: format!("http://{address}"), method_and_path, head, body };
             let length = request.header("content-length").map_or(Ok(0), str::parse);
             if request.body.len() >= length.ok()? {

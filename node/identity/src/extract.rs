@@ -124,8 +124,8 @@ mod tests {
             name: HeaderName::from_static(name),
             prefix: prefix.into(),
         };
-        let (query, cookie) =
-            (|name: &str| KeySource::Query(name.to_owned()), |name: &str| KeySource::Cookie(name.to_owned()));
+        let query = |name: &str| KeySource::Query(name.to_owned());
+        let cookie = |name: &str| KeySource::Cookie(name.to_owned());
         #[rustfmt::skip]
         let rows = [
             (in_header("authorization", "Bearer "), Some("sk-1"),        "a scheme in any case, blanks around"),

@@ -155,7 +155,8 @@ impl Slot {
             }
             if state.set.is_some() && freshness == Freshness::Cached {
                 state.attempted_at = Some(Instant::now());
-                let (slot, jwks) = (Arc::clone(self), jwks.clone());
+                let slot = Arc::clone(self);
+                let jwks = jwks.clone();
                 tokio::spawn(async move { slot.fetch(&jwks).await });
                 return; // The stale set serves in the meantime.
             }
@@ -176,7 +177,8 @@ impl Slot {
         match fetched.unwrap_or(Err(RefreshError::TimedOut)) {
             Ok((set, metadata)) => {
                 let mut state = self.state();
-                (state.set, state.fetched_at) = (Some(Arc::new(set)), Some(Instant::now()));
+                state.set = Some(Arc::new(set));
+                state.fetched_at = Some(Instant::now());
                 state.metadata = metadata;
             }
             Err(error) => tracing::warn!(%error, "cannot fetch the JWKS of a token issuer"),

@@ -128,7 +128,8 @@ mod tests {
     #[test]
     fn every_user_gets_a_valid_name_of_their_own() {
         assert_eq!(consumer_name("alice.b@example.com"), "alice.b-at-example.com");
-        let (mut random, mut users) = (StdRng::seed_from_u64(1), HashMap::new());
+        let mut random = StdRng::seed_from_u64(1);
+        let mut users = HashMap::new();
         let parts = ["a", "B", "@", "-at-", "-at", "at-", "-", ".", "+", "é", " ", "/", &"x".repeat(70)];
         for _ in 0..20_000 {
             let user: String =

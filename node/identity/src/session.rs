@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_token_is_valid_only_unchanged_and_for_its_kind_and_issuer() {
-        let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
+        let secret = ClusterSecret::random();
+        let cluster = ClusterId::random();
         let cipher = TokenCipher { secret: secret.clone(), cluster, issuer: "a" };
         let read = |cipher: &TokenCipher<'_>, kind, token: &str| {
             cipher.decrypt::<u8>(kind, token).map(|(_, content)| content)
@@ -112,7 +113,8 @@ mod tests {
 
         let mut random = StdRng::seed_from_u64(1);
         for _ in 0..2_000 {
-            let (mut changed, at) = (token.clone(), random.random_range(0..token.len()));
+            let mut changed = token.clone();
+            let at = random.random_range(0..token.len());
             changed.replace_range(
                 at..random.random_range(at..=token.len()),
                 &random.random::<char>().to_string(),

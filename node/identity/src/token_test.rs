@@ -77,7 +77,8 @@ fn signature_issuer_audience_and_times_are_verified() {
         claims[field] = value;
         claims
     };
-    let (ed, ec) = (json!({"alg": "EdDSA", "kid": "ed"}), json!({"alg": "ES256", "kid": "ec"}));
+    let ed = json!({"alg": "EdDSA", "kid": "ed"});
+    let ec = json!({"alg": "ES256", "kid": "ec"});
     #[rustfmt::skip]
     let rows = [
         (signer.sign(&ed, &valid),                                          Ok(()),               "valid"),

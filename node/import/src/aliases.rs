@@ -64,7 +64,8 @@ impl Aliases {
 
     fn allows(&self, holder: Holder, list: &Allowed, alias: &String) -> bool {
         let is_allowed = |name: &String| list.covers(name) || self.team.contains_key(name);
-        let (after_team, target) = (self.by_team(alias), self.by_key(self.by_team(alias)));
+        let after_team = self.by_team(alias);
+        let target = self.by_key(self.by_team(alias));
         match holder {
             Holder::Member => list.covers(self.by_key(alias)),
             Holder::Other if target != after_team => is_allowed(target),

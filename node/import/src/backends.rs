@@ -186,7 +186,8 @@ pub(super) fn base_url(
     provider: &Provider,
     params: &mut Fields<'_>,
 ) -> Result<String, DeploymentError> {
-    let (variables, names) = (import.variables, &provider.url_variables);
+    let variables = import.variables;
+    let names = &provider.url_variables;
     let own = params.template("api_base").or_else(|| params.template("base_url"));
     // Prompts for a private server must not go to the provider whose API it has.
     let default =
@@ -200,7 +201,8 @@ pub(super) fn base_url(
 
 /// The template of the deployment's key. A backend always gets one, so that it never receives a client's key.
 pub(super) fn api_key(import: &mut Import<'_>, provider: &Provider, params: &mut Fields<'_>) -> String {
-    let (variables, names) = (import.variables, &provider.key_variables);
+    let variables = import.variables;
+    let names = &provider.key_variables;
     let own = params.template("api_key");
     let key = match (own.or_else(|| variables.first_set(names)), names.first()) {
         (Some(key), _) => key,

@@ -96,7 +96,8 @@ pub(super) fn bedrock(
         *model = id;
     } else if let Some((region, name)) = model.split_once('/').filter(|(first, _)| is_aws_region(first)) {
         // `bedrock/eu-central-1/MODEL` (`llms/bedrock/chat/converse_handler.py`).
-        (in_name, *model) = (Some(region.to_owned()), name.to_owned());
+        in_name = Some(region.to_owned());
+        *model = name.to_owned();
     }
     let variables = import.variables;
     let in_arn = model.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(2)).map(str::to_owned);
@@ -174,7 +175,9 @@ pub(super) fn vertex(
             .or_else(|| params.template(&format!("vertex_ai_{name}")));
         own.or_else(|| variables.first_set(&[&format!("VERTEXAI_{upper}"), &format!("VERTEX_{upper}")]))
     };
-    let (project, region, credentials) = (param("project"), param("location"), param("credentials"));
+    let project = param("project");
+    let region = param("location");
+    let credentials = param("credentials");
     let key_file = credentials.and_then(|credentials| {
         let file = key_file(import, &credentials);
         if file.is_none() {

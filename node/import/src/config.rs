@@ -35,7 +35,8 @@ pub(super) fn load(
     read_file: ReadFile<'_>,
     report: &mut Report,
 ) -> Result<Map<String, Value>, ConfigError> {
-    let (mut config, mut seen) = (Map::new(), BTreeSet::new());
+    let mut config = Map::new();
+    let mut seen = BTreeSet::new();
     // An include is relative to the file that names it, or else to the root file.
     let mut pending = VecDeque::from([[root.to_owned(), root.to_owned()]]);
     while let Some([near, far]) = pending.pop_front() {

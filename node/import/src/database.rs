@@ -106,7 +106,8 @@ impl Table {
     fn parse(rows: Value, id_columns: &[&str], alias_column: &str) -> Result<Self, TableError> {
         // `json_agg` returns null for an empty table.
         let rows: Option<Vec<Row>> = serde_json::from_value(rows).map_err(|_| TableError::NotRows)?;
-        let (mut table, mut aliases) = (Self::default(), BTreeMap::new());
+        let mut table = Self::default();
+        let mut aliases = BTreeMap::new();
         for mut row in rows.unwrap_or_default() {
             let id = id_columns.iter().map(|column| row.remove(*column)?.as_str().map(str::to_owned));
             let id = id.collect::<Option<Vec<_>>>().ok_or(TableError::MissingId)?.join("/");
@@ -125,7 +126,8 @@ impl Table {
                 id.clone()
             };
             let base = label(&alias.unwrap_or(unnamed));
-            let (mut name, mut number) = (base.clone(), 1);
+            let mut name = base.clone();
+            let mut number = 1;
             while !taken.insert(name.clone()) {
                 number += 1;
                 name = format!("{base}-{number}");

@@ -144,7 +144,8 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
         pairs.extend(bare.map(|(name, model)| (name.to_owned(), model.to_owned())));
     }
     let with = |(name, model): (String, String)| {
-        let (mut entry, mut params) = (entry.clone(), params.clone());
+        let mut entry = entry.clone();
+        let mut params = params.clone();
         params["model"] = model.into();
         for (field, value) in [("model_name", name.into()), ("litellm_params", params)] {
             entry.take(field);
@@ -161,7 +162,8 @@ fn read_one<'a>(
     shared: &Shared<'a>,
     backends: &mut Backends,
 ) -> Result<Deployment, DeploymentError> {
-    let (mut params, mut info) = (entry.child("litellm_params"), entry.child("model_info"));
+    let mut params = entry.child("litellm_params");
+    let mut info = entry.child("model_info");
     add_shared(&mut params, shared)?;
     if params.peek("mock_response").is_some() {
         return Err(DeploymentError::MockResponse);
@@ -183,8 +185,8 @@ fn read_one<'a>(
         .map(|(unit, rate)| Some((unit, rate.filter(|rate| *rate > 0.0)?)));
     let rates: Vec<_> = rates.into_iter().flatten().filter(|_| shared.enforces_rates).collect();
     let max_budget = params.number("max_budget").filter(|usd| *usd > 0.0);
-    let (price, has_limits) =
-        (prices::read(&model, &mut params, &mut info), max_budget.is_some() || !rates.is_empty());
+    let price = prices::read(&model, &mut params, &mut info);
+    let has_limits = max_budget.is_some() || !rates.is_empty();
     let backend =
         backends.add(import, connection, Use { provider: provider.name(), model: &model, price, has_limits });
     let scope = Scope::of_backends(&backend, &[&backend]);
@@ -195,7 +197,8 @@ fn read_one<'a>(
         limits::write_cost(import, &scope, usd, &mut params);
     }
     let mut reference = mutations::read(import, provider, &mut params);
-    (reference["name"], reference["model"]) = (backend.into(), (model != name).then_some(model).into());
+    reference["name"] = backend.into();
+    reference["model"] = (model != name).then_some(model).into();
     info.take("mode"); // A backend serves every endpoint of its API.
     let deployment = Deployment {
         other_names: [Some(written), info.text("id")].into_iter().flatten().collect(),

@@ -23,7 +23,8 @@ impl Fallbacks {
         let as_list = |value: &Value| {
             value.as_array().cloned().or_else(|| value.is_object().then(|| vec![value.clone()]))
         };
-        let (path, mut defaults) = (section.path_of(name), Vec::new());
+        let path = section.path_of(name);
+        let mut defaults = Vec::new();
         for (index, entry) in section.take_if(name, as_list).into_iter().flatten().enumerate() {
             let path = format!("{path}[{index}]");
             // A name alone, or as `{model: NAME}`, is a fallback for all models.

@@ -16,8 +16,8 @@ pub(super) type Labels = BTreeMap<String, Option<String>>;
 
 pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
     for mut entry in config.children("guardrails", &mut import.report) {
-        let (own_name, mut params) =
-            (entry.text("guardrail_name").unwrap_or_default(), entry.child("litellm_params"));
+        let own_name = entry.text("guardrail_name").unwrap_or_default();
+        let mut params = entry.child("litellm_params");
         let name = import.manifests.name("Guardrail", &own_name);
         let Some(rules) = rules(import, &name, &mut params) else {
             let reason = &format!(
@@ -59,7 +59,8 @@ fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option
     let mut rules =
         enforcing_rules(import, name, params, &[REQUEST_MODES[0], RESPONSE_MODES[0]].map(String::from))?;
     for rule in &mut rules {
-        (rule["action"], rule["restore"]) = ("Monitor".into(), Value::Null);
+        rule["action"] = "Monitor".into();
+        rule["restore"] = Value::Null;
     }
     Some(rules)
 }
@@ -79,7 +80,8 @@ fn enforcing_rules(
         (false, false) => return None,
     };
     let kind = params.text("guardrail")?;
-    (rule["name"], rule["action"]) = (kind.replace('_', "-").into(), "Mask".into());
+    rule["name"] = kind.replace('_', "-").into();
+    rule["action"] = "Mask".into();
     rule["service"] = match &*kind {
         "hide-secrets" => {
             rule["detect"] = json!(["secrets"]);
@@ -100,8 +102,8 @@ fn enforcing_rules(
             json!({"type": "Presidio", "url": url, "language": params.text("presidio_language"), "scoreThresholdPercent": percent})
         }
         "bedrock" => {
-            let (identifier, version) =
-                (params.template("guardrailIdentifier")?, params.text("guardrailVersion")?);
+            let identifier = params.template("guardrailIdentifier")?;
+            let version = params.text("guardrailVersion")?;
             let connection =
                 clouds::bedrock(import, providers::named("bedrock")?, params, &mut identifier.clone())
                     .ok()?;
@@ -159,8 +161,9 @@ fn presidio_rules(mut rule: Value, params: &mut Fields<'_>) -> Vec<Value> {
         let names: Vec<_> =
             entities.iter().filter(|(_, wanted)| *wanted == own).map(|(name, _)| name).collect();
         let mut rule = if own == "MASK" { masking(rule.clone()) } else { rule.clone() };
-        (rule["name"], rule["action"], rule["service"]["entities"]) =
-            (own.to_lowercase().into(), action.into(), json!(names));
+        rule["name"] = own.to_lowercase().into();
+        rule["action"] = action.into();
+        rule["service"]["entities"] = json!(names);
         (!names.is_empty()).then_some(rule)
     };
     [("BLOCK", "Block"), ("MASK", "Mask")].into_iter().filter_map(of_action).collect()

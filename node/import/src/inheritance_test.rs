@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use super::tests::{Imported, MODELS, export, hash, import};
 
 fn with_key(config: &str, mut key: Value, mut tables: Value) -> Imported {
-    (key["token"], key["key_alias"]) = (hash(1).into(), "k".into());
+    key["token"] = hash(1).into();
+    key["key_alias"] = "k".into();
     tables["keys"] = json!([key]);
     import(&[("config.yaml", config)], &[], Some(&export(tables))).unwrap()
 }

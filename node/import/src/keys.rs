@@ -98,13 +98,15 @@ impl<'a> Converter<'_, 'a> {
     /// spending limit also applies if the membership has only other limits, and 0 means none there
     /// (`resolve_effective_team_member_budget`).
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
-        let (Database { teams, users, memberships, .. }, id) = (self.database, format!("{team}/{user}"));
+        let Database { teams, users, memberships, .. } = self.database;
+        let id = format!("{team}/{user}");
         if let Some(grant) = self.grants.get(&("memberships", id.clone())) {
             return Ok(grant.clone());
         }
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
         let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
-        let (own, mut ignored) = (row.get("budget_id").and_then(budget), Vec::new());
+        let own = row.get("budget_id").and_then(budget);
+        let mut ignored = Vec::new();
         if let Some(id) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
             let is_limit =
                 |row: &&Row| self.fields("", "", row).number("max_budget").is_some_and(|usd| usd > 0.0);
@@ -125,7 +127,8 @@ impl<'a> Converter<'_, 'a> {
                 }
             }
         }
-        let (team, user) = (teams.label(team), users.label(user));
+        let team = teams.label(team);
+        let user = users.label(user);
         let fields = self.fields("memberships", &format!("{team}/{user}"), &row);
         let grant = self.write_row(
             fields,
@@ -140,8 +143,8 @@ impl<'a> Converter<'_, 'a> {
         let before = self.import.manifests.of_kind("Budget").count();
         for (id, row) in self.database.end_users.rows.iter().filter(|(id, _)| !id.is_empty()) {
             let fields = self.fields("end_users", id, row);
-            let (path, scope) =
-                (fields.path.clone(), Scope::new(format!("end-user-{id}"), &json!({"endUser": id})));
+            let path = fields.path.clone();
+            let scope = Scope::new(format!("end-user-{id}"), &json!({"endUser": id}));
             let grant = self.write_row(fields, scope.clone(), &[])?;
             if grant.is_blocked {
                 limits::write(
@@ -221,7 +224,8 @@ impl<'a> Converter<'_, 'a> {
 
     /// The grants of a key's owners, given by table and ID with the team first. `None` if one is not in the export.
     fn grants_of(&self, owners: [(&'static str, &Option<String>); 4]) -> Option<Vec<(Holder, Grant)>> {
-        let (mut grants, has_team) = (Vec::new(), owners[0].1.is_some());
+        let mut grants = Vec::new();
+        let has_team = owners[0].1.is_some();
         for (table, id) in owners.into_iter().filter_map(|(table, id)| Some((table, id.clone()?))) {
             // A user's model list applies only to keys without a team. A key may name a user that has no row.
             match (self.grants.get(&(table, id)).cloned(), table) {
@@ -257,7 +261,9 @@ impl<'a> Converter<'_, 'a> {
     fn write_key(&mut self, hash: &str, row: &Row, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { keys, teams, users, organizations, .. } = self.database;
         let mut fields = self.fields("keys", &keys.label(hash), row);
-        let (path, team, user) = (fields.path.clone(), fields.text("team_id"), fields.text("user_id"));
+        let path = fields.path.clone();
+        let team = fields.text("team_id");
+        let user = fields.text("user_id");
         let of_team = team
             .as_ref()
             .and_then(|team| teams.rows.get(team)?.get("organization_id")?.as_str().map(str::to_owned));

@@ -52,7 +52,8 @@ pub(super) fn write_all(import: &mut Import<'_>, scope: &Scope, row: &mut Fields
     }
     let mut budgets = row.child("model_max_budget");
     for model in budgets.names() {
-        let (scope, mut entry) = (scope.for_model(&model, models), budgets.child(&model));
+        let scope = scope.for_model(&model, models);
+        let mut entry = budgets.child(&model);
         // Older versions store only an amount.
         if let Some(usd) = budgets.number(&model) {
             entry.set_default("max_budget", &usd.into());

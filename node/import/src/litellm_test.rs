@@ -26,7 +26,8 @@ pub(super) fn import(
     let find = |all: Pairs<'_>, name: &str| {
         all.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned())
     };
-    let (variable, database) = (|name: &str| find(variables, name), database.map(Value::to_string));
+    let variable = |name: &str| find(variables, name);
+    let database = database.map(Value::to_string);
     let output = convert(Input {
         config: Path::new(files[0].0),
         database: database.as_deref(),
@@ -353,7 +354,8 @@ fn keys_never_get_more_access() {
         (json!({"expires": "soon"}),                             None),
     ];
     for (mut key, want) in rows {
-        (key["token"], key["key_alias"]) = (hash(1).into(), "CI / Bot".into());
+        key["token"] = hash(1).into();
+        key["key_alias"] = "CI / Bot".into();
         let database = export(json!({
             "keys": [key],
             "teams": [{"team_id": "t", "organization_id": "o", "models": ["a", "b", "groq/x"]}, {"team_id": "blocked", "blocked": true}],

@@ -41,7 +41,8 @@ impl Manifests {
         let mut base = if words.is_empty() { kind.to_ascii_lowercase() } else { words.join("-") };
         base.truncate(MAX_NAME_CHARS);
         let base = base.trim_end_matches('-');
-        let (mut name, mut number) = (base.to_owned(), 1);
+        let mut name = base.to_owned();
+        let mut number = 1;
         while !self.names.insert((kind, name.clone())) {
             number += 1;
             name = format!("{base}-{number}");

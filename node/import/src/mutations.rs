@@ -50,7 +50,8 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
     });
     let header = |(name, value): (String, String)| json!({"name": name, "value": value});
     let headers: Vec<Value> = headers.into_iter().map(header).collect();
-    let (mut set, mut remove) = (Vec::new(), Vec::new());
+    let mut set = Vec::new();
+    let mut remove = Vec::new();
     // Mutations apply to the translated body, so names from OpenAI's API are right only for backends with that API.
     if is_openai {
         let mut body = params.child("extra_body");

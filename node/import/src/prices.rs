@@ -101,7 +101,8 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     let mut entries = Vec::new();
     for Backend { name, models, .. } in backends {
         for (model, mut entry) in models.iter().filter_map(|(model, entry)| Some((model, entry.clone()?))) {
-            (entry["models"], entry["backends"]) = (json!([model]), json!([name]));
+            entry["models"] = json!([model]);
+            entry["backends"] = json!([name]);
             let prices = entry.get_mut("perMillionTokens");
             if let Some(prices) = prices.filter(|prices| prices["output"].is_null() && prices["input"] != "0")
             {

@@ -74,7 +74,8 @@ fn any_configuration_gives_valid_manifests_and_a_complete_report() {
 #[test]
 fn damaged_yaml_gives_an_error_or_valid_manifests() {
     for seed in 0..SEEDS {
-        let (mut rng, mut text) = (StdRng::seed_from_u64(seed), MODELS.to_owned());
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut text = MODELS.to_owned();
         for _ in 0..rng.random_range(1..4) {
             let at = rng.random_range(0..text.len());
             text.replace_range(

@@ -53,7 +53,8 @@ pub(super) struct Report(BTreeMap<(Kind, String), Vec<String>>);
 
 impl Report {
     pub(super) fn add(&mut self, kind: Kind, path: impl Into<String>, reason: &str) {
-        let (paths, path) = (self.0.entry((kind, reason.to_owned())).or_default(), path.into());
+        let paths = self.0.entry((kind, reason.to_owned())).or_default();
+        let path = path.into();
         // An entry that expands to several deployments is read several times.
         if !paths.iter().rev().take(256).any(|known| *known == path) {
             paths.push(path);

@@ -71,7 +71,8 @@ pub(super) fn write(
 
 impl<'a> Router<'a> {
     fn read(import: &mut Import<'_>, deployments: &'a [Deployment], sections: &mut Sections<'_>) -> Self {
-        let (mut fallbacks, mut context_fallbacks) = (Fallbacks::default(), Fallbacks::default());
+        let mut fallbacks = Fallbacks::default();
+        let mut context_fallbacks = Fallbacks::default();
         let mut aliases = BTreeMap::new();
         for section in [&mut sections.router, &mut sections.library] {
             fallbacks.read(section, "fallbacks", &mut import.report);

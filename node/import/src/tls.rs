@@ -36,7 +36,8 @@ pub(super) fn apply(
             .changed(path, "The certificate is not verified. The address is that at the time of the import");
         json!({"insecureSkipVerify": true})
     };
-    let (host, port) = (host.trim_matches(['[', ']']), uri.port_u16().unwrap_or(443));
+    let host = host.trim_matches(['[', ']']);
+    let port = uri.port_u16().unwrap_or(443);
     let endpoint = if host.parse::<IpAddr>().is_ok() {
         json!({"ip": {"address": host, "port": port}})
     } else {

@@ -38,7 +38,8 @@ pub(crate) struct Exposure {
 
 impl Exposure {
     pub(super) fn find(shared: &Shared, mirror: &Mirror, active: &ActiveConfig) -> Self {
-        let (name, registry) = (shared.options.gateway_service.as_deref(), &active.view.registry);
+        let name = shared.options.gateway_service.as_deref();
+        let registry = &active.view.registry;
         let of_service = |name: &str| mirror.service(name).map(|service| service.addresses.clone());
         let mut exposure = Self::default();
         if registry.gateway_ports.is_none() {
@@ -103,7 +104,8 @@ impl Addresses {
     }
 
     fn from_nodes(shared: &Shared, registry: &Registry) -> Self {
-        let (node, peers) = (&shared.member.node, shared.member.node.gossip().peers());
+        let node = &shared.member.node;
+        let peers = shared.member.node.gossip().peers();
         let cluster = registry.cluster_of(node.id()).map(|(_, cluster)| cluster);
         let peers = peers.borrow();
         let local =

@@ -46,7 +46,8 @@ pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenErr
     let with_context = |source| AdminTokenError { secret: name.to_owned(), source };
     let (runtime, connection) =
         super::connect(&Activity::default()).map_err(Cause::Connect).map_err(with_context)?;
-    let (api, deadline) = (Api::default_namespaced(connection.client), Instant::now() + WAIT_TIMEOUT);
+    let api = Api::default_namespaced(connection.client);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let path = data.join(TOKEN_FILE);
     let saved = std::fs::read_to_string(&path).ok().filter(|token| !token.is_empty());
     let token = loop {

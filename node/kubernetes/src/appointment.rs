@@ -114,7 +114,8 @@ impl Registration {
     }
 
     async fn update(&mut self) -> Result<(), RegistrationError> {
-        let (view, node) = (self.shared.store.view(), self.shared.member.node.id());
+        let view = self.shared.store.view();
+        let node = self.shared.member.node.id();
         let is_watcher = Appointment::current(&self.shared, &view).is_some();
         let takes_over = !is_watcher && self.should_take_over(&view.registry);
         let is_checked = self.cluster_id.as_ref().is_some_and(|(id, checked_at)| {
@@ -143,7 +144,8 @@ impl Registration {
     }
 
     fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
-        let (Shared { member, options, pod, .. }, mut next) = (&*self.shared, view.registry.clone());
+        let Shared { member, options, pod, .. } = &*self.shared;
+        let mut next = view.registry.clone();
         // This includes the nodes of the cluster that a backup was restored from.
         member
             .node
@@ -191,7 +193,8 @@ impl Registration {
             return Ok(());
         };
         tracing::warn!(node, "removing the node that ran in this pod before it lost its volume");
-        let (forward, removal) = (local.forward().clone(), NodeRemoval { node, at: clock::stamp() });
+        let forward = local.forward().clone();
+        let removal = NodeRemoval { node, at: clock::stamp() };
         let write = async move {
             forward.write_idempotent(Proposal::Forget(removal), STORE_TIMEOUT).await?;
             forward.catch_up(STORE_TIMEOUT).await

@@ -98,8 +98,8 @@ pub(super) async fn connect(activity: &Activity) -> Result<Connection, ConnectEr
 impl Connection {
     /// Identifies the Kubernetes cluster by the UID of its `kube-system` namespace, which changes if it is rebuilt.
     pub(super) async fn cluster_id(&self) -> Result<String, ClusterIdError> {
-        let (api, only) =
-            (Api::<Namespace>::all(self.client.clone()), format!("metadata.name={ID_NAMESPACE}"));
+        let api = Api::<Namespace>::all(self.client.clone());
+        let only = format!("metadata.name={ID_NAMESPACE}");
         match tokio::time::timeout(CONNECT_TIMEOUT, api.list(&ListParams::default().fields(&only))).await {
             Ok(Ok(list)) => {
                 let uid = list.into_iter().find_map(|namespace| namespace.metadata.uid);
@@ -145,7 +145,8 @@ where
         let is_identity_check = request.uri().query().is_some_and(|query| query.contains(ID_NAMESPACE));
         let is_read = request.method() == http::Method::GET && !is_identity_check;
         let path = request.uri().path().to_owned();
-        let (activity, response) = (self.activity.clone(), self.inner.call(request));
+        let activity = self.activity.clone();
+        let response = self.inner.call(request);
         Box::pin(async move {
             let response = response.await?;
             if is_read && response.status().is_success() {

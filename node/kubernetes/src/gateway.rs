@@ -68,7 +68,9 @@ pub(super) fn status(
         let mut conditions = listener_conditions(&problems, gateway_problems.is_empty());
         let programmed = conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true);
         if let Some((programmed, reason)) = programmed.zip(unreachable(listener)) {
-            (programmed.is_true, programmed.reason, programmed.message) = (false, "Pending", reason.clone());
+            programmed.is_true = false;
+programmed.reason = "Pending";
+programmed.message = reason.clone();
         }
         let mut current = object.status["listeners"].as_array().into_iter().flatten();
         let current = current.find(|item| item["name"] == listener["name"]);

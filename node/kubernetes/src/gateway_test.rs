@@ -141,6 +141,7 @@ fn insecure_fallback_is_reported_while_it_is_set() {
         insecure.conditions("Gateway", "g")[2],
         "InsecureFrontendValidationMode=True ConfigurationChanged"
     );
-    (gateway["status"], gateway["spec"]["tls"]) = (insecure.status("Gateway"), json!({}));
+    gateway["status"] = insecure.status("Gateway");
+    gateway["spec"]["tls"] = json!({});
     assert_eq!(fixture(&[ours(), gateway]).status("Gateway")["conditions"].as_array().unwrap().len(), 2);
 }

@@ -122,7 +122,8 @@ fn is_enabled(options: &Options) -> bool {
 /// Starts the controller thread, which watches Kubernetes whenever this node is the watcher. Returns false if the
 /// controller is disabled. Fails if it was explicitly enabled and no API client can be created.
 pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, StartError> {
-    let (store, node) = (Arc::clone(&setup.store), setup.member.node.id());
+    let store = Arc::clone(&setup.store);
+    let node = setup.member.node.id();
     let is_started = is_enabled(&options) && start_thread(options, setup, metrics)?;
     if !is_started {
         store.runtime().clone().spawn(appointment::deregister(store, node));
@@ -133,10 +134,12 @@ pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, 
 fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, StartError> {
     let Setup { store, config, member, differences } = setup;
     let metrics = metrics.kubernetes(tollgate_crds::kinds().iter().map(|kind| kind.kind));
-    let (controller, is_optional) = (options.controller.clone(), options.is_enabled.is_none());
+    let controller = options.controller.clone();
+    let is_optional = options.is_enabled.is_none();
     let (started_tx, started_rx) = mpsc::sync_channel(1);
     let run = move || {
-        let (activity, resources) = (Activity::default(), Mutex::default());
+        let activity = Activity::default();
+        let resources = Mutex::default();
         let (runtime, connection) = match connect(&activity) {
             Ok(connected) => connected,
             Err(error) => {

@@ -211,7 +211,8 @@ impl Mirror {
         }
         // References rarely change, so first plan with only the objects that the previous plan referred to. If the new
         // plan refers to other objects, plan again with all objects.
-        let (previous, keys) = (self.referred.take(), self.changed_keys(resources));
+        let previous = self.referred.take();
+        let keys = self.changed_keys(resources);
         let narrow = previous.as_ref().and_then(|previous| {
             if let Some(keys) = keys {
                 return self.plan_keys(resources, known, keys, previous);
@@ -238,8 +239,8 @@ impl Mirror {
         previous: &ReferenceSet,
     ) -> Option<(Plan, ReferenceSet)> {
         loop {
-            let ((plan, referred), planned) =
-                (self.plan_with(resources, known, Scope::Keys(&keys)), keys.len());
+            let (plan, referred) = self.plan_with(resources, known, Scope::Keys(&keys));
+            let planned = keys.len();
             let secrets = previous.differing_secrets(&referred)?.into_iter();
             keys.extend(secrets.map(|ResourceName { namespace, name }| ResourceKey {
                 namespace,

@@ -375,7 +375,8 @@ fn a_large_list_is_stored_in_parts_with_each_budget_beside_its_consumer() {
 
 /// One random event of a Consumer, Budget or Secret, some of which are invalid or depend on each other.
 fn random_step(rng: &mut StdRng, version: u32) -> Step {
-    let (name, other) = (rng.random_range(0..5), rng.random_range(0..5));
+    let name = rng.random_range(0..5);
+    let other = rng.random_range(0..5);
     let (kind, spec) = match rng.random_range(0..14) {
         8..11 => {
             let secret = secret(&format!("s{name}"), &format!("1.{version}"), &format!("sk-{other}"));

@@ -182,9 +182,11 @@ mod tests {
         second["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = json!("{\"a\":1}");
         let read =
             |metadata, known: Option<Arc<StoredResource>>| KIND.parse(object(metadata), |_| known).unwrap();
-        let (first, uncached) = (read(&first, None), read(&second, None));
+        let first = read(&first, None);
+        let uncached = read(&second, None);
         let second = read(&second, first.resource.clone());
-        let (one, other) = (first.resource.unwrap(), second.resource.unwrap());
+        let one = first.resource.unwrap();
+        let other = second.resource.unwrap();
         assert_eq!(one.entry.written, uncached.resource.as_ref().unwrap().entry.written);
         assert_eq!(other.entry, uncached.resource.unwrap().entry, "known from before or not");
         let texts = [&one, &other].map(|resource| resource.written.clone().unwrap());
@@ -214,7 +216,8 @@ mod tests {
             }
             json
         };
-        let (service, slice) = ("Service", "EndpointSlice");
+        let service = "Service";
+        let slice = "EndpointSlice";
         let ready = json!({"status": {"podIP": "10.0.0.1", "phase": "Running", "conditions": [
             {"type": "PodScheduled", "status": "True"}, {"type": "Ready", "status": "True", "lastProbeTime": null}]}});
         let pod = |is: &str| json!({"status": {"podIP": "10.0.0.1", "conditions": [{"type": "Ready", "status": is}]}});

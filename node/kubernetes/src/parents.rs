@@ -152,7 +152,8 @@ fn gateways_using_pool<'a>(
             continue;
         }
         for (index, parent) in ownership.parents(route) {
-            let (name, field) = (name_of(&route.key), format!("spec.parentRefs[{index}]"));
+            let name = name_of(&route.key);
+            let field = format!("spec.parentRefs[{index}]");
             let problem = view
                 .compile_problems
                 .iter()

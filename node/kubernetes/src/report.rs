@@ -70,7 +70,8 @@ impl StatusWriter {
         let to_write: Vec<StatusUpdate> =
             updates.iter().filter(|update| self.should_write(update)).cloned().collect();
         let mut incomplete = to_write.len() < updates.len();
-        let (shared, appointment) = (&self.shared, self.appointment);
+        let shared = &self.shared;
+        let appointment = self.appointment;
         let mut writes = stream::iter(to_write)
             .map(|update| {
                 let shared = Arc::clone(shared);

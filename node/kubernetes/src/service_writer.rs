@@ -23,7 +23,8 @@ pub(super) async fn run(
     mut pending: watch::Receiver<Vec<ServiceChange>>,
 ) {
     loop {
-        let (changes, mut has_failed) = (pending.borrow_and_update().clone(), false);
+        let changes = pending.borrow_and_update().clone();
+        let mut has_failed = false;
         for change in &changes {
             if pending.has_changed().unwrap_or(true) || !appointment.is_current(&shared) {
                 break;

@@ -80,8 +80,8 @@ pub(super) fn changes(
     mirror: &Mirror,
     view: &StoreView,
 ) -> Vec<ServiceChange> {
-    let (namespace, shared_name) =
-        (&shared.key.namespace, format!("{}/{}", shared.key.namespace, shared.key.name));
+    let namespace = &shared.key.namespace;
+    let shared_name = format!("{}/{}", shared.key.namespace, shared.key.name);
     let is_generated = |service: &Object| {
         service.key.namespace == *namespace && metadata(service)["labels"][OWNER_LABEL] == *shared.key.name
     };

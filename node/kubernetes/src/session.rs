@@ -178,7 +178,9 @@ impl Session<'_> {
             return;
         };
         self.diff_duration = diff_started.elapsed();
-        (self.pending_events, self.retry_at, self.diffed_revision) = (None, None, Some(stored.revision));
+        self.pending_events = None;
+        self.retry_at = None;
+        self.diffed_revision = Some(stored.revision);
         for key in &plan.rolled_back {
             tracing::warn!(%key, "the resource version decreased, as after an etcd restore; using the older version");
         }
@@ -242,7 +244,9 @@ impl Session<'_> {
             return None;
         }
         self.plan_services(&active.view);
-        (self.is_stale, self.reported_revision, self.reported_at) = (false, active.revision, Instant::now());
+        self.is_stale = false;
+        self.reported_revision = active.revision;
+        self.reported_at = Instant::now();
         self.exposure = exposure;
         let standby_of = self.appointment.is_standby().then(|| active.view.registry.config_name());
 
@@ -278,8 +282,10 @@ impl Session<'_> {
         }
         self.check_cluster(stored).await.map_err(|error| StoreWriteError::Unreachable(error.to_string()))?;
         for batch in split_changes(&plan.changes, &plan.after) {
-            let (store, view) = (Arc::clone(&self.shared.store), Arc::clone(stored));
-            let (count, appointment) = (batch.len(), self.appointment);
+            let store = Arc::clone(&self.shared.store);
+            let view = Arc::clone(stored);
+            let count = batch.len();
+            let appointment = self.appointment;
             let task = async move {
                 match appointment {
                     Appointment::Leader { term } => store.write_as_leader(&batch, term, STORE_TIMEOUT).await,

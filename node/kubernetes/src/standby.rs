@@ -129,7 +129,8 @@ pub(super) fn mismatch(object: &Object, served: &ResourceMap, config_cluster: &s
 /// Whether two versions of an object are equal, apart from what their API servers and deployment tools add.
 pub(super) fn is_same(one: &StoredResource, other: &StoredResource) -> bool {
     one.written.as_ref().zip(other.written.as_ref()).is_some_and(|(one, other)| {
-        let (one, other) = (one.to_json(), other.to_json());
+        let one = one.to_json();
+        let other = other.to_json();
         content(&one).eq(content(&other))
     })
 }

@@ -164,7 +164,9 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
     {
         return None;
     }
-    let (key, api_version, uid) = (object.key.clone(), object.api_version.clone(), object.origin.uid.clone());
+    let key = object.key.clone();
+    let api_version = object.api_version.clone();
+    let uid = object.origin.uid.clone();
     Some(StatusUpdate { key, api_version, uid, status, resource_version })
 }
 
@@ -364,7 +366,8 @@ fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition
         if find(&|problem| problem.field.ends_with("caCertificateRefs")).is_some() {
             accepted.reason = "NoValidCACertificate";
         } else if find(&|problem| !problem.field.contains("caCertificateRefs")).is_none() {
-            (accepted.is_true, accepted.reason) = (true, "Accepted");
+            accepted.is_true = true;
+            accepted.reason = "Accepted";
         }
     }
     let message = unresolved.map_or_else(

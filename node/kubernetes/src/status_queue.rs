@@ -55,7 +55,8 @@ impl StatusQueue {
         &mut self,
         update: impl Fn(&ResourceKey) -> Option<StatusUpdate>,
     ) -> Vec<StatusUpdate> {
-        let (mut updates, mut visits) = (Vec::new(), 0);
+        let mut updates = Vec::new();
+        let mut visits = 0;
         while visits < MAX_VISITS
             && updates.len() < MAX_UPDATES
             && let Some(key) = self.keys.pop_first()

@@ -291,7 +291,8 @@ fn a_backlog_of_consumers_is_reported_in_rounds_and_then_only_what_changes() {
     let spec = json!({"spec": {"match": {"consumer": "late"}, "unit": "requests", "limit": 1, "window": {"every": "day"}}});
     let mut objects: Vec<Value> = (0..1_200).map(|number| consumer(&format!("c{number}"))).collect();
     objects.push(object(("tollgate.dev/v1alpha1", "Budget"), "b", &spec));
-    let (mut fixture, mut queue) = (fixture(&objects), StatusQueue::default());
+    let mut fixture = fixture(&objects);
+    let mut queue = StatusQueue::default();
     let mut rounds = Vec::new();
     for version in 6..10 {
         let updates = fixture.reports_from(&mut queue);
@@ -299,8 +300,8 @@ fn a_backlog_of_consumers_is_reported_in_rounds_and_then_only_what_changes() {
         for update in updates {
             let mut written =
                 objects.iter().find(|one| one["metadata"]["name"] == update.key.name).unwrap().clone();
-            (written["status"], written["metadata"]["resourceVersion"]) =
-                (update.status, version.to_string().into());
+            written["status"] = update.status;
+            written["metadata"]["resourceVersion"] = version.to_string().into();
             fixture.put(&written);
         }
     }

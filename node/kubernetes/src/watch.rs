@@ -106,7 +106,8 @@ impl Watchers {
                 if let Some(old) = running.remove(kind) {
                     old.task.abort();
                 }
-                let (watchers, of_kind) = (self.clone(), resource.clone());
+                let watchers = self.clone();
+                let of_kind = resource.clone();
                 let task = tasks.spawn(async move { watchers.watch(kind, &of_kind).await });
                 let mut resources = self.shared.resources.lock().unwrap_or_else(PoisonError::into_inner);
                 resources.insert(kind, resource.clone());
@@ -130,7 +131,8 @@ impl Watchers {
         let api = Api::<DynamicObject>::all_with(self.shared.connection.client.clone(), resource);
         let has_selector = config.field_selector.is_some();
         let mut events = pin!(watcher(api, config).default_backoff());
-        let (mut is_failing, mut cache) = (false, ParseCache::default());
+        let mut is_failing = false;
+        let mut cache = ParseCache::default();
         while let Some(event) = events.next().await {
             let event = match event {
                 Ok(event) => {

@@ -33,15 +33,20 @@ const BATCH_ROWS: usize = 2_000;
 fn main() -> FillResult {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [data, days, users] = &arguments[..] else { return Err("expected FOLDER DAYS USERS".into()) };
-    let (data, days, users): (_, u32, u32) = (Path::new(data), days.parse()?, users.parse()?);
+    let data = Path::new(data);
+    let days: u32 = days.parse()?;
+    let users: u32 = users.parse()?;
     if data.exists() {
         return Err("expected a folder that does not exist yet".into());
     }
-    let (runtime, started, today) = (tokio::runtime::Runtime::new()?, Instant::now(), stamp().day());
+    let runtime = tokio::runtime::Runtime::new()?;
+    let started = Instant::now();
+    let today = stamp().day();
     let node = runtime.block_on(Node::start(settings(data)?)).map_err(|error| error.to_string())?;
     let cluster = Cluster { member: Arc::new(Box::new(node)), runtime: runtime.handle().clone() };
     cluster.catch_up()?;
-    let (folder, mut number) = (Folder::within(data), 0);
+    let folder = Folder::within(data);
+    let mut number = 0;
     for day in today.saturating_sub(days)..today - 1 {
         for first in (0..users).step_by(VOLUME_ROWS) {
             let mut rows = Rows::default();
@@ -96,8 +101,11 @@ fn row(day: u32, index: u32, users: u32) -> (RowKey, Row) {
     let id = (u64::from(index) + u64::from(day) * 7_919) * 2_654_435_761 % u64::from(users);
     let random: u64 = rand::random();
     let (model, price) = MODELS[usize::from(random.to_le_bytes()[7]) % MODELS.len()];
-    let (requests, input, output) = (1 + random % 9, (random >> 8) % 20_000, (random >> 32) % 4_000);
-    let (consumer, team) = (format!("default/user-{id}"), format!("team-{}", id % TEAMS));
+    let requests = 1 + random % 9;
+    let input = (random >> 8) % 20_000;
+    let output = (random >> 32) % 4_000;
+    let consumer = format!("default/user-{id}");
+    let team = format!("team-{}", id % TEAMS);
     let user = consumer.trim_start_matches("default/");
     let texts = [
         &consumer,

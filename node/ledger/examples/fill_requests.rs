@@ -15,8 +15,9 @@ const MODELS: [&str; 4] = ["gpt-5", "gpt-5-mini", "claude-sonnet-4-5", "gemini-2
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [folder, count] = &arguments[..] else { return Err("expected a directory and a count".into()) };
-    let (count, start_ms, mut rng) =
-        (count.parse::<u64>()?, clock::unix_ms() - SPAN_MS, StdRng::seed_from_u64(1));
+    let count = count.parse::<u64>()?;
+    let start_ms = clock::unix_ms() - SPAN_MS;
+    let mut rng = StdRng::seed_from_u64(1);
     let log = RequestLog::new(Path::new(folder), Limits { retention_ms: 30 * DAY_MS, max_bytes: u64::MAX });
     for number in 0..count {
         let request = request(start_ms + SPAN_MS * number / count, &mut rng);
@@ -33,8 +34,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// One of 2,000 users in 40 teams, who each have a new session every day. One request in 200 fails.
 fn request(time_ms: u64, rng: &mut StdRng) -> Request<'static> {
-    let (user, model, has_failed) =
-        (rng.random_range(0..2_000_u16), MODELS[rng.random_range(0..MODELS.len())], rng.random_ratio(1, 200));
+    let user = rng.random_range(0..2_000_u16);
+    let model = MODELS[rng.random_range(0..MODELS.len())];
+    let has_failed = rng.random_ratio(1, 200);
     let usage = Tokens {
         input: rng.random_range(10..90_000),
         output: rng.random_range(1..2_000),

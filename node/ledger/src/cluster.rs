@@ -142,7 +142,8 @@ impl Cluster {
 
     /// Asks one peer, given by its ID and address, for a large response.
     pub fn fetch(&self, from: (u64, String), request: &LedgerRequest) -> Option<Bytes> {
-        let (inquiry, request) = (self.node().inquiry().clone(), request.encode());
+        let inquiry = self.node().inquiry().clone();
+        let request = request.encode();
         self.block_on(async move { inquiry.fetch(from, request, 2 * CALL_TIMEOUT).await }).ok()?.ok()
     }
 

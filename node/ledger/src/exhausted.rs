@@ -42,10 +42,12 @@ pub(crate) struct Refusals {
 impl ExhaustedBuckets {
     /// Records that `bucket` refused a request for `requested`, and had not spent `left`.
     pub fn record_refusal(&self, bucket: &BucketName, (requested, left): (Amount, Amount)) {
-        let (mut all, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
         let first = Refusals { first_at: now, last_at: now, count: 1, smallest: requested, left };
         if let Some(known) = all.get_mut(bucket) {
-            let (count, smallest) = (known.count.saturating_add(1), known.smallest.min(requested));
+            let count = known.count.saturating_add(1);
+            let smallest = known.smallest.min(requested);
             *known =
                 if known.left == left { Refusals { last_at: now, count, smallest, ..*known } } else { first };
         } else if all.len() < MAX_BUCKETS {

@@ -30,9 +30,11 @@ impl Export {
     /// Starts the export thread. Returns a counter of the unexpired volumes known to be at the destination.
     pub fn start(self, archiver: Arc<Archiver>) -> Result<Arc<AtomicUsize>, String> {
         let exported = Arc::new(AtomicUsize::new(0));
-        let (count, mut done) = (Arc::clone(&exported), BTreeSet::<Digest>::new());
+        let count = Arc::clone(&exported);
+        let mut done = BTreeSet::<Digest>::new();
         threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
-            let (archive, folder) = (archiver.archive(), &archiver.setup.folder);
+            let archive = archiver.archive();
+            let folder = &archiver.setup.folder;
             let Archive { volumes, expired, replaced, .. } = &archive;
             for digest in expired.iter().chain(replaced.iter().map(|one| &one.old.digest)) {
                 done.remove(digest);

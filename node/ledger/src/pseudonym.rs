@@ -77,7 +77,8 @@ impl Pseudonymizer {
     /// Returns a row's new names, or `None` if they stay.
     pub(crate) fn row(&mut self, old @ [consumer, key, user, end_user]: [&str; 4]) -> Option<CallerNames> {
         let is_own = self.claim_consumer(consumer, user);
-        let (is_key, is_end_user) = (self.is_named_key(consumer, key), self.person.names.contains(end_user));
+        let is_key = self.is_named_key(consumer, key);
+        let is_end_user = self.person.names.contains(end_user);
         if !(is_own || is_key || is_end_user) {
             return None;
         }
@@ -110,7 +111,8 @@ impl Pseudonymizer {
         let mut is_changed = false;
         for (field, new) in [consumer, key, message, budget].into_iter().zip(new) {
             if let Some(new) = new.filter(|new| new != field) {
-                (*field, is_changed) = (new, true);
+                *field = new;
+                is_changed = true;
             }
         }
         is_changed
@@ -164,7 +166,8 @@ impl Pseudonymizer {
         for attempt in failed_attempts {
             ERASED.clone_into(&mut attempt.message);
         }
-        (*client, request.has_content) = (None, false);
+        *client = None;
+        request.has_content = false;
         *request != old
     }
 

@@ -37,7 +37,8 @@ pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
     for volume in volumes {
         let (first, end) = Period::Month.bounds(volume.first_hour, &TimeZone::UTC);
-        let (first, end) = (first.saturating_add(MAX_ZONE_OFFSETS.0), end.saturating_sub(MAX_ZONE_OFFSETS.1));
+        let first = first.saturating_add(MAX_ZONE_OFFSETS.0);
+        let end = end.saturating_sub(MAX_ZONE_OFFSETS.1);
         let end = if end < newest {
             end
         } else {
@@ -59,7 +60,8 @@ pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
 pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
     let mut failed = BTreeSet::new();
     spawn_periodic("rollups", BUILD_INTERVAL, move || {
-        let (folder, archive) = (&archiver.setup.folder, archiver.archive());
+        let folder = &archiver.setup.folder;
+        let archive = archiver.archive();
         let mut all = expected(&archive.volumes);
         // No query covers all of a month that has begun to expire.
         all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);

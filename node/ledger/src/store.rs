@@ -86,7 +86,8 @@ impl Store {
 
     /// Copies a file of this size to `output`. Returns its digest.
     pub(crate) fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Digest> {
-        let (path, mut context) = (self.path(name), Context::new(&SHA256));
+        let path = self.path(name);
+        let mut context = Context::new(&SHA256);
         for start in (0..size).step_by(PART_BYTES) {
             // Some S3-compatible servers do not respond correctly to range requests, so avoid them if possible.
             let part = if size <= PART_BYTES as u64 {

@@ -108,7 +108,8 @@ impl BucketUsage {
 pub fn active_budgets(cluster: &Cluster) -> Vec<(BudgetId, Budget)> {
     let mut all: Vec<(BudgetId, Budget)> = Vec::new();
     loop {
-        let (last, count) = (all.last().map_or(BudgetId(0), |(id, _)| *id), all.len());
+        let last = all.last().map_or(BudgetId(0), |(id, _)| *id);
+        let count = all.len();
         cluster.with_state(|state| {
             let chunk = state.quota().active_budgets_after(last).take(CHUNK_BUCKETS as usize);
             all.extend(chunk.map(|(id, budget)| (id, budget.clone())));
@@ -184,7 +185,8 @@ mod tests {
             enforcement: Enforcement::Strict,
             on_exhausted: OnExhausted::Refuse,
         });
-        let (window, now) = (Span { start: Timestamp(0), end: Timestamp(30 * DAY_MS) }, 26 * DAY_MS);
+        let window = Span { start: Timestamp(0), end: Timestamp(30 * DAY_MS) };
+        let now = 26 * DAY_MS;
         #[rustfmt::skip]
         let rows = [
             // first sample's age, spent, all buckets are sampled, runs out

@@ -31,7 +31,8 @@ pub fn spawn_periodic(
     mut tick: impl FnMut() -> Result<(), String> + Send + 'static,
 ) -> Result<(), SpawnError> {
     let run = move || {
-        let (mut logged, mut delay) = (None::<Instant>, interval);
+        let mut logged = None::<Instant>;
+        let mut delay = interval;
         loop {
             std::thread::sleep(delay);
             let failure = tick().err();

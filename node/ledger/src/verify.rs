@@ -145,7 +145,9 @@ impl Read for BlockReader {
 
 impl Checksums {
     fn compute(file: &File) -> io::Result<Self> {
-        let (mut context, mut length, mut blocks) = (Context::new(&SHA256), 0, Vec::new());
+        let mut context = Context::new(&SHA256);
+        let mut length = 0;
+        let mut blocks = Vec::new();
         let mut buffer = Vec::new();
         while file.take(READ_BYTES).read_to_end(&mut buffer)? > 0 {
             context.update(&buffer);
@@ -192,7 +194,8 @@ mod tests {
     #[test]
     fn reads_return_the_original_bytes_or_fail() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, verifier) = (folder.path().join("file"), Verifier::default());
+        let path = folder.path().join("file");
+        let verifier = Verifier::default();
         let good: Vec<u8> = (0..=250).cycle().take(2 * BLOCK_BYTES + 100).collect();
         let read = |start: usize, length| {
             verifier.read(&path, digest(&good), |file| file.read_at(start as u64, length))

@@ -31,7 +31,9 @@ const MAX_BATCH: usize = 1_000;
 pub fn start(cluster: Cluster, webhook: Option<Arc<Webhook>>) -> Result<Arc<ExhaustedBuckets>, String> {
     let exhausted = Arc::new(ExhaustedBuckets::default());
     if let Some(webhook) = webhook {
-        let (watching, delivering, exhausted) = (cluster.clone(), cluster.clone(), Arc::clone(&exhausted));
+        let watching = cluster.clone();
+        let delivering = cluster.clone();
+        let exhausted = Arc::clone(&exhausted);
         threads::spawn_periodic("budget warnings", TICK_INTERVAL, move || {
             record_crossings(&watching, &exhausted)
         })?;
@@ -55,7 +57,8 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
         return Ok(());
     }
     record_exhausted(cluster, exhausted)?;
-    let (mut levels, started) = (Vec::new(), Instant::now());
+    let mut levels = Vec::new();
+    let started = Instant::now();
     if cluster.node().is_leader() {
         survey::most_used(cluster, |usage| {
             if levels.len() < MAX_BATCH

@@ -45,7 +45,8 @@ impl McpContext {
         };
         // Prefer the server whose prefix matches, then one that lists names explicitly, then one that accepts any name.
         let rank = |(index, server_subject): &(usize, Subject)| {
-            let (naming, server) = (&self.namings[*index], &self.route.servers[*index]);
+            let naming = &self.namings[*index];
+            let server = &self.route.servers[*index];
             let is_listed = match server_subject {
                 Subject::Prompt(_) => server.prompts.is_explicit_list(),
                 Subject::Tool(_) | Subject::Resource(_) | Subject::Task(_) => server.tools.is_explicit_list(),
@@ -65,7 +66,8 @@ impl McpContext {
         message: &Message,
         subject: Option<&Subject>,
     ) -> Result<(), Refusal> {
-        let (method, is_response) = (message.method(), *message.kind() == Kind::Response);
+        let method = message.method();
+        let is_response = *message.kind() == Kind::Response;
         // A response can only answer a request that its sender has received.
         let is_basic = is_response || is_allowed_by_default(method);
         let tool = if let Some(Subject::Tool(name)) = subject { Some(name.as_str()) } else { None };
@@ -77,7 +79,8 @@ impl McpContext {
         };
         let params = serde_json::to_value(message.params()).unwrap_or_default();
         let server = &self.route.servers[index].name;
-        let (caller, operation) = (self.mcp_caller(), McpOperation { method, server, tool, params: &params });
+        let caller = self.mcp_caller();
+        let operation = McpOperation { method, server, tool, params: &params };
         let verdict = if is_basic {
             authorization.lenient_verdict(&caller, &operation)
         } else {

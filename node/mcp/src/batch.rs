@@ -55,7 +55,8 @@ impl Batch {
     async fn run(self, authorized: Authorized, contexts: Vec<RequestContext>, out: Sink<Chunk>) {
         for (message, mut context) in self.messages.into_iter().zip(contexts) {
             let is_request = matches!(message.kind(), Kind::Request { .. });
-            (context.mcp, context.started) = (Some(Box::new(describe(&message))), std::time::Instant::now());
+            context.mcp = Some(Box::new(describe(&message)));
+            context.started = std::time::Instant::now();
             let response = self.mcp.serve_message(Some(message), authorized.fork(), &mut context).await;
             let refuse =
                 |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);

@@ -92,8 +92,8 @@ impl ServerCall {
 
     /// The route's only server gets a stateless client's headers as they are, because it validates them.
     fn outgoing(&self, session: &BackendSession, client_subject: Option<&Subject>) -> Outgoing {
-        let (mut outgoing, headers) =
-            (self.link.post(&self.message, session), &self.link.context.head.headers);
+        let mut outgoing = self.link.post(&self.message, session);
+        let headers = &self.link.context.head.headers;
         if session.is_stateless() && self.link.naming().is_passthrough {
             for name in [VERSION_HEADER, METHOD_HEADER, NAME_HEADER] {
                 outgoing.headers.remove(&name);
@@ -145,7 +145,8 @@ impl ServerCall {
             Unmetered::Complete(body.into())
         };
         let mut response = Response::new(body);
-        (*response.status_mut(), *response.headers_mut()) = (head.status, headers);
+        *response.status_mut() = head.status;
+        *response.headers_mut() = headers;
         response.extensions_mut().insert(error);
         Ok(response)
     }
@@ -156,12 +157,13 @@ impl ServerCall {
         mut events: Events,
         admitted: &mut Admitted,
     ) -> Result<Response<Unmetered>, Failure> {
-        let (mut relayed, mcp) = (Relayed::new(&self.link, Some(&self.message)), &self.link.context);
+        let mut relayed = Relayed::new(&self.link, Some(&self.message));
+        let mcp = &self.link.context;
         let accept = header_str(&mcp.head.headers, header::ACCEPT).unwrap_or_default();
         let can_stream = accept.contains("text/event-stream") || !mcp.client.capabilities.is_empty();
         let wait = if mcp.client.is_stateless { JSON_WAIT.0 } else { JSON_WAIT.1 };
-        let (deadline, mut seen) =
-            (Instant::now() + if can_stream { wait } else { CALL_TIMEOUT }, Vec::new());
+        let deadline = Instant::now() + if can_stream { wait } else { CALL_TIMEOUT };
+        let mut seen = Vec::new();
         while let Ok(Some(event)) = timeout_at(deadline, events.next()).await {
             match event {
                 Event::Failed(failure) => return Err(failure),

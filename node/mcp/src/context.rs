@@ -75,7 +75,8 @@ impl McpClient {
         let session = if let Some(initialize) = message.filter(|message| message.method() == "initialize") {
             let capabilities =
                 normalize(initialize.params().get("capabilities").map(serde_json::value::RawValue::get));
-            let (subject, node) = (subject.to_owned(), Some(gateway.member.node.id()));
+            let subject = subject.to_owned();
+            let node = Some(gateway.member.node.id());
             Some(ClientSession { subject, legs: Vec::new(), capabilities, id: random_id(), node })
         } else {
             let session = session_id.map(|id| decrypt_session(gateway, route, subject, id)).transpose()?;

@@ -31,7 +31,8 @@ const REQUEST_ID_HEADERS: [&str; 7] = [
 impl McpContext {
     /// Identifies the client as one server can tell it apart: by route, consumer, token subject and forwarded headers.
     pub(super) fn principal(&self, index: usize) -> String {
-        let (route, claims) = (&self.route.name, &self.caller.claims);
+        let route = &self.route.name;
+        let claims = &self.caller.claims;
         let claim = |name: &str| claims[name].as_str().unwrap_or_default();
         let server = &self.route.servers[index].name;
         let names = [
@@ -83,7 +84,8 @@ impl McpContext {
     /// The server's address, with the credentials for this client.
     pub(super) async fn target(&self, index: usize) -> Result<Target, Failure> {
         let server = &self.route.servers[index];
-        let (mut headers, mut query) = (HeaderMap::new(), None);
+        let mut headers = HeaderMap::new();
+        let mut query = None;
         for name in TRACE_HEADERS {
             for value in self.head.headers.get_all(name) {
                 headers.append(name, value.clone());
@@ -95,7 +97,8 @@ impl McpContext {
             headers.insert(name, value.clone());
         }
         if let Some(key) = &server.key {
-            let (encode, value) = (|text| utf8_percent_encode(text, NON_ALPHANUMERIC), key.value.expose());
+            let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
+            let value = key.value.expose();
             match &key.location {
                 _ if key.only_if_absent && key_header(key).is_some_and(|name| headers.contains_key(name)) => {
                 }
@@ -125,7 +128,8 @@ impl McpContext {
     /// Whether a server's credential is the client's `Authorization` header, so that the client can correct it. That
     /// is not so if the gateway replaces the header, or has taken the header for its own authentication.
     pub(super) fn uses_client_token(&self, index: usize) -> bool {
-        let (server, backend) = (&self.route.servers[index], &self.route.rules[index].candidates[0].backend);
+        let server = &self.route.servers[index];
+        let backend = &self.route.rules[index].candidates[0].backend;
         let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
         let forwarded = server.forward_headers.iter().find(|(name, _)| name == header::AUTHORIZATION);
         let is_used = match &server.key {
@@ -142,7 +146,8 @@ impl McpContext {
 
     /// Exchanges the user's token for an access token to a server (RFC 8693), and caches the result.
     async fn exchange_token(&self, server: &str, exchange: &TokenExchange) -> Result<String, Failure> {
-        let (tokens, key) = (&self.gateway.mcp.tokens, self.token_key(exchange));
+        let tokens = &self.gateway.mcp.tokens;
+        let key = self.token_key(exchange);
         if let Some(token) = tokens.get(&key) {
             return Ok(token);
         }

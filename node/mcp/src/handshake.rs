@@ -51,7 +51,8 @@ impl McpContext {
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
-        let (started, durations) = (Instant::now(), Mutex::new(Vec::new()));
+        let started = Instant::now();
+        let durations = Mutex::new(Vec::new());
         let timed = |link: Link| async {
             let name = link.server().name.clone();
             let server = initialize_detached(link, request.clone()).await?;
@@ -202,7 +203,8 @@ async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated,
 
 impl Link {
     async fn initialize(&self, request: &Message) -> Result<Negotiated, Failure> {
-        let (gateway, server) = (&*self.context.gateway, self.server().name.clone());
+        let gateway = &*self.context.gateway;
+        let server = self.server().name.clone();
         if self.server().transport == McpTransport::Http {
             let initialize = |target| async move { negotiate::initialize(gateway, &target, request).await };
             match self.with_target(initialize).await {
@@ -239,7 +241,8 @@ impl Link {
 
     /// Opens the principal's connection. Returns the server's description and the connection's node.
     async fn describe(&self) -> Result<(Fields, Option<u64>), Failure> {
-        let (mut events, mut node) = (self.connect(Action::Connect, None), None);
+        let mut events = self.connect(Action::Connect, None);
+        let mut node = None;
         loop {
             match events.next().await {
                 Some(Event::Ready(ready)) => node = Some(ready),

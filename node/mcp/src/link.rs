@@ -79,7 +79,8 @@ impl Link {
 
     /// The session in which the client's messages go to the server as they are. `None` if they need a connection.
     pub(super) async fn direct_session(&self) -> Result<Option<BackendSession>, Failure> {
-        let (client, gateway) = (&self.context.client, &*self.context.gateway);
+        let client = &self.context.client;
+        let gateway = &*self.context.gateway;
         if self.server().transport != McpTransport::Http {
             return Ok(None);
         } else if client.session.is_some() {
@@ -150,7 +151,9 @@ impl Link {
         let link = self.clone();
         let placement = node.map_or_else(|| Placement::Prefer(self.home(&action)), Placement::Require);
         generate(move |out| async move {
-            let (link, out, action) = (&link, &out, &action);
+            let link = &link;
+            let out = &out;
+            let action = &action;
             let relay = |target| async move {
                 let operation = Operation::Use(Box::new(link.spec(target)), action.clone());
                 let mut events = connection::dispatch(&link.context.gateway, operation, placement).await;
@@ -194,7 +197,8 @@ impl Link {
     }
 
     fn spec(&self, target: Target) -> Spec {
-        let (client, negotiated) = (&self.context.client, self.sessionless_leg().cloned());
+        let client = &self.context.client;
+        let negotiated = self.sessionless_leg().cloned();
         let session = client.session.as_ref().map(|session| session.id.clone());
         let client = Client {
             id: session.clone().unwrap_or_else(random_id),
@@ -238,10 +242,12 @@ impl Link {
 
     /// Rewrites the server's messages for the client. `node` holds the connection, if one is used.
     pub(super) fn relay(&self, method: &str, node: Option<u64>) -> Relay {
-        let (gateway, principal) = (Arc::clone(&self.context.gateway), self.principal.clone());
+        let gateway = Arc::clone(&self.context.gateway);
+        let principal = self.principal.clone();
         let sign = Box::new(move |id: &str| gateway.mcp.cipher.sign_task(&principal, id, node));
         let mut relay = Relay::new(self.naming().clone(), method, sign);
-        (relay.is_private, relay.has_unique_ids) = (self.context.is_per_user(self.index), node.is_some());
+        relay.is_private = self.context.is_per_user(self.index);
+        relay.has_unique_ids = node.is_some();
         relay
     }
 

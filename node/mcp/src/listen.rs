@@ -118,7 +118,8 @@ impl McpContext {
         })?;
         context.streamed = true;
         let relays = links.iter().map(|link| link.listener_relay(request.as_ref(), None)).collect();
-        let (mcp, mut merger) = (Arc::clone(self), Merger { links, relays, request, cursor });
+        let mcp = Arc::clone(self);
+        let mut merger = Merger { links, relays, request, cursor };
         let stream = McpStream::new(|out| async move {
             let invalid = tokio::select! {
                 () = merger.run(&out) => Invalid::Closed,
@@ -147,7 +148,8 @@ impl Merger {
         let mut sources = vec![self.recoveries()];
         for (position, link) in self.links.iter().enumerate() {
             let request = self.request.as_ref().map(|request| link.allowed_subscription(request));
-            let (link, last_event_id) = (link.clone(), self.cursor.last_ids.get(&link.index).cloned());
+            let last_event_id = self.cursor.last_ids.get(&link.index).cloned();
+            let link = link.clone();
             let updates =
                 generate(|out| async move { link.follow(request.as_ref(), last_event_id, &out).await });
             sources.push(updates.map(move |update| (position, update)).boxed());
@@ -155,8 +157,9 @@ impl Merger {
         let mut updates = stream::select_all(sources);
         if let Some(acknowledgement) = self.acknowledgement() {
             // The client relies on every change after the acknowledgement, which must be the first message.
-            let (mut bytes, mut waiting, deadline) =
-                (acknowledgement, vec![true; self.links.len()], Instant::now() + READY_WAIT);
+            let mut bytes = acknowledgement;
+            let mut waiting = vec![true; self.links.len()];
+            let deadline = Instant::now() + READY_WAIT;
             while waiting.contains(&true) && Instant::now() < deadline {
                 let Ok(Some((position, update))) = timeout_at(deadline, updates.next()).await else { break };
                 waiting[position] = false;
@@ -208,7 +211,9 @@ impl Merger {
 
     /// Returns the bytes for the client.
     fn update(&mut self, position: usize, update: Update) -> Vec<u8> {
-        let (link, relay, mut bytes) = (&self.links[position], &mut self.relays[position], Vec::new());
+        let link = &self.links[position];
+        let relay = &mut self.relays[position];
+        let mut bytes = Vec::new();
         match update {
             Update::Open(node) => *relay = link.listener_relay(self.request.as_ref(), node),
             Update::Unavailable => {}
@@ -309,7 +314,8 @@ impl Link {
     }
 
     async fn follow_connection(&self, filter: Option<Fields>, attempt: &Attempt<'_>) -> Result<(), Failure> {
-        let (mut events, mut is_first) = (self.connect(Action::Listen(filter), None), true);
+        let mut events = self.connect(Action::Listen(filter), None);
+        let mut is_first = true;
         while let Some(event) = events.next().await {
             match event {
                 Event::Ready(node) if std::mem::take(&mut is_first) => attempt.opened(Some(node)).await,

@@ -66,8 +66,8 @@ impl McpContext {
         if self.client.is_stateless {
             add_stateless_meta(&mut request, &self.client.capabilities);
         }
-        let (links, request): (Vec<Link>, _) =
-            (owners.iter().map(|(index, _)| self.link(*index)).collect(), &request);
+        let links: Vec<Link> = owners.iter().map(|(index, _)| self.link(*index)).collect();
+        let request = &request;
         let pages =
             Box::pin(gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await })).await;
         let has_name =
@@ -84,10 +84,12 @@ fn entry_name(method: &str, entry: &RawValue) -> String {
 impl Link {
     /// Returns the server's complete list or, if it is the route's only server, the page that the client requested.
     async fn list(&self, request: &Message) -> Result<Page, Failure> {
-        let (mcp, method) = (&self.context, request.method());
+        let mcp = &self.context;
+        let method = request.method();
         let owner = format!("{} {}", self.principal, mcp.client.capabilities);
         let key = ListKey { server: self.server_key(), method: method.to_owned(), owner };
-        let (cache, is_first_page) = (&mcp.gateway.mcp.list_cache, request.params().get("cursor").is_none());
+        let cache = &mcp.gateway.mcp.list_cache;
+        let is_first_page = request.params().get("cursor").is_none();
         let (results, age) = if let Some(cached) = cache.get(&key).filter(|_| is_first_page) {
             cached
         } else {
@@ -115,7 +117,8 @@ impl Link {
     /// Fetches the list, one result per page. If the route has several servers, a server that does not support the
     /// method returns no pages instead of an error.
     async fn fetch_pages(&self, mut request: Message) -> Result<Vec<Fields>, Failure> {
-        let (is_only_server, mut results) = (self.context.namings.len() == 1, Vec::new());
+        let is_only_server = self.context.namings.len() == 1;
+        let mut results = Vec::new();
         for _ in 0..MAX_PAGES {
             let response = self.request(&request).await?;
             let Some(result) = response.result_fields() else {

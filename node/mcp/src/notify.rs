@@ -28,7 +28,8 @@ const MAX_ID_BYTES: usize = 1_024;
 impl McpContext {
     /// Forwards a notification. Without a session it is dropped, because its IDs could match another client's.
     pub(super) async fn notify(self: &Arc<Self>, mut message: Message) -> Response<Unmetered> {
-        let (mut links, params) = (self.links(&message), message.params());
+        let mut links = self.links(&message);
+        let params = message.params();
         match (message.method(), &self.client.session) {
             (_, None) => links.clear(),
             ("notifications/cancelled", _) if !links.is_empty() => {
@@ -150,7 +151,8 @@ impl Link {
 
     /// Ends a session at the server.
     pub(super) async fn delete(&self, session: &BackendSession) {
-        let (gateway, outgoing) = (&*self.context.gateway, &Outgoing::delete(session));
+        let gateway = &*self.context.gateway;
+        let outgoing = &Outgoing::delete(session);
         let delete = |target: Target| async move {
             target.send(gateway, &session.address, outgoing, SHORT_TIMEOUT).await.map(drop)
         };

@@ -56,7 +56,8 @@ impl Relayed {
         self.stream(|mut this, out| async move {
             out.send(this.chunk(Vec::new())).await;
             while let Some(Ok(frame)) = body.frame().await {
-                let (chunk, mut bytes) = (frame.into_data().unwrap_or_default(), Vec::new());
+                let chunk = frame.into_data().unwrap_or_default();
+                let mut bytes = Vec::new();
                 if let Err(malformed) = this.relay.feed(&chunk, &mut this.cursor, &mut bytes) {
                     return out.send(this.failure(Failure::Invalid(malformed.message))).await;
                 }
@@ -102,7 +103,8 @@ impl Relayed {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (mcp, id) = (Arc::clone(&self.link.context), self.request.as_ref().map(|(_, id)| id.clone()));
+        let mcp = Arc::clone(&self.link.context);
+        let id = self.request.as_ref().map(|(_, id)| id.clone());
         let watched = if matches!(self.method(), "" | LISTEN) { Watched::Listener } else { Watched::Call };
         McpStream::new(move |out| async move {
             tokio::select! {

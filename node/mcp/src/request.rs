@@ -46,7 +46,8 @@ pub async fn serve(
     let servers = authorized.tool_servers().expect("an MCP message has an MCPRoute");
     let route = Arc::clone(servers.route());
     check_audience(&route, authorized.caller(), authorized.call())?;
-    let (mut message, mut batch) = (None, None);
+    let mut message = None;
+    let mut batch = None;
     if authorized.call().method == Method::POST {
         let body = authorized.take_body().await?;
         context.request_bytes = body.len();
@@ -57,7 +58,8 @@ pub async fn serve(
         message = batch.is_none().then(|| Message::read(&body)).transpose()?;
         context.mcp = message.as_ref().map(describe).map(Box::new);
     }
-    let (caller, head) = (authorized.caller(), authorized.call());
+    let caller = authorized.caller();
+    let head = authorized.call();
     let mcp = Arc::new(McpContext {
         client: McpClient::new(gateway, &route, Client { caller, head }, message.as_ref())?,
         gateway: Arc::clone(gateway),
@@ -155,7 +157,8 @@ impl McpContext {
         let (index, mut server_subject) =
             self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
         self.authorize(index, &message, Some(&server_subject))?;
-        let (link, mut node) = (self.link(index), None);
+        let link = self.link(index);
+        let mut node = None;
         if let Subject::Task(client_id) = &subject {
             // The only server reports an unknown task itself, after the checks that precede that.
             let unknown = self.is_passthrough().then(|| (random_id(), None));

@@ -48,7 +48,8 @@ impl ErrorFormat {
             (*rpc_error, Vec::new())
         } else if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
             let mut response = Response::new(body);
-            (*response.status_mut(), *response.headers_mut()) = (status, *headers);
+            *response.status_mut() = status;
+            *response.headers_mut() = *headers;
             return response;
         } else if let Refusal::McpForbidden { message, scopes } = refusal {
             (JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
@@ -103,7 +104,8 @@ pub(crate) fn failure_event(method: &str, id: &RawValue, refusal: Refusal) -> Ve
 
 /// A refusal's error, and its details for programs.
 fn describe(refusal: Refusal) -> (ApiError, Value) {
-    let (reason, error) = (refusal.name(), refusal.into_error());
+    let reason = refusal.name();
+    let error = refusal.into_error();
     let details = json!({"reason": reason, "status": error.status.as_u16()});
     (error, details)
 }

@@ -112,10 +112,14 @@ impl ToolStream for McpStream {
         while let Poll::Ready(chunk) = self.chunks.poll_next_unpin(cx) {
             let Some(Chunk { bytes, charge, progress, end, error }) = chunk else { return Poll::Ready(None) };
             self.error = error.or(self.error.take());
-            (self.progress, self.end) = (self.progress + progress, end.unwrap_or(self.end));
+            self.progress = self.progress + progress;
+            self.end = end.unwrap_or(self.end);
             match charge {
                 Some(Charge::DueSoon) => _ = self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME))),
-                Some(Charge::Due | Charge::Waived(_)) => (self.charge, self.due) = (charge, None),
+                Some(Charge::Due | Charge::Waived(_)) => {
+                    self.charge = charge;
+                    self.due = None;
+                }
                 None => {}
             }
             if let (Some(end), None) = (end, &self.keep_alive) {
@@ -125,7 +129,8 @@ impl ToolStream for McpStream {
             }
         }
         if self.due.as_mut().is_some_and(|due| due.poll_unpin(cx).is_ready()) {
-            (self.charge, self.due) = (Some(Charge::Due), None);
+            self.charge = Some(Charge::Due);
+            self.due = None;
         }
         let Some(timer) = &mut self.keep_alive else { return Poll::Pending };
         ready!(timer.poll_unpin(cx));
@@ -139,7 +144,8 @@ impl ToolStream for McpStream {
     fn record_end(&self, context: &mut RequestContext) {
         context.end = self.end;
         if let Some(message) = &mut context.mcp {
-            (message.progress, message.error) = (self.progress, self.error.clone());
+            message.progress = self.progress;
+            message.error = self.error.clone();
         }
     }
 }

@@ -21,7 +21,8 @@ pub(crate) enum Invalid {
 }
 
 pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid {
-    let (gateway, is_listener) = (&*mcp.gateway, watched == Watched::Listener);
+    let gateway = &*mcp.gateway;
+    let is_listener = watched == Watched::Listener;
     let mut watch = Watch::new(&mcp.caller, mcp.revision, watched);
     let has_ended = |session: &ClientSession| gateway.mcp.ended_sessions.get(&session.id).is_some();
     loop {

@@ -136,7 +136,8 @@ impl History {
 
     /// Removes a person from this node's request log and content. Returns the numbers of their records in both.
     pub fn pseudonymize_logs(&self, names: &Pseudonymizer) -> Result<[u64; 2], HistoryError> {
-        let (content, requests) = (self.content.erase(names), self.requests.pseudonymize(names));
+        let content = self.content.erase(names);
+        let requests = self.requests.pseudonymize(names);
         requests
             .and_then(|requests| Ok([requests, content?]))
             .map_err(|error| HistoryError::Logs(error.to_string()))
@@ -206,7 +207,8 @@ impl LogSetup {
 }
 
 fn follow_format(member: &Member) -> Arc<AtomicBool> {
-    let (mut changes, replica) = (member.node.events().changes(), member.node.replica().clone());
+    let mut changes = member.node.events().changes();
+    let replica = member.node.replica().clone();
     let is_detailed = Arc::new(AtomicBool::new(replica.with_state(State::keeps_history)));
     let own = Arc::clone(&is_detailed);
     member.runtime().spawn(async move {

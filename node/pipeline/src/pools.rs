@@ -263,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_principal_leaves_room_for_the_others() {
-        let (pool, principals) = (Pool::with_min_share(Resource::Memory, 800, 10), Principals::default());
+        let pool = Pool::with_min_share(Resource::Memory, 800, 10);
+        let principals = Principals::default();
         let mut permits = Vec::new();
         #[rustfmt::skip]
         let steps = [
@@ -289,7 +290,8 @@ mod tests {
 
     #[test]
     fn an_assigned_permit_counts_toward_the_share() {
-        let (pool, principal) = (Pool::new(Resource::Connections, 8), Principal::default());
+        let pool = Pool::new(Resource::Connections, 8);
+        let principal = Principal::default();
         let mut permits: Vec<_> = (0..8).map(|_| pool.take(None).unwrap()).collect();
         assert_eq!(permits[0].assign(&principal), Ok(()), "the first one needs no free room");
         assert_eq!(permits[1].assign(&principal).unwrap_err().shortage, Shortage::Share);
@@ -300,7 +302,8 @@ mod tests {
 
     #[test]
     fn idle_principals_are_forgotten() {
-        let (pool, principals) = (Pool::new(Resource::Requests, 2), Principals::default());
+        let pool = Pool::new(Resource::Requests, 2);
+        let principals = Principals::default();
         let _held = pool.take(Some(&principals.get("busy"))).unwrap();
         (0..100_000).for_each(|number| drop(principals.get(&number.to_string())));
         assert!(principals.shards.iter().all(|shard| shard.lock().unwrap().len() < 100));

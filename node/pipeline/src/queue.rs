@@ -49,12 +49,16 @@ pub(crate) async fn enter(
     admission: &mut Admission,
     context: &mut RequestContext,
 ) -> Result<Option<PickerHeaders>, Refusal> {
-    let (routed @ Routed { gateway, plan, call }, mut picker) = (entry.routed, None);
-    let (quota, candidate) = (&plan.config.snapshot.quota, &plan.rule.candidates[admission.candidate]);
-    let (upstream, claims) = (plan.config.upstream(candidate), claims(routed, admission.candidate));
+    let routed @ Routed { gateway, plan, call } = entry.routed;
+    let mut picker = None;
+    let quota = &plan.config.snapshot.quota;
+    let candidate = &plan.rule.candidates[admission.candidate];
+    let upstream = plan.config.upstream(candidate);
+    let claims = claims(routed, admission.candidate);
     let size = if claims.is_empty() { Size::default() } else { size(routed, admission) };
     for claim in claims {
-        let (capacity, class) = (claim.capacity, claim.capacity.settings.class(&claim.flow));
+        let capacity = claim.capacity;
+        let class = claim.capacity.settings.class(&claim.flow);
         let (priority, objective) = requested_priority(
             &call.headers,
             (quota, &candidate.backend),
@@ -87,9 +91,11 @@ pub(crate) fn preview(
     routed @ Routed { gateway, plan, call }: Routed<'_>,
     index: usize,
 ) -> Result<Vec<Preview>, Refusal> {
-    let (quota, candidate) = (&plan.config.snapshot.quota, &plan.rule.candidates[index]);
+    let quota = &plan.config.snapshot.quota;
+    let candidate = &plan.rule.candidates[index];
     let preview = |claim: Claim<'_>| {
-        let (capacity, class) = (claim.capacity, claim.capacity.settings.class(&claim.flow));
+        let capacity = claim.capacity;
+        let class = claim.capacity.settings.class(&claim.flow);
         let (priority, _) =
             requested_priority(&call.headers, (quota, &candidate.backend), (class.priority, None))?;
         let queue = gateway.queues.find(&claim, candidate, &candidate.model(&call.peek.model));
@@ -134,7 +140,8 @@ async fn wait(
     (queue, mut waiting): (&Arc<SharedQueue>, Waiting),
     context: &mut RequestContext,
 ) -> Result<Turn, Refusal> {
-    let (capacity, found) = (claim.capacity, status(queue, claim, priority));
+    let capacity = claim.capacity;
+    let found = status(queue, claim, priority);
     let before = context.capacity_wait.take().map_or(Duration::ZERO, |earlier| earlier.duration());
     let until_timeout =
         plan.rule.request_timeout.map(|timeout| timeout.saturating_sub(context.started.elapsed()));
@@ -164,7 +171,8 @@ async fn wait(
         if limit.is_zero() { None } else { tokio::time::timeout(limit, &mut waiting.turn).await.ok() };
     client.is_queued.store(false, Ordering::Relaxed);
     drop(waiting);
-    (record.before, record.since) = (record.duration(), None);
+    record.before = record.duration();
+    record.since = None;
     let reason;
     (gauge.outcome, reason) = match result {
         Some(Ok(turn)) => {
@@ -176,7 +184,9 @@ async fn wait(
         None => (Outcome::Refused, Reason::TimedOut),
     };
     let retry_after = Duration::from_millis(status(queue, claim, priority).clears_in_ms.max(1));
-    let (capacity, limit, waited) = (Arc::clone(&capacity.name), record.limit, record.before);
+    let capacity = Arc::clone(&capacity.name);
+    let limit = record.limit;
+    let waited = record.before;
     Err(Refusal::NoCapacity(Box::new(NoCapacity { capacity, limit, reason, waited, retry_after })))
 }
 

@@ -15,7 +15,8 @@ pub enum Readiness {
 
 impl Gateway {
     pub fn readiness(&self) -> Readiness {
-        let (config, wallet) = (self.config.latest(), &self.member.wallet);
+        let config = self.config.latest();
+        let wallet = &self.member.wallet;
         let has_strict_budgets = || {
             config
                 .snapshot

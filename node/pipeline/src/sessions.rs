@@ -97,7 +97,8 @@ async fn run_of_parent(lineage: &Lineage, member: &Member, parent: Arc<str>) -> 
     if let Some(run) = lineage.run_of(&parent) {
         return run;
     }
-    let (node, request) = (&member.node, PeerRequest::Session(parent.to_string()).encode());
+    let node = &member.node;
+    let request = PeerRequest::Session(parent.to_string()).encode();
     let results = node.inquiry().clone().query_all(request, PEER_TIMEOUT + 2 * node.round_trip()).await;
     let mut known = results
         .into_iter()

@@ -117,7 +117,8 @@ mod tests {
     use tollgate_upstream::breaker::{Breaker, Health};
 
     fn setup() -> (Breakers, Arc<Breaker>) {
-        let (breakers, breaker) = (Breakers::default(), Arc::new(Breaker::default()));
+        let breakers = Breakers::default();
+        let breaker = Arc::new(Breaker::default());
         breakers.lock().unwrap().insert("b".to_owned(), Arc::clone(&breaker));
         (breakers, breaker)
     }

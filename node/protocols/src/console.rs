@@ -39,7 +39,8 @@ impl ConsoleCall {
 
     /// What `GET /v1/models` would list. It is not logged.
     pub async fn models(&self) -> Result<Vec<ListedModel>, Refusal> {
-        let (mut call, mut context) = (self.accept()?.of_kind(Kind::Lookup).without_body(), self.context());
+        let mut call = self.accept()?.of_kind(Kind::Lookup).without_body();
+        let mut context = self.context();
         call.headers.remove(MODEL_HEADER);
         let models = models::list(self.ingress(), call, &mut context).await;
         context.discard();

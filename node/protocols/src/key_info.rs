@@ -104,7 +104,8 @@ fn add_buckets(
     grant: &Authorized,
     buckets: &mut BTreeMap<(String, String), BucketInfo>,
 ) {
-    let (table, mut buffer) = (&config.snapshot.quota.budgets, String::new());
+    let table = &config.snapshot.quota.budgets;
+    let mut buffer = String::new();
     let named = named_model(call);
 
     for rule in grant.granted() {

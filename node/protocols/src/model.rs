@@ -76,7 +76,8 @@ async fn adapt(
         let message = "a guardrail cannot be applied, because another provider may serve the request";
         return Err(Refusal::Malformed(Malformed::at("guardrailIdentifier", message)));
     }
-    let (mut dropped, _memory) = (Dropped::default(), call.memory_to_parse(&call.body)?);
+    let mut dropped = Dropped::default();
+    let _memory = call.memory_to_parse(&call.body)?;
     let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
     call.body =
         body.map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;

@@ -64,7 +64,8 @@ impl Accounts {
         let form = multipart::read(&request.headers, &request.body)?;
         let body = form.unwrap_or_else(|| serde_json::from_slice(&request.body).unwrap_or_default());
         self.check(request, &body)?;
-        let (account, mut all) = (account(request), self.lock());
+        let account = account(request);
+        let mut all = self.lock();
         let at = match (request.method.as_str(), path) {
             ("GET", [collection]) => return Ok(list(&all, request, collection)),
             ("POST", [collection]) => {
@@ -83,7 +84,8 @@ impl Accounts {
             ("GET", []) => Ok(object.clone()),
             ("DELETE", []) => Ok(json!({"id": all.remove(at).object["id"], "deleted": true})),
             ("POST", ["cancel"]) => {
-                (object["status"], *done_at) = ("cancelled".into(), None);
+                object["status"] = "cancelled".into();
+                *done_at = None;
                 Ok(object.clone())
             }
             ("GET", ["content"]) => Ok(content.clone()),
@@ -97,7 +99,8 @@ impl Accounts {
 
     /// The Gemini API. An upload's content is not kept, and its URL is in [`upload_url`].
     fn serve_google(&self, request: &RecordedRequest, path: &[&str]) -> Result<Value, ApiError> {
-        let (account, mut all) = (account(request), self.lock());
+        let account = account(request);
+        let mut all = self.lock();
         let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
         let upload = request.uri.query().and_then(|query| query.strip_prefix("upload_id="));
         match (request.method.as_str(), path, upload) {
@@ -236,7 +239,9 @@ fn position(all: &[Stored], account: &str, id: &str) -> Result<usize, ApiError> 
 
 fn unfinished(response: &Value, status: &str) -> Value {
     let mut response = response.clone();
-    (response["status"], response["output"], response["usage"]) = (status.into(), json!([]), Value::Null);
+    response["status"] = status.into();
+    response["output"] = json!([]);
+    response["usage"] = Value::Null;
     response
 }
 
@@ -250,8 +255,8 @@ fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
         "vector_stores" => ("vs_", json!({"name": body["name"]}), Value::Null),
         _ => ("conv_", json!({"metadata": body["metadata"]}), body["items"].clone()),
     };
-    (object["id"], object["created_at"]) =
-        (format!("{prefix}{:016x}", request.number).into(), request.number.into());
+    object["id"] = format!("{prefix}{:016x}", request.number).into();
+    object["created_at"] = request.number.into();
     Stored { account: account(request), collection: collection.to_owned(), object, content, done_at: None }
 }
 

@@ -48,7 +48,8 @@ impl AudioFormat {
         let data = u32::try_from(tokens * TOKEN_MS).unwrap_or(u32::MAX / BYTES_PER_SECOND)
             * (BYTES_PER_SECOND / 1_000);
         // PCM format and one channel, then bytes per sample and bits per sample.
-        let (format, sample) = (0x0001_0001_u32, (16 << 16) | SAMPLE_BYTES);
+        let format = 0x0001_0001_u32;
+        let sample = (16 << 16) | SAMPLE_BYTES;
         let header = [
             *b"RIFF",
             data.saturating_add(36).to_le_bytes(),

@@ -46,7 +46,8 @@ impl Batches {
         request: &RecordedRequest,
         run: Runner<'_>,
     ) -> Option<Result<Bytes, ApiError>> {
-        let (path, account) = (request.uri.path(), account(request));
+        let path = request.uri.path();
+        let account = account(request);
         let rest = path
             .split_once("/batches")
             .map(|(_, rest)| rest)
@@ -81,16 +82,19 @@ impl Batches {
 fn create(accounts: &Accounts, request: &RecordedRequest, run: Runner<'_>) -> Result<Batch, ApiError> {
     let body: Value =
         serde_json::from_slice(&request.body).map_err(|error| ApiError::bad_request(error.to_string()))?;
-    let (path, number, mut results) = (request.uri.path(), request.number, String::new());
+    let path = request.uri.path();
+    let number = request.number;
+    let mut results = String::new();
     let each = |list: &Value| list.as_array().cloned().unwrap_or_default().into_iter();
     let (id, running, ended) = if let Some(model) = path.strip_suffix(":batchGenerateContent") {
         let responses = each(&body["batch"]["inputConfig"]["requests"]["requests"]).map(|one| {
             let response = run(&format!("{model}:generateContent"), &one["request"]);
             response.map_or_else(|_| json!({"error": {"code": 3}}), |response| json!({"response": response}))
         });
-        let (id, output) =
-            (format!("{number:016x}"), json!({"inlinedResponses": responses.collect::<Vec<_>>()}));
-        let (name, output) = (format!("batches/{id}"), json!({"inlinedResponses": output}));
+        let id = format!("{number:016x}");
+        let output = json!({"inlinedResponses": responses.collect::<Vec<_>>()});
+        let name = format!("batches/{id}");
+        let output = json!({"inlinedResponses": output});
         let running = json!({"name": name, "metadata": {"name": name, "state": "BATCH_STATE_RUNNING"}});
         let metadata = json!({"name": name, "state": "BATCH_STATE_SUCCEEDED", "output": output});
         (id, running, json!({"done": true, "metadata": metadata, "response": output}))

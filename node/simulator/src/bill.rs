@@ -159,10 +159,8 @@ impl Books {
         self.meters.iter().filter(move |(name, _)| is_shown(name)).map(
             |(MeterName { day, key, model, origin, .. }, meter)| {
                 let tokens = meter.tokens.each_ref().map(|count| count.load(Relaxed));
-                let (prices, factor) = (
-                    self.prices.get(model).unwrap_or(&DEFAULT_PRICES),
-                    if origin.is_batch { 0.5 } else { 1.0 },
-                );
+                let prices = self.prices.get(model).unwrap_or(&DEFAULT_PRICES);
+                let factor = if origin.is_batch { 0.5 } else { 1.0 };
                 let usd = std::array::from_fn(|index| tokens[index] as f64 * prices[index] * factor / 1e6);
                 Charge { day: *day, key, model, requests: meter.requests.load(Relaxed), tokens, usd }
             },

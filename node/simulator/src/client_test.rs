@@ -120,7 +120,8 @@ impl RawResponse {
     fn read(bytes: &[u8], end: Option<End>) -> Self {
         let Some(split) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
             let end = end.unwrap_or(End::Early);
-            let (head, body) = (String::new(), String::new());
+            let head = String::new();
+            let body = String::new();
             return Self { status: 0, head, body, end };
         };
         let head = String::from_utf8(bytes[..split].to_vec()).unwrap().to_lowercase();

@@ -65,7 +65,8 @@ fn predict(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     check_fields(context.body, &["instances", "parameters"], "the body")?;
     let dimensions = optional_count(&context.body["parameters"], "outputDimensionality")?;
     let max = if context.model.starts_with("gemini-embedding") { 1 } else { MAX_PREDICT_TEXTS };
-    let (mut predictions, mut sum) = (Vec::new(), 0);
+    let mut predictions = Vec::new();
+    let mut sum = 0;
     for instance in bounded_list(context.body, "instances", max)? {
         check_fields(instance, &["content", "task_type", "title"], "the body")?;
         let text = instance["content"].as_str().ok_or_else(|| ApiError::field("content", "a string"))?;
@@ -82,7 +83,8 @@ fn predict(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 
 fn batch(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     check_fields(context.body, &["requests"], "the body")?;
-    let (mut embeddings, mut sum) = (Vec::new(), 0);
+    let mut embeddings = Vec::new();
+    let mut sum = 0;
     for request in bounded_list(context.body, "requests", MAX_BATCH_TEXTS)? {
         let allowed = ["model", "content", "taskType", "title", "outputDimensionality"];
         check_fields(request, &allowed, "the body")?;
@@ -105,7 +107,8 @@ fn cohere(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         return Err(ApiError::field("input_type", "a string, and embedding_types set to [\"float\"]"));
     }
     let dimensions = optional_count(body, "output_dimension")?;
-    let (mut vectors, mut sum) = (Vec::new(), 0);
+    let mut vectors = Vec::new();
+    let mut sum = 0;
     for text in bounded_list(body, "texts", MAX_COHERE_TEXTS)? {
         let text = text.as_str().ok_or_else(|| ApiError::field("texts", "strings"))?;
         let (vector, tokens) = embed(context, text, dimensions);

@@ -213,7 +213,8 @@ async fn refuses_bad_requests_in_the_dialect() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let new: Headers = &[("x-api-key", "k"), ("anthropic-version", "2026-10-21")];
     let chat = "/v1/chat/completions";
-    let (user, messages) = (r#"[{"role":"user","content":"x"}]"#, "/v1/messages");
+    let user = r#"[{"role":"user","content":"x"}]"#;
+    let messages = "/v1/messages";
     #[rustfmt::skip]
     let cases: Vec<(&str, Headers, String, u16)> = vec![
         (chat,     OPENAI,    "{".into(),                                                          400), // no JSON

@@ -97,7 +97,8 @@ fn read_content(
 ) -> Result<(), ApiError> {
     let parts = list(content, "parts")?;
     let count = |member: &str| parts.iter().filter(|part| part.get(member).is_some()).count();
-    let (calls, responses) = (count("functionCall"), count("functionResponse"));
+    let calls = count("functionCall");
+    let responses = count("functionResponse");
     if responses != *open_calls {
         let message = "the number of function response parts is equal to the number of function call parts";
         return Err(ApiError::field("contents", message));
@@ -109,7 +110,8 @@ fn read_content(
             check_signatures(model, parts)?;
             // All user contents after this model content form one turn, because a client may add a reminder after the
             // user's message or after tool results.
-            (request.user_message, request.after_tool_result) = (String::new(), false);
+            request.user_message = String::new();
+            request.after_tool_result = false;
         }
         Some(_) | None => return Err(ApiError::field("contents", "the role user or model")),
     }

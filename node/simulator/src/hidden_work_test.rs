@@ -25,7 +25,8 @@ fn request(fields: &Value) -> Value {
 #[tokio::test]
 async fn silent_reasoning_is_billed_within_the_cap() {
     let simulator = start("reasoning=50,tokens=20").await;
-    let (mut billed, mut reasoned) = (0, 0);
+    let mut billed = 0;
+    let mut reasoned = 0;
     #[rustfmt::skip]
     let rows = [
         // cap  reasoning  shown
@@ -41,7 +42,8 @@ async fn silent_reasoning_is_billed_within_the_cap() {
         let usage = &events[events.len() - 2]["usage"];
         assert_eq!(usage["output_tokens"], reasoning + shown, "{cap}");
         assert_eq!(usage["output_tokens_details"]["thinking_tokens"], reasoning, "{cap}");
-        (billed, reasoned) = (billed + reasoning + shown, reasoned + reasoning);
+        billed = billed + reasoning + shown;
+        reasoned = reasoned + reasoning;
         assert_eq!(simulator.total("output_tokens").await, billed, "{cap}");
         assert_eq!(simulator.total("reasoning_tokens").await, reasoned, "{cap}");
     }
@@ -75,7 +77,8 @@ async fn hosted_tools_are_billed_within_the_limits_of_the_request() {
         (CHAT,      json!({"web_search_options": {}}),                            1000, 1, None),
     ];
     for (path, fields, added, searches, pointer) in rows {
-        let (plain, busy) = (start("").await, start("tool-uses=3,tool-tokens=1000").await);
+        let plain = start("").await;
+        let busy = start("tool-uses=3,tool-tokens=1000").await;
         let headers = if path == MESSAGES { ANTHROPIC } else { OPENAI };
         plain.post(path, headers, &request(&fields)).await;
         let response = busy.post(path, headers, &request(&fields)).await.json();

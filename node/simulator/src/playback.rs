@@ -82,7 +82,8 @@ impl Playback {
     /// Sends a non-streamed body in two halves, with an optional fault between them.
     pub(crate) fn in_halves(body: &Bytes, usage: &Usage, config: PlaybackConfig) -> Self {
         config.tracker.record_output(usage);
-        let (first, second) = (body.slice(..body.len() / 2), body.slice(body.len() / 2..));
+        let first = body.slice(..body.len() / 2);
+        let second = body.slice(body.len() / 2..);
         let frames: Arc<[Frame]> =
             [first, second].map(|bytes| Frame { bytes, token_count: TokenCount::Zero }).into();
         let fault = config.fault.map(|fault| (1, fault.kind));
@@ -138,7 +139,8 @@ impl Playback {
             self.end(Outcome::Completed);
             return Step::End;
         };
-        let (bytes, token_count) = (frame.bytes.clone(), frame.token_count);
+        let bytes = frame.bytes.clone();
+        let token_count = frame.token_count;
         if let Some(due) = self.wait(token_count) {
             return Step::Wait(due);
         }

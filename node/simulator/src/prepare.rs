@@ -54,7 +54,8 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
     let prebuilt = server.canned.as_ref().and_then(|canned| canned.find(&route.endpoint, &request.body));
     if let Some(reply) = prebuilt {
         let (schedule, seed) = schedule(server, request, None)?;
-        let (model, source) = (canned::MODEL.to_owned(), ReplySource::Prebuilt(reply.clone()));
+        let model = canned::MODEL.to_owned();
+        let source = ReplySource::Prebuilt(reply.clone());
         return Ok(Prepared::Accepted(Box::new(AcceptedRequest { model, schedule, seed, source })));
     }
     let body = match multipart::read(&request.headers, &request.body)? {

@@ -122,7 +122,8 @@ impl RateLimiter {
     /// Counts a request, and returns its tokens. An error is the time after which it would fit.
     pub fn arrive(&mut self, demand: Demand, now_ms: u64) -> Result<u64, u64> {
         self.advance(now_ms);
-        let (estimate, cap) = (demand.characters.div_ceil(4), demand.max_tokens);
+        let estimate = demand.characters.div_ceil(4);
+        let cap = demand.max_tokens;
         let uncached = demand.input.saturating_sub(demand.cached);
         let (first, last) = match self.limit.vendor {
             Vendor::OpenAi => [estimate.max(cap.unwrap_or(0)); 2].into(),

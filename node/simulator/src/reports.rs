@@ -147,10 +147,8 @@ fn openai_report(books: &Books, path: &str, query: &Query) -> Option<Value> {
     };
     let fee = |(_, name, usd): &(i64, String, f64)| json!({"object": "organization.costs.result", "amount": {"value": usd, "currency": "usd"}, "line_item": query.grouped("line_item", &**name)});
     let bucket = |day: i64| {
-        let (charges, fees) = (
-            books.charges(false).filter(|charge| charge.day == day),
-            books.fees.iter().filter(|fee| fee.0 == day),
-        );
+        let charges = books.charges(false).filter(|charge| charge.day == day);
+        let fees = books.fees.iter().filter(|fee| fee.0 == day);
         let results: Vec<_> = if path == "/costs" {
             charges.flat_map(costs).chain(fees.map(fee)).collect()
         } else {
@@ -186,8 +184,8 @@ fn anthropic_report(books: &Books, path: &str, query: &Query) -> Option<Value> {
             continue;
         }
         for (kind, usd) in ANTHROPIC_TYPES.into_iter().zip(usd).filter(|(_, usd)| *usd > 0.0) {
-            (group["cost_type"], group["token_type"]) =
-                (query.grouped("cost_type", "tokens"), query.grouped("token_type", kind));
+            group["cost_type"] = query.grouped("cost_type", "tokens");
+            group["token_type"] = query.grouped("token_type", kind);
             rows.push(row(day, group.clone(), cost(usd)));
         }
     }
@@ -209,7 +207,8 @@ fn keys(books: &Books, after: Option<&str>, describe: fn(&str) -> Value) -> Valu
         .collect();
     let mut rest = all.iter().filter(|(id, _)| Some(&**id) > after);
     let first = rest.next();
-    let (id, data) = (first.map(|(id, _)| id), Vec::from_iter(first.map(|(_, key)| describe(key))));
+    let id = first.map(|(id, _)| id);
+    let data = Vec::from_iter(first.map(|(_, key)| describe(key)));
     json!({"object": "list", "data": data, "first_id": id, "last_id": id, "has_more": rest.next().is_some()})
 }
 

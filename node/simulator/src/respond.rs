@@ -124,8 +124,10 @@ impl Exchange<'_> {
 
     fn run_in_batch(&self, path: &str, body: &Value) -> Result<Value, ApiError> {
         let invalid = || ApiError::bad_request("invalid request in a batch");
-        let (uri, body) = (path.parse().map_err(|_| invalid())?, body.to_string().into());
-        let (method, headers) = (self.request.method.clone(), self.request.headers.clone());
+        let uri = path.parse().map_err(|_| invalid())?;
+        let body = body.to_string().into();
+        let method = self.request.method.clone();
+        let headers = self.request.headers.clone();
         let request = RecordedRequest { method, uri, headers, body, ..*self.request };
         let Prepared::Accepted(accepted) = prepare(self.server, &request)? else { return Err(invalid()) };
         let exchange =
@@ -166,8 +168,8 @@ impl Exchange<'_> {
             let ReplySource::Generated { body, .. } = &accepted.source else {
                 return Ok((Vec::new(), reply));
             };
-            let (behaviour, output) =
-                (&self.server.behaviour, u32::try_from(reply.usage.output).unwrap_or(u32::MAX));
+            let behaviour = &self.server.behaviour;
+            let output = u32::try_from(reply.usage.output).unwrap_or(u32::MAX);
             let duration = options.latency.unwrap_or(behaviour.latency)
                 + behaviour.token_interval.saturating_mul(output);
             Ok((throttle::apply(self.server, body, &reply.usage, duration)?, reply))

@@ -159,7 +159,8 @@ impl RequestTracker {
     }
 
     pub(crate) fn record_frame(&self, token_count: TokenCount) {
-        let (output, reasoning) = (token_count.total(), token_count.reasoning());
+        let output = token_count.total();
+        let reasoning = token_count.reasoning();
         self.record_output(&Usage { output, reasoning, ..Usage::default() });
     }
 

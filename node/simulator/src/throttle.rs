@@ -40,7 +40,8 @@ pub(crate) fn apply(
     };
     let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
     let result = limiter.arrive(demand, millis(server.started.elapsed()));
-    let (vendor, mut headers) = (limiter.vendor(), Vec::new());
+    let vendor = limiter.vendor();
+    let mut headers = Vec::new();
     for (index, standing) in limiter.standings().into_iter().enumerate() {
         headers.extend(standing.into_iter().flat_map(|standing| limit_headers(vendor, index, standing)));
     }

@@ -81,7 +81,9 @@ fn format_budgets(response: &Value) -> String {
             Some(whom) => format!("{} ({whom})", shown(left_field(budget))),
             None => shown(left_field(budget)),
         };
-        let (spent, held, full_at) = (shown("spent"), shown("held"), format_time(&budget["whole_ms"]));
+        let spent = shown("spent");
+        let held = shown("held");
+        let full_at = format_time(&budget["whole_ms"]);
         json!([budget["name"], budget["counts"], limit, spent, held, left, full_at, enforcement(budget)])
     });
     // LEASED is the part of LEFT that nodes hold. RESETS is when the budget is full again.

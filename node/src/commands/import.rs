@@ -55,8 +55,8 @@ fn validate(name: &str, manifests: &str) -> Result<(), String> {
         std::env::var(name).ok().filter(|value| !value.is_empty()).or_else(placeholder)
     };
     let (resources, mut problems) = tollgate_crds::parse(name, manifests, &variable);
-    let (count, budgets) =
-        (resources.len(), resources.iter().filter(|resource| resource.kind == "Budget").count());
+    let count = resources.len();
+    let budgets = resources.iter().filter(|resource| resource.kind == "Budget").count();
     problems.extend(tollgate_crds::compile(&config::add_defaults(resources)).1);
     for problem in &problems {
         super::report(&problem.to_string());

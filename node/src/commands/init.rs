@@ -40,7 +40,8 @@ fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {
     if available.is_empty() {
         available.push(PROVIDERS[0]);
     }
-    let (mut rules, mut backends) = (String::new(), String::new());
+    let mut rules = String::new();
+    let mut backends = String::new();
     for (priority, (name, _, models, model)) in available.into_iter().enumerate() {
         writeln!(rules, "  - models: [\"{models}\"]\n    backendRefs: [{{name: {name}}}]")
             .and_then(|()| writeln!(backends, "    - {{name: {name}, model: {model}, priority: {priority}}}"))

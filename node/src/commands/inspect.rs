@@ -171,7 +171,8 @@ pub(super) fn align(headings: &[&str], rows: impl Iterator<Item = Value>) -> Str
 pub(super) fn usd(row: &Value) -> Value {
     let count = |field: &str| row[field].as_u64().unwrap_or(0);
     let mark = if count("provisional_requests") > 0 { " (provisional)" } else { "" };
-    let (cost, unpriced) = (format_value(&row["cost_usd"]) + mark, count("unpriced_requests"));
+    let cost = format_value(&row["cost_usd"]) + mark;
+    let unpriced = count("unpriced_requests");
     match (unpriced, row["requests"].as_u64()) {
         (0, _) => Value::from(cost),
         (all, Some(requests)) if all >= requests => Value::from("unknown"),

@@ -47,7 +47,8 @@ fn call(
 
 /// Waits until the resources of the new config cluster are stored.
 fn wait_for_sync(target: &AdminArgs, cluster: &str) -> ExitCode {
-    let (path, started) = (format!("{LIST_PATH}/{}/difference", escape_query(cluster)), Instant::now());
+    let path = format!("{LIST_PATH}/{}/difference", escape_query(cluster));
+    let started = Instant::now();
     while started.elapsed() < SYNC_TIMEOUT {
         // The request fails while the watcher restarts in its new role.
         let response = call_admin(target, Method::GET, &path).unwrap_or_default();
@@ -85,13 +86,15 @@ fn format_clusters(clusters: &Value) -> String {
 }
 
 fn format_promotion(cluster: &str, response: &Value) -> String {
-    let (config, difference) = (format_value(&response["config_cluster"]), &response["difference"]);
+    let config = format_value(&response["config_cluster"]);
+    let difference = &response["difference"];
     let mut lines = Vec::new();
     if !difference["changes"][0].is_null() {
         lines.push(table(&difference["changes"], &[("ACTION", "action"), ("RESOURCE", "resource")]));
     }
     lines.push(format!("resources that differ from {config}: {}\n", difference["total"]));
-    let (before, after) = (&response["platform_namespaces"], &difference["platform_namespaces"]);
+    let before = &response["platform_namespaces"];
+    let after = &difference["platform_namespaces"];
     lines.extend(
         (before != after).then(|| format!("the platform namespaces change from {before} to {after}\n")),
     );

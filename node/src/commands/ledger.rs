@@ -128,7 +128,8 @@ pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
         ];
         let exported =
             response["exported"].as_u64().map(|count| format!(", {count} exported")).unwrap_or_default();
-        let (format, rows) = (format_value(&response["format"]), format_value(&response["rows_in_memory"]));
+        let format = format_value(&response["format"]);
+        let rows = format_value(&response["rows_in_memory"]);
         let retention = response["retention_days"]
             .as_u64()
             .map_or_else(|| "forever".to_owned(), |days| format!("{days}d"));

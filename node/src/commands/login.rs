@@ -78,7 +78,8 @@ async fn receive_code(listener: TcpListener, state: String) -> Result<String, St
             Some(result) = results.recv() => return result,
             accepted = listener.accept() => accepted.map_err(|error| error.to_string())?,
         };
-        let (sender, state) = (sender.clone(), state.clone());
+        let sender = sender.clone();
+        let state = state.clone();
         // Browsers also open connections that they never use.
         tokio::spawn(async move {
             let result = std::sync::OnceLock::new();

@@ -36,7 +36,8 @@ fn offboard(
 }
 
 fn describe(result: &Value) -> String {
-    let (user, is_offboarded) = (format_value(&result["user"]), result["offboarded"] == true);
+    let user = format_value(&result["user"]);
+    let is_offboarded = result["offboarded"] == true;
     let mut lines = vec![if is_offboarded {
         format!("{user} is offboarded: their sessions, tokens and keys are refused, and they cannot sign in.")
     } else {

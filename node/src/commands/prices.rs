@@ -88,7 +88,8 @@ fn read(source: &str) -> Result<Bytes, String> {
     if source.starts_with("http://") || source.starts_with("https://") {
         return download(source);
     }
-    let (mut bytes, limit) = (Vec::new(), MAX_SOURCE_BYTES as u64 + 1);
+    let mut bytes = Vec::new();
+    let limit = MAX_SOURCE_BYTES as u64 + 1;
     let result = if source == "-" {
         std::io::stdin().take(limit).read_to_end(&mut bytes)
     } else {
@@ -156,7 +157,8 @@ fn manifests(catalog: &Catalog, existing: &[Value]) -> String {
 
 /// Distributes the entries of each model over lists. One model's entries stay together and in order.
 fn split(models: Vec<Vec<String>>) -> Vec<Vec<String>> {
-    let (mut lists, mut list_bytes) = (Vec::<Vec<String>>::new(), 0);
+    let mut lists = Vec::<Vec<String>>::new();
+    let mut list_bytes = 0;
     for entries in models {
         let bytes: usize = entries.iter().map(String::len).sum();
         list_bytes += bytes;

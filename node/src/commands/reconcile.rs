@@ -82,7 +82,8 @@ pub(super) fn request(
             if let Some((_, model)) =
                 aliases.iter().find(|(text, _)| line.model.to_lowercase().contains(text))
             {
-                (line.model, line.is_description) = (model.clone(), false);
+                line.model = model.clone();
+                line.is_description = false;
             }
         }
         let body = serde_json::to_vec(&Exports { exports }).map_err(|error| error.to_string())?.into();

@@ -40,11 +40,12 @@ pub(super) fn status_table(target: &AdminArgs) -> String {
 }
 
 fn format_regions(regions: &Value) -> String {
-    let (mut regions, mut notes) = (regions.as_array().cloned().unwrap_or_default(), Vec::new());
+    let mut regions = regions.as_array().cloned().unwrap_or_default();
+    let mut notes = Vec::new();
     for region in &mut regions {
         if !region["withheld"][0].is_null() {
-            let (name, withheld) =
-                (format_value(&region["name"]), format_amounts(&region["withheld"], MAX_LISTED_BUDGETS));
+            let name = format_value(&region["name"]);
+            let withheld = format_amounts(&region["withheld"], MAX_LISTED_BUDGETS);
             notes.push(format!("withheld from each bucket because {name} may have spent it: {withheld}; see `tollgate region release --help`\n"));
         }
         region["advances"] = format_amounts(&region["advances"], MAX_LISTED_BUDGETS).into();

@@ -32,7 +32,8 @@ fn requests(
     // Content has a retention of its own, and may outlast the request's record.
     if let Some(id) = id.as_deref().filter(|_| *content) {
         let id = escape_query(list["requests"][0]["request_id"].as_str().unwrap_or(id.trim()));
-        let (mut entries, mut query) = (Vec::new(), Some(String::new()));
+        let mut entries = Vec::new();
+        let mut query = Some(String::new());
         while let Some(page) =
             query.map(|query| get(&format!("/v1/requests/{id}/content{query}"))).transpose()?
         {
@@ -68,7 +69,8 @@ fn format_list(list: &Value, times: &TimeRange) -> String {
             usage["input"].as_u64().zip(usage["output"].as_u64()).map(|(input, output)| input + output);
         let subject = if one["model"] == "" { &one["path"] } else { &one["model"] };
         let reason = if one["kind"] == "failed_over" { &one["kind"] } else { &one["reason"] };
-        let (at, time) = (times.format_time(&one["time_ms"]), duration(&one["duration_us"]));
+        let at = times.format_time(&one["time_ms"]);
+        let time = duration(&one["duration_us"]);
         json!([
             at,
             one["request_id"],

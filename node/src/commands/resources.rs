@@ -28,7 +28,8 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
     let sizes: Vec<_> = loaded.iter().map(|one| (Some(one), batches::stored_bytes(one.source()))).collect();
     let parts = batches::split(&sizes);
     if parts.len() > 1 && !settings.in_parts {
-        let (count, max_mib) = (loaded.len(), batches::MAX_ATOMIC_BYTES >> 20);
+        let count = loaded.len();
+        let max_mib = batches::MAX_ATOMIC_BYTES >> 20;
         return fail(&format!(
             "nothing was changed: these {count} resources exceed the {max_mib} MiB of one atomic change; pass --in-parts"
         ));
@@ -156,7 +157,8 @@ fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<Value>, String> {
 
 /// Loads resources from files and substitutes environment variables. Reports problems before any request is sent.
 fn read(files: &[PathBuf], variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Loaded>, String> {
-    let (mut loaded, mut rejected) = (Vec::new(), Vec::new());
+    let mut loaded = Vec::new();
+    let mut rejected = Vec::new();
     for file in config::read_files(files) {
         let name = file.path.display().to_string();
         let text = file.text.map_err(|reason| format!("{name}: {reason}"))?;

@@ -47,7 +47,8 @@ pub(super) fn current(target: &AdminArgs) -> Result<Option<Tokens>, String> {
 
 /// Stores the tokens in a response of the node.
 pub(super) fn save(target: &AdminArgs, response: AdminResponse) -> Result<(), String> {
-    let (address, session) = (address(target)?, Session::read(target, response)?);
+    let address = address(target)?;
+    let session = Session::read(target, response)?;
     update(|sessions| Ok(sessions.insert(address, session))).map(drop)
 }
 

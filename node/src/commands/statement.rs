@@ -55,8 +55,8 @@ fn statement(args: &StatementArgs) -> Result<String, String> {
     let bills = if has_invoice { invoiced(args, &times)? } else { vec![recorded(args, &times)?] };
     let mut parts: Vec<Part> = bills.into_iter().flat_map(Bill::divide).collect();
     parts.sort_by(|one, other| one.team.cmp(&other.team));
-    let (month, total) =
-        (first.strftime("%Y-%m").to_string(), usd(parts.iter().map(|part| part.cents).sum()));
+    let month = first.strftime("%Y-%m").to_string();
+    let total = usd(parts.iter().map(|part| part.cents).sum());
     let ledger = |part: &Part| format_dollars(part.usage.nano_usd.try_into().unwrap_or(i64::MAX));
     let rows = parts.iter().map(|part| {
         [
@@ -122,13 +122,12 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
     let list = |name: &str| response[name].as_array().into_iter().flatten();
     list("notes").filter_map(Value::as_str).for_each(|note| report(&format!("tollgate: note: {note}")));
     print_warnings(&response["missing_regions"]);
-    let (backends, mut teams, mut unpriced) =
-        (args.invoice.backend.as_deref().unwrap_or("*"), BTreeMap::<_, TeamUsage>::new(), 0);
+    let backends = args.invoice.backend.as_deref().unwrap_or("*");
+    let mut teams = BTreeMap::<_, TeamUsage>::new();
+    let mut unpriced = 0;
     for row in list("rows") {
-        let (text, number) = (
-            |name: &str| row[name].as_str().unwrap_or_default(),
-            |value: &Value| value.as_u64().unwrap_or(0),
-        );
+        let text = |name: &str| row[name].as_str().unwrap_or_default();
+        let number = |value: &Value| value.as_u64().unwrap_or(0);
         if backends.split(',').any(|pattern| matches_name(pattern.trim(), text("backend")))
             && !text("account").ends_with(CLIENT_IDENTITY)
         {
@@ -155,10 +154,8 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
 impl Bill {
     /// By cost in the ledger, or by tokens if all usage was free.
     fn divide(self) -> Vec<Part> {
-        let (cents, has_cost) = (
-            self.nano_usd.saturating_add(CENT / 2).div_euclid(CENT),
-            self.teams.values().any(|usage| usage.nano_usd > 0),
-        );
+        let cents = self.nano_usd.saturating_add(CENT / 2).div_euclid(CENT);
+        let has_cost = self.teams.values().any(|usage| usage.nano_usd > 0);
         let weights: Vec<u64> =
             self.teams.values().map(|usage| if has_cost { usage.nano_usd } else { usage.tokens }).collect();
         let part = |team: &str, usage, cents| Part {
@@ -216,10 +213,8 @@ mod tests {
             let weights: Vec<u64> = (0..rng.random_range(1..50))
                 .map(|_| 1 + (rng.random::<u64>() >> rng.random_range(1..64)))
                 .collect();
-            let (shares, sum) = (
-                apportion(total, &weights).unwrap(),
-                weights.iter().map(|one| i128::from(*one)).sum::<i128>(),
-            );
+            let shares = apportion(total, &weights).unwrap();
+            let sum = weights.iter().map(|one| i128::from(*one)).sum::<i128>();
             assert_eq!(shares.iter().sum::<i64>(), total, "seed {seed}");
             for (share, weight) in shares.into_iter().zip(weights) {
                 assert!(

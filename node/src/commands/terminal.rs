@@ -31,7 +31,8 @@ fn escaped(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unsafe) {
         return Cow::Borrowed(text);
     }
-    let (mut result, mut chars) = (String::with_capacity(text.len()), text.chars().peekable());
+    let mut result = String::with_capacity(text.len());
+    let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         if is_unsafe(c) && !(c == '\r' && chars.peek() == Some(&'\n')) {
             let _infallible = write!(result, "\\u{:04x}", u32::from(c));

@@ -109,7 +109,8 @@ fn consumers(before: Option<&Sample>, now: &Sample) -> String {
         let (requests, tokens) = spent(row);
         // A consumer that is missing from the previous sample starts from zero.
         let (requests_then, tokens_then) = earlier.get(&name).copied().unwrap_or_default();
-        let (request_rate, token_rate) = (rate(requests, requests_then), rate(tokens, tokens_then));
+        let request_rate = rate(requests, requests_then);
+        let token_rate = rate(tokens, tokens_then);
         let line = json!([name, request_rate, token_rate, requests, tokens, usd(row)]);
         (Reverse((tokens.saturating_sub(tokens_then), tokens)), line)
     });
@@ -128,7 +129,8 @@ fn budgets(budgets: &[Value]) -> String {
             let thousandths = u64::try_from(u128::from(left) * 1_000 / u128::from(limit)).unwrap_or(0);
             let cells = usize::try_from(thousandths).unwrap_or(0) * BAR_WIDTH / 1_000;
             let bar = format!("{:<BAR_WIDTH$} {}%", "#".repeat(cells), thousandths / 10);
-            let (name, unit) = (&budget["name"], &budget["unit"]);
+            let name = &budget["name"];
+            let unit = &budget["unit"];
             let line = json!([
                 name,
                 bucket["key"],

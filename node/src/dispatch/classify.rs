@@ -135,8 +135,12 @@ fn http_route<B>(
     if config.snapshot.http.is_empty() {
         return None;
     }
-    let (method, uri, headers) = (request.method(), request.uri(), request.headers());
-    let (host, path, query) = (&call::host_of(uri, headers), uri.path(), uri.query().unwrap_or_default());
+    let method = request.method();
+    let uri = request.uri();
+    let headers = request.headers();
+    let host = &call::host_of(uri, headers);
+    let path = uri.path();
+    let query = uri.query().unwrap_or_default();
     let input = HttpMatchInput { host, listener_id: listener, method, path, query, headers };
     let found = config.snapshot.http.find(&input)?;
     let model_specificity = model_api.as_ref().ok().filter(|target| !target.yields_to_http_routes(path));
@@ -152,7 +156,8 @@ fn http_route<B>(
 /// Matches the method and path against the model APIs. Base URLs work with and without `/v1`, because SDKs differ in
 /// whether they append it. Google's SDKs append `/v1beta` or a project prefix.
 fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
-    let (method, path) = (request.method(), request.uri().path());
+    let method = request.method();
+    let path = request.uri().path();
     let (anthropic, rest) = match path.strip_prefix("/anthropic") {
         Some(rest) if rest.starts_with('/') => (true, rest),
         Some(_) | None => (false, path),
@@ -167,7 +172,8 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         return require_method((method, path), Method::POST, Target::Model(endpoint.into()));
     }
     if let Some(adapter) = Adapter::of_path(path) {
-        let (endpoint, adapter) = (adapter.endpoint, Some(Arc::new(adapter)));
+        let endpoint = adapter.endpoint;
+        let adapter = Some(Arc::new(adapter));
         let target = Target::Model(ModelTarget { endpoint, path_params: None, adapter });
         return require_method((method, path), Method::POST, target);
     }
@@ -226,7 +232,8 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
 
 /// `rest` is the path without its version prefix. OpenAI and Anthropic have the same paths for files.
 fn object_endpoint<B>(request: &Request<B>, dialect: Option<Dialect>, rest: &str) -> Result<Target, Refusal> {
-    let (method, path) = (request.method(), request.uri().path().to_owned());
+    let method = request.method();
+    let path = request.uri().path().to_owned();
     let dialect = dialect.unwrap_or_else(|| dialect_of_headers(request.headers()));
     match routes::find(dialect, method, rest) {
         Some(Ok(route)) => Ok(Target::Object(Box::new(route))),

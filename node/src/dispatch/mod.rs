@@ -43,8 +43,8 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     context.client = incoming.remote.address;
     context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
-    let (is_http1, has_long_body) =
-        (incoming.request.version() == Version::HTTP_11, has_long_body(&incoming.request));
+    let is_http1 = incoming.request.version() == Version::HTTP_11;
+    let has_long_body = has_long_body(&incoming.request);
     let is_head = incoming.request.method() == Method::HEAD;
     let ingress = Ingress { gateway, config: &config, listener };
     let adapter = if let Ok(Target::Model(model)) = &target { model.adapter.clone() } else { None };
@@ -64,7 +64,8 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
     };
-    let (is_mcp, is_refused) = (mcp_errors.is_some(), result.is_err());
+    let is_mcp = mcp_errors.is_some();
+    let is_refused = result.is_err();
     let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
         || (has_long_body && result.is_err() && context.request_bytes == 0);
     let dialect = adapter.as_ref().and_then(|adapter| adapter.error_dialect()).unwrap_or(dialect);

@@ -87,7 +87,8 @@ mod tests {
     fn requests_and_pending_writes_keep_a_connection_active() {
         let activity = Arc::new(Activity::default());
         assert!(activity.is_idle() && !activity.has_requests(), "nothing yet");
-        let (one, two) = (activity.begin(), activity.begin());
+        let one = activity.begin();
+        let two = activity.begin();
         drop(one);
         assert!(!activity.is_idle(), "the second runs");
         activity.record_write();

@@ -133,7 +133,9 @@ impl ClientConnection {
         let gateway = Arc::clone(&self.context.gateway);
         let Address { port, is_node_address } = self.address;
         let inbound_port = InboundPort { port, protocol, is_node_address };
-        let (peer, activity, link) = (self.peer, Arc::clone(&self.activity), Arc::clone(&self.link));
+        let peer = self.peer;
+        let activity = Arc::clone(&self.activity);
+        let link = Arc::clone(&self.link);
         let remote = Remote {
             address: peer.ip(),
             peer: Some(peer.ip()),
@@ -144,8 +146,11 @@ impl ClientConnection {
             if request.version() < Version::HTTP_2 {
                 activity.expect_body(request.body().size_hint().lower());
             }
-            let (gateway, remote) = (Arc::clone(&gateway), remote.clone());
-            let (guard, server_name, connection) = (activity.begin(), server_name.clone(), Arc::clone(&link));
+            let gateway = Arc::clone(&gateway);
+            let remote = remote.clone();
+            let guard = activity.begin();
+            let server_name = server_name.clone();
+            let connection = Arc::clone(&link);
             async move {
                 let incoming = Incoming { request, peer, remote, inbound_port, connection, sni: server_name };
                 let mut response = dispatch::handle(&gateway, incoming).await;

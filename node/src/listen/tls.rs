@@ -39,7 +39,8 @@ struct ClientTrust(Arc<ClientValidation>);
 impl Certificates {
     /// Replaces the certificates with those of the snapshot's listeners.
     pub(crate) fn load(&self, snapshot: &Snapshot) {
-        let (mut by_port, mut own) = (BTreeMap::<u16, SniResolver>::new(), SniResolver::default());
+        let mut by_port = BTreeMap::<u16, SniResolver>::new();
+        let mut own = SniResolver::default();
         let mut by_listener = BTreeMap::new();
         for (id, listener) in snapshot.listeners.iter().enumerate() {
             let Some(port) = listener.node_port() else { continue };
@@ -74,8 +75,8 @@ impl Certificates {
         Address { port, is_node_address }: Address,
         server_name: &str,
     ) -> Option<Arc<ServerConfig>> {
-        let (configs, port) =
-            (self.shared.load(), InboundPort { port, protocol: Protocol::Https, is_node_address });
+        let configs = self.shared.load();
+        let port = InboundPort { port, protocol: Protocol::Https, is_node_address };
         configs.by_listener.get(&configs.listeners.find(port, server_name)?).cloned()
     }
 

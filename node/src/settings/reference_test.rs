@@ -19,7 +19,8 @@ const SHARED: [&str; 4] = ["admin", "admin_token", "admin_token_file", "admin_ca
 
 #[test]
 fn the_reference_is_up_to_date() {
-    let (root, mut text) = (topics::command(), INTRODUCTION.to_owned());
+    let root = topics::command();
+    let mut text = INTRODUCTION.to_owned();
     text += "| Topic | Commands |\n| --- | --- |\n";
     for (topic, names) in COMMANDS {
         let links: Vec<_> = names.iter().map(|name| format!("[{name}](#tollgate-{name})")).collect();

@@ -42,7 +42,8 @@ pub(crate) fn command() -> Command {
         })
     });
     // clap lists all subcommands under one heading.
-    let (heading, mut list) = (command.get_styles().get_header(), String::new());
+    let heading = command.get_styles().get_header();
+    let mut list = String::new();
     for (topic, names) in COMMANDS {
         let _infallible = writeln!(list, "\n{heading}{topic}:{heading:#}");
         for (name, about) in

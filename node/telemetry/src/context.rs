@@ -189,11 +189,14 @@ impl RequestContext {
     pub fn for_part(&self) -> Self {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
-        (part.client, part.session) = (self.client, self.session.clone());
+        part.client = self.client;
+        part.session = self.session.clone();
         part.attributes.clone_from(&self.attributes);
         part.named_session.clone_from(&self.named_session);
-        (part.path, part.rule) = (self.path.clone(), self.rule.clone());
-        (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
+        part.path = self.path.clone();
+        part.rule = self.rule.clone();
+        part.consumer = self.consumer.clone();
+        part.api_key = self.api_key.clone();
         part
     }
 

@@ -68,7 +68,8 @@ impl ExtraLabels {
 
     /// The request's values in one string, which is empty if there are no extra labels.
     pub(super) fn values(&self, context: &RequestContext) -> String {
-        let (mut values, consumer) = (String::new(), context.consumer.as_ref());
+        let mut values = String::new();
+        let consumer = context.consumer.as_ref();
         for (_, source) in &self.sources {
             let value = match source {
                 Source::Identity(IdentityLabel::Team) => {

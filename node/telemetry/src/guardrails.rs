@@ -132,7 +132,8 @@ impl Drop for Pending {
         context.guardrails.extend(&self.results);
         context.span_content = self.content.take().map(Arc::new);
         if let Some(Refused { reason, message, status }) = self.refusal.take() {
-            (context.end, context.client_message) = (EndReason::Refused(reason), message);
+            context.end = EndReason::Refused(reason);
+            context.client_message = message;
             context.status = status.unwrap_or(context.status);
         }
     }

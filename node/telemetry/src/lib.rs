@@ -88,8 +88,8 @@ impl Telemetry {
         {
             let consumer = context.consumer.as_ref();
             let known = consumer.and_then(Consumer::authenticated);
-            let (team, user) =
-                (known.and_then(|one| one.team.as_deref()), known.and_then(|one| one.user.as_deref()));
+            let team = known.and_then(|one| one.team.as_deref());
+            let user = known.and_then(|one| one.user.as_deref());
             let names = [team, user, consumer.map(Consumer::name)].map(Option::unwrap_or_default);
             table.record(Spender { session, names }, cost);
         }

@@ -202,7 +202,8 @@ impl Metrics {
             (LOG_LINES_DROPPED, "Access log lines dropped due to a full buffer or a write error."),
         ];
         for (name, help) in descriptions.into_iter().chain(cluster_metrics::DESCRIPTIONS) {
-            let (name, help) = (KeyName::from_const_str(name), SharedString::const_str(help));
+            let name = KeyName::from_const_str(name);
+            let help = SharedString::const_str(help);
             recorder.describe_gauge(name, None, help);
         }
         mcp::describe(&recorder);

@@ -206,7 +206,8 @@ impl Instruments {
     }
 
     fn record(&self, recorder: &PrometheusRecorder, context: &RequestContext) {
-        let (usage, timing) = (context.usage.map(|(usage, _)| usage), &context.timing);
+        let usage = context.usage.map(|(usage, _)| usage);
+        let timing = &context.timing;
         if usage.is_some() {
             self.cost.increment(context.cost_nano_usd.unwrap_or_default());
         }

@@ -42,10 +42,8 @@ impl ModelNames {
     /// Whether a new label set may have the name `model`. If so, it is counted.
     pub(crate) fn allow(&mut self, model: &str, evidence: Evidence, consumer: Option<&str>) -> bool {
         let consumer = consumer.filter(|_| evidence != Evidence::Route);
-        let (is_known, class) = (
-            matches!(evidence, Evidence::Route | Evidence::Response),
-            usize::from(evidence == Evidence::Success),
-        );
+        let is_known = matches!(evidence, Evidence::Route | Evidence::Response);
+        let class = usize::from(evidence == Evidence::Success);
         let is_new = !is_known
             && !self.known.contains(model)
             && !self.unknown.iter().any(|names| names.contains(model));

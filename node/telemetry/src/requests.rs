@@ -52,8 +52,8 @@ fn record<'a>(
     [route, backend]: &'a [String; 2],
 ) -> Request<'a> {
     let text = |text: Option<&'a str>| Cow::Borrowed(truncate(text.unwrap_or_default()));
-    let (consumer, attempts) =
-        (context.consumer.as_ref().map_or("", Consumer::name), &context.failed_attempts);
+    let consumer = context.consumer.as_ref().map_or("", Consumer::name);
+    let attempts = &context.failed_attempts;
     let known = context.consumer.as_ref().and_then(Consumer::authenticated);
     let session = context
         .session
@@ -197,7 +197,8 @@ fn long_wait(context: &RequestContext) -> Option<&CapacityWait> {
 /// Returns a message if a lower-priority backend served the request and the first backend was not tried.
 fn skipped_backend_message(context: &RequestContext) -> Option<String> {
     let candidates = &context.rule.as_ref()?.candidates;
-    let (first, served) = (candidates.first()?, candidates.get(context.candidate)?);
+    let first = candidates.first()?;
+    let served = candidates.get(context.candidate)?;
     (served.priority > first.priority)
         .then(|| format!("{} did not serve: it recently failed or was overloaded", first.backend.name))
 }

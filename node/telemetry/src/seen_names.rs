@@ -17,8 +17,8 @@ impl SeenNames {
 
     /// Returns whether the name is new, or `None` if there is no room for it.
     pub(super) fn insert(&self, backend: &ResourceName, name: &str) -> Option<bool> {
-        let (key, mut names) =
-            (format!("{backend} {name}"), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let key = format!("{backend} {name}");
+        let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (names.len() < MAX_NAMES || names.contains(&key)).then(|| names.insert(key))
     }
 }

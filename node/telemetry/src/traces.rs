@@ -126,7 +126,8 @@ impl TraceExporter {
 
     /// Exports the queued spans on a separate thread, because the calling thread runs an async runtime.
     pub(super) fn flush(self: &Arc<Self>) {
-        let (exporter, (done_tx, done_rx)) = (Arc::clone(self), mpsc::sync_channel(1));
+        let exporter = Arc::clone(self);
+        let (done_tx, done_rx) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().spawn(move || done_tx.send(exporter.export()));
         if thread.is_err() || !matches!(done_rx.recv_timeout(FLUSH_TIMEOUT), Ok(Ok(()))) {
             tracing::warn!("cannot export the last spans");
@@ -138,7 +139,8 @@ impl TraceExporter {
         let mut spans =
             std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
         while let unsent @ 1.. = spans.len() {
-            let (mut batch, mut weight) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut weight = 0;
             while let Some(span) = (weight < BATCH_SIZE).then(|| spans.next()).flatten() {
                 weight += span.weight();
                 batch.push(span.into_data());
@@ -160,7 +162,10 @@ fn parse_traceparent(header: &str) -> Option<(u128, u64, bool)> {
         });
         u128::from_str_radix(part?, 16).ok()
     };
-    let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+    let version = next(2)?;
+    let trace = next(32)?;
+    let span = next(16)?;
+    let flags = next(2)?;
     let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
     is_valid.then_some((trace, u64::try_from(span).ok()?, flags & 1 == 1))
 }

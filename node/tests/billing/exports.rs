@@ -13,7 +13,8 @@ use super::{Company, causes, cli, cli_json, within_one_day};
 /// Each team sends the same request, and `red` sends it twice.
 async fn start() -> (Company, i64) {
     within_one_day().await;
-    let (company, mut cost) = (Company::start("OpenAI").await, 0);
+    let company = Company::start("OpenAI").await;
+    let mut cost = 0;
     for team in ["red", "green", "blue", "red"] {
         cost += company.call(team, TestRequest::chat("small").simulate("tokens=250")).await;
     }
@@ -28,7 +29,8 @@ fn run_script(venv: &Venv, name: &str, export: &str) {
 #[tokio::test]
 async fn an_export_is_compared_as_csv_and_as_parquet() {
     let (company, cost) = start().await;
-    let (input, day) = (cost / 1_000 - 4_000, date_of(today()));
+    let input = cost / 1_000 - 4_000;
+    let day = date_of(today());
     let charges = [
         ("Usage", "Small Inp glbl", input.to_string(), "Tokens", format_dollars(input * 1_000)),
         ("Usage", "Small Outp glbl", "1".to_owned(), "1K", "0.005".to_owned()),

@@ -21,8 +21,8 @@ struct Company {
 
 /// The backend `main` with a BillingAccount, and the teams `red`, `green` and `blue`.
 fn manifest(provider: &Simulator, vendor: &str, account_fields: &str) -> String {
-    let (address, kind) =
-        (provider.address(), if vendor == "OpenAI" { KeyKind::OpenAi } else { KeyKind::Anthropic });
+    let address = provider.address();
+    let kind = if vendor == "OpenAI" { KeyKind::OpenAi } else { KeyKind::Anthropic };
     let consumer = |team| {
         format!(
             "---\nkind: Consumer\nmetadata: {{name: {team}}}\nspec: {{team: {team}, user: {team}-user, apiKeys: [{{key: sk-{team}}}]}}\n"

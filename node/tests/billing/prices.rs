@@ -52,7 +52,8 @@ async fn the_first_source_that_has_a_price_applies() {
     let patch =
         format!(r#"{discount}, {{models: [new], inherit: true, perMillionTokens: {{output: "50"}}}}"#);
     let always = r#"{models: [new], inherit: true, offPeak: [{fromHour: 0, untilHour: 24, factor: "0.5"}]}"#;
-    let (ticks, dollars) = (json!({"cost_in_usd_ticks": 70_000_000}), json!({"cost": 0.007}));
+    let ticks = json!({"cost_in_usd_ticks": 70_000_000});
+    let dollars = json!({"cost": 0.007});
     #[rustfmt::skip]
     let cases = [
         ("xai",        "new",      json!({}),       "",       "catalog_served",    12_000),
@@ -223,10 +224,8 @@ async fn a_row_names_the_key_that_paid_without_its_secret() {
         "stringData: {",
         "stringData: {apiKey-2: sk-proj-the-second-key-of-it-2ND2, apiKey-3: sk-short, ",
     );
-    let (backend, routes) = (
-        backend("openai", "{name: OpenAI}", &mock.address.to_string()),
-        route("all", "", &rule("old", "{name: openai}", "")),
-    );
+    let backend = backend("openai", "{name: OpenAI}", &mock.address.to_string());
+    let routes = route("all", "", &rule("old", "{name: openai}", ""));
     let gateway = Gateway::start(&[GATEWAY, &backend, &keys, &routes].concat()).await;
     for _ in 0..30 {
         gateway.send(&TestRequest::chat("old")).await.expect(200);

@@ -41,7 +41,8 @@ impl Company {
 async fn each_planted_difference_is_named_with_its_amount() {
     within_one_day().await;
     for (vendor, seed) in VENDORS.into_iter().zip(1..) {
-        let (company, mut rng) = (Company::start(vendor).await, StdRng::seed_from_u64(seed));
+        let company = Company::start(vendor).await;
+        let mut rng = StdRng::seed_from_u64(seed);
         let mut ledger = 0;
         for team in ["red", "green", "red"] {
             ledger += company.call(team, chat("small", &mut rng)).await;
@@ -65,7 +66,8 @@ async fn each_planted_difference_is_named_with_its_amount() {
         };
         direct.send(&request).await.expect(200);
         let same_key = company.billed().await - before;
-        let (tokens, fee) = (rng.random_range(1..1_000_000), rng.random_range(1..1_000));
+        let tokens = rng.random_range(1..1_000_000);
+        let fee = rng.random_range(1..1_000);
         let add = json!([{"days_ago": 35, "key": OTHER_KEY, "model": "small", "requests": 9, "tokens": [tokens, 0, 0, 0]}]);
         plant(
             &company.provider,
@@ -102,10 +104,8 @@ async fn the_suggested_price_list_ends_a_price_difference() {
         plant(&company.provider, json!({"prices": {"small": [1, 0.1, 1.25, 6.5]}})).await;
         let before = company.call("red", request()).await;
         assert_eq!(causes(&company.comparison().await), json!({"price": 250_000}));
-        let (file, (_, yaml)) = (
-            tempfile::NamedTempFile::new().unwrap(),
-            cli(&company.gateway, &["reconcile", "--price-list"]).await,
-        );
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (_, yaml) = cli(&company.gateway, &["reconcile", "--price-list"]).await;
         assert!(yaml.contains(r#""perMillionTokens":{"output":"6.50"}"#), "{yaml}");
         std::fs::write(&file, &yaml).unwrap();
         let applied = cli(&company.gateway, &["apply", "-f", file.path().to_str().unwrap()]).await;
@@ -163,7 +163,8 @@ async fn an_admin_key_is_never_shown_and_serves_no_model() {
 #[tokio::test]
 async fn the_leader_compares_daily_and_alerts_past_the_threshold() {
     within_one_day().await;
-    let (provider, (server, alerts)) = (Simulator::start(&["--bill"]).await, hook().await);
+    let provider = Simulator::start(&["--bill"]).await;
+    let (server, alerts) = hook().await;
     let fees = [(0, 90.0), (4, 2.0), (5, 7.5)]
         .map(|(days_ago, usd)| json!({"days_ago": days_ago, "name": "storage", "usd": usd}));
     plant(&provider, json!({"fees": fees})).await;

@@ -23,7 +23,8 @@ async fn a_mistake_is_reported_and_limits_nothing() {
         (with("").replace("[main]", "[main], models: [n]"), "spec.match.models[0]"),
     ];
     let gateway = Gateway::start(&manifest(&simulator)).await;
-    let (_slot, file) = (hold(&gateway).await, gateway.file());
+    let _slot = hold(&gateway).await;
+    let file = gateway.file();
     for (mistake, field) in rows {
         std::fs::write(&file, manifest(&simulator) + &mistake).unwrap();
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
@@ -41,7 +42,8 @@ async fn a_capacity_can_be_applied_to_the_default_routes() {
     let variables =
         &[("OPENAI_API_KEY", "any"), ("OPENAI_BASE_URL", &*format!("http://{}/v1", simulator.address()))];
     let gateway = Gateway::with(Settings { variables, ..Settings::default() }).await;
-    let (file, admin) = (gateway.folder.path().join("capacity.yaml"), gateway.admin.address.to_string());
+    let file = gateway.folder.path().join("capacity.yaml");
+    let admin = gateway.admin.address.to_string();
     let apply = async |backend| {
         std::fs::write(
             &file,

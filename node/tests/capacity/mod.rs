@@ -67,7 +67,8 @@ pub(crate) fn spawn(gateway: &Gateway, request: TestRequest) -> JoinHandle<TestR
 
 /// The sum of the samples of a metric whose labels contain `labels`.
 async fn metric(gateway: &Gateway, name: &str, labels: &str) -> u64 {
-    let (text, name) = (gateway.metrics().await, format!("tollgate_capacity_{name}{{"));
+    let text = gateway.metrics().await;
+    let name = format!("tollgate_capacity_{name}{{");
     let samples = text.lines().filter(|line| line.starts_with(&name) && line.contains(labels));
     samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
@@ -78,7 +79,8 @@ pub(crate) async fn until_waiting(gateway: &Gateway, count: u64) {
 
 /// Sends a request, and returns when it waits.
 pub(crate) async fn enqueue(gateway: &Gateway, request: TestRequest) -> JoinHandle<TestResponse> {
-    let (before, sent) = (metric(gateway, "waiting", "").await, spawn(gateway, request));
+    let before = metric(gateway, "waiting", "").await;
+    let sent = spawn(gateway, request);
     until_waiting(gateway, before + 1).await;
     sent
 }

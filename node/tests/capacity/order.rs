@@ -32,7 +32,8 @@ async fn priority_decides_and_a_header_only_lowers_it() {
 async fn the_log_the_metrics_and_explain_show_a_wait() {
     let (gateway, _simulator) = start(ONE_SLOT).await;
     let slot = hold(&gateway).await;
-    let (first, second) = (enqueue(&gateway, chat("chat")).await, enqueue(&gateway, chat("batch")).await);
+    let first = enqueue(&gateway, chat("chat")).await;
+    let second = enqueue(&gateway, chat("batch")).await;
     let asked = TestRequest::post("/v1/explain", json!({"model": "m", "key": "sk-batch"}).to_string());
     let explained =
         gateway.admin.send(&asked.header("content-type", "application/json")).await.expect(200).json();

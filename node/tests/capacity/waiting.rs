@@ -14,7 +14,8 @@ async fn a_waiting_request_holds_no_budget_and_needs_it_at_its_turn() {
     let budget = "---\nkind: Budget\nmetadata: {name: two}\n\
         spec: {match: {team: batch}, unit: requests, limit: 2, window: {lifetime: true}}\n";
     let gateway = Gateway::start(&(manifest(&simulator) + &capacity(ONE_SLOT) + budget)).await;
-    let (slot, mut waiting) = (hold(&gateway).await, Vec::new());
+    let slot = hold(&gateway).await;
+    let mut waiting = Vec::new();
     for _ in 0..4 {
         waiting.push(enqueue(&gateway, chat("batch")).await);
     }
@@ -45,7 +46,8 @@ async fn a_request_leaves_with_its_client() {
 async fn a_full_queue_refuses_its_last_request() {
     let (gateway, _simulator) = start(&format!("{ONE_SLOT}, maxQueueSize: 32Ki")).await;
     let slot = hold(&gateway).await;
-    let (first, second) = (enqueue(&gateway, chat("batch")).await, enqueue(&gateway, chat("batch")).await);
+    let first = enqueue(&gateway, chat("batch")).await;
+    let second = enqueue(&gateway, chat("batch")).await;
     let refused = gateway.send(&chat("batch")).await.expect(429);
     assert!(refused.text().contains("its queue is full") && refused.header("retry-after").is_some());
     let urgent = super::spawn(&gateway, chat("chat"));
@@ -81,7 +83,8 @@ async fn a_waiting_stream_gets_keep_alives() {
 
 #[tokio::test]
 async fn a_rule_waits_or_spills_over() {
-    let (main, spare) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
+    let main = Simulator::start(&[]).await;
+    let spare = Simulator::start(&[]).await;
     let rule = |name: &str| {
         let backends = "{name: main}, {name: spare, priority: 1}";
         tollgate_harness::manifest::rule(name, backends, &format!("name: {name}"))

@@ -54,7 +54,8 @@ pub(crate) fn resource(kind: &str, name: &str, spec: &str) -> String {
 }
 
 pub(crate) fn backend(name: &str, address: SocketAddr) -> String {
-    let (ip, port) = (address.ip(), address.port());
+    let ip = address.ip();
+    let port = address.port();
     resource("Backend", name, &format!("endpoints: [{{ip: {{address: {ip}, port: {port}}}}}]"))
 }
 

@@ -60,7 +60,8 @@ impl Upstream {
         respond_first: impl Fn(&Request<String>) -> Option<(u16, Value)> + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, respond_first) = (listener.local_addr().unwrap(), Box::new(respond_first));
+        let address = listener.local_addr().unwrap();
+        let respond_first = Box::new(respond_first);
         let state = Arc::new(State { received: Mutex::default(), files: Mutex::default(), respond_first });
         let shared = Arc::clone(&state);
         let service = service_fn(move |request| serve(Arc::clone(&shared), request));
@@ -193,7 +194,8 @@ fn gemini() -> Value {
 
 /// A batch has ended when it is first polled.
 fn batch(request: &Request<String>) -> Option<Reply> {
-    let (path, new) = (request.uri().path(), rand::random::<u64>());
+    let path = request.uri().path();
+    let new = rand::random::<u64>();
     let lines = |line: Value| typed("application/jsonl", format!("{line}\n").repeat(BATCH_LINES));
     let body = match path.split('/').skip(2).collect::<Vec<_>>()[..] {
         ["batches"] => json!({"id": format!("batch_{new}"), "status": "in_progress"}),
@@ -266,7 +268,8 @@ fn mcp(request: &Request<String>) -> Reply {
         "tools/call" => json!({"result": {"content": []}}),
         _ => json!({"error": {"code": -32_601, "message": "unknown method"}}),
     };
-    (answer["jsonrpc"], answer["id"]) = ("2.0".into(), message["id"].clone());
+    answer["jsonrpc"] = "2.0".into();
+    answer["id"] = message["id"].clone();
     let mut reply = whole(&answer);
     if message["id"].is_null() {
         reply = typed("application/json", String::new());

@@ -43,13 +43,15 @@ async fn a_tool_loop_works_with_masks() {
         Ok(packages) => packages,
         Err(reason) => return skip(&reason, NPM),
     };
-    let (home, folder) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let home = TempDir::new().unwrap();
+    let folder = TempDir::new().unwrap();
     let file = folder.path().join("address.txt");
     let path = file.clone();
     let model = Mock::start(move |request| {
         let body = String::from_utf8_lossy(request.body());
         let Some((_, rest)) = body.split_once("Save ") else { return Script::json(200, "{}") };
-        let (mask, thought) = (placeholder(rest), format!("It is {}.", placeholder(rest)));
+        let mask = placeholder(rest);
+        let thought = format!("It is {}.", placeholder(rest));
         let call = |name: &str, input: Value| {
             let block = json!({"type": "tool_use", "id": format!("toolu_{name}"), "name": name, "input": {}});
             response(&thought, &block, ("input_json_delta", "partial_json"), &input.to_string())

@@ -89,7 +89,8 @@ async fn tool_descriptions_results_and_errors_are_masked() {
             ("tools/call", false) => json!({"result": {"content": [], "structuredContent": {"id": EMAIL}}}),
             _ => return None,
         };
-        (reply["jsonrpc"], reply["id"]) = ("2.0".into(), message["id"].clone());
+        reply["jsonrpc"] = "2.0".into();
+        reply["id"] = message["id"].clone();
         Some((200, reply))
     })
     .await;
@@ -127,7 +128,8 @@ async fn a_backends_error_is_read_like_a_response() {
 
 #[tokio::test]
 async fn a_members_name_is_context_for_its_value() {
-    let (upstream, key) = (Upstream::start().await, "q7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0Yz+Ae/UiOoB");
+    let upstream = Upstream::start().await;
+    let key = "q7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0Yz+Ae/UiOoB";
     let gateway = start(&upstream, &guardrail("{name: a, detect: [secrets, phone], action: Mask}")).await;
     let response = json!({"SecretAccessKey": key, "phone": "4155552671", "count": "4155552672"});
     let body = json!({"contents": [{"parts": [{"functionResponse": {"name": "f", "response": response}}]}]});
@@ -141,7 +143,8 @@ async fn a_members_name_is_context_for_its_value() {
 #[tokio::test]
 async fn an_unknown_api_has_no_opaque_member_and_its_stream_counts_as_unreadable() {
     let user = json!({"users": [{"id": EMAIL}]});
-    let (body, event) = (user.to_string(), format!("data: {}\n\n", json!({"token": {"text": EMAIL}})));
+    let body = user.to_string();
+    let event = format!("data: {}\n\n", json!({"token": {"text": EMAIL}}));
     let backend = Mock::start(move |request| {
         if request.uri().path().ends_with("events") {
             Script::stream(vec![event.clone()])

@@ -12,8 +12,8 @@ use crate::every_route::{consumer, post, resource, signed};
 
 #[tokio::test]
 async fn a_blocked_request_is_free_and_a_blocked_response_is_charged() {
-    let (upstream, prices) =
-        (Upstream::start().await, "{models: ['*'], perMillionTokens: {input: '1', output: '1'}}");
+    let upstream = Upstream::start().await;
+    let prices = "{models: ['*'], perMillionTokens: {input: '1', output: '1'}}";
     let rules = "{name: mail, detect: [email]}, {name: greeting, words: [hi], applyTo: Responses}";
     let gateway = start(&upstream, &(guardrail(rules) + &price_list("all", prices))).await;
     let refused = gateway.send(&chat(&[EMAIL])).await.expect(400);
@@ -26,13 +26,14 @@ async fn a_blocked_request_is_free_and_a_blocked_response_is_charged() {
     let blocked = gateway.send(&chat(&["Hello"])).await.expect(400);
     assert_eq!(blocked.json()["error"]["code"], "content_filter");
     assert_eq!(results(&gateway, &blocked).await, ["request passed", "response blocked"]);
-    let (line, row) = (gateway.logged(&blocked).await, gateway.ledger_row("gpt-test", 1).await);
+    let line = gateway.logged(&blocked).await;
+    let row = gateway.ledger_row("gpt-test", 1).await;
     assert_eq!(
         json!([line["status"], line["end"], line["cost_nano_usd"], row["requests"]]),
         json!([400, "guardrail_blocked", 5_000, 1])
     );
-    let (metrics, incidents) =
-        (gateway.metrics().await, gateway.admin_json("/v1/incidents").await.to_string());
+    let metrics = gateway.metrics().await;
+    let incidents = gateway.admin_json("/v1/incidents").await.to_string();
     assert!(
         metrics.contains(r#"rule="default/g/greeting",phase="response",result="blocked"} 1"#),
         "{metrics}"
@@ -53,8 +54,8 @@ async fn monitor_only_reports() {
 
 #[tokio::test]
 async fn an_invalid_guardrail_refuses_only_what_it_matches() {
-    let (upstream, callers) =
-        (Upstream::start().await, consumer("ann", "team: support") + &consumer("bob", ""));
+    let upstream = Upstream::start().await;
+    let callers = consumer("ann", "team: support") + &consumer("bob", "");
     for rule in [
         "{name: a, detect: [emial]}",
         "{name: a, patterns: ['a(']}",
@@ -73,7 +74,8 @@ async fn an_invalid_guardrail_refuses_only_what_it_matches() {
 
 #[tokio::test]
 async fn a_document_that_does_not_load_refuses_requests_too() {
-    let (upstream, valid) = (Upstream::start().await, guardrail("{name: a, patterns: [word]}"));
+    let upstream = Upstream::start().await;
+    let valid = guardrail("{name: a, patterns: [word]}");
     for (from, to) in [
         ("word", r#""\d+""#),
         ("name: g", "name: No_Leaks"),
@@ -88,8 +90,8 @@ async fn a_document_that_does_not_load_refuses_requests_too() {
 
 #[tokio::test]
 async fn a_resumable_upload_keeps_the_guardrails_of_its_caller() {
-    let (upstream, callers) =
-        (Upstream::start().await, consumer("ann", "team: support") + &consumer("bob", ""));
+    let upstream = Upstream::start().await;
+    let callers = consumer("ann", "team: support") + &consumer("bob", "");
     let spec = format!("match: {{team: support, models: [gpt-test]}}, rules: [{MASK_EMAIL}]");
     let gateway = start(&upstream, &(resource("Guardrail", "g", &spec) + &callers)).await;
     for (name, status) in [("ann", 400), ("bob", 200)] {
@@ -107,7 +109,8 @@ async fn a_resumable_upload_keeps_the_guardrails_of_its_caller() {
 #[tokio::test]
 async fn the_command_shows_what_a_text_triggers() {
     let gateway = Gateway::start(&guardrail(MASK_EMAIL)).await;
-    let (file, admin) = (gateway.file().display().to_string(), gateway.admin.address.to_string());
+    let file = gateway.file().display().to_string();
+    let admin = gateway.admin.address.to_string();
     for target in [["-f", &file], ["--admin", &admin]] {
         let mut command = Command::new(tollgate_harness::binary());
         let output =

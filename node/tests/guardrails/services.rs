@@ -38,7 +38,8 @@ fn vendor(request: &Request<Bytes>) -> Script {
 
 #[tokio::test]
 async fn a_service_gets_only_new_messages_and_no_masked_value() {
-    let (upstream, service) = (Upstream::start().await, Mock::start(vendor).await);
+    let upstream = Upstream::start().await;
+    let service = Mock::start(vendor).await;
     let rule = rule("vendor", ("Generic", &service), "apiKeyRef: {name: guard, key: key}", "action: Mask");
     let gateway = start(&upstream, &(guardrail(&format!("{MASK_EMAIL}, {rule}")) + SECRET)).await;
     let second = format!("Mail {EMAIL}");
@@ -69,7 +70,8 @@ async fn a_service_gets_only_new_messages_and_no_masked_value() {
 
 #[tokio::test]
 async fn a_service_that_fails_refuses_the_request_unless_it_fails_open() {
-    let (upstream, service) = (Upstream::start().await, Backend::start().await);
+    let upstream = Upstream::start().await;
+    let service = Backend::start().await;
     let slow = Script::json(200, r#"{"action": "NONE"}"#).with(0, Step::Pause(Duration::from_mins(1)));
     for (fails_open, status) in [(false, 503), (true, 200)] {
         let rule = rule(
@@ -99,7 +101,8 @@ fn analyzer(request: &Request<Bytes>) -> Script {
 
 #[tokio::test]
 async fn presidio_gets_small_pieces_and_a_name_between_two_is_masked_whole() {
-    let (backend, service) = (Backend::start().await, Mock::start(analyzer).await);
+    let backend = Backend::start().await;
+    let service = Mock::start(analyzer).await;
     let rule = rule("names", ("Presidio", &service), "", "action: Mask");
     let gateway = start_with(&backend.mock, &guardrail(&rule)).await;
     // A line has 17 bytes, so the 17 cuts fall on each of its positions.
@@ -150,10 +153,8 @@ async fn services_run_side_by_side() {
         })
         .await
     };
-    let (one, other) = (
-        service(0, json!({"action": "NONE"})).await,
-        service(1, json!({"results": [{"flagged": true}]})).await,
-    );
+    let one = service(0, json!({"action": "NONE"})).await;
+    let other = service(1, json!({"results": [{"flagged": true}]})).await;
     let rules = [rule("a", ("Generic", &one), "", ""), rule("b", ("OpenAIModeration", &other), "", "")];
     let upstream = Upstream::start().await;
     let refused =
@@ -169,8 +170,8 @@ async fn services_run_side_by_side() {
 async fn bedrock_gets_a_signed_call_and_its_mask_is_applied() {
     let entity = json!({"match": "Ann", "type": "NAME", "action": "ANONYMIZED"});
     let verdict = json!({"action": "GUARDRAIL_INTERVENED", "assessments": [{"sensitiveInformationPolicy": {"piiEntities": [entity]}}]});
-    let (upstream, service) =
-        (Upstream::start().await, Mock::start(move |_| Script::json(200, verdict.to_string())).await);
+    let upstream = Upstream::start().await;
+    let service = Mock::start(move |_| Script::json(200, verdict.to_string())).await;
     let urls = [upstream.address, service.address].map(|address| format!("http://{address}"));
     let manifest = Manifest::new()
         .backend(&Aws { name: "openai", schema: "OpenAI", url: &urls[0], key: Key::Bearer("k") })
@@ -191,7 +192,8 @@ async fn bedrock_gets_a_signed_call_and_its_mask_is_applied() {
 
 #[tokio::test]
 async fn a_stream_is_checked_in_windows_that_overlap() {
-    let (backend, service) = (Backend::start().await, Mock::start(vendor).await);
+    let backend = Backend::start().await;
+    let service = Mock::start(vendor).await;
     let gateway = start_with(
         &backend.mock,
         &guardrail(&rule("vendor", ("Generic", &service), "", "action: Mask, applyTo: Responses")),

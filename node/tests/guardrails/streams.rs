@@ -55,7 +55,8 @@ fn streams(prompt: &str) -> Vec<Stream> {
         delta: choice(json!({"index": 0, "delta": delta})), pointer,
         after: vec![choice(json!({"index": 0, "delta": {}, "finish_reason": "stop"})), "[DONE]".into()], ending: "\"content_filter\"",
     };
-    let (messages, usage) = (json!([{"role": "user", "content": prompt}]), json!({"input_tokens": 1, "output_tokens": 1}));
+    let messages = json!([{"role": "user", "content": prompt}]);
+let usage = json!({"input_tokens": 1, "output_tokens": 1});
     let of_messages = |block: Value, delta: Value, pointer| Stream {
         request: post("/v1/messages", &json!({"model": "claude-test", "max_tokens": 9, "messages": messages, "stream": true})),
         before: vec![json!({"type": "message_start", "message": {"id": "m", "model": "m", "usage": usage}}), json!({"type": "content_block_start", "index": 0, "content_block": block})],
@@ -150,7 +151,8 @@ fn encode(events: &[Value]) -> Vec<String> {
 
 /// Sends the events in chunks that end anywhere.
 fn script(events: &[Value], rng: &mut StdRng) -> Script {
-    let (mut rest, mut steps) = (Bytes::from(encode(events).concat()), Vec::new());
+    let mut rest = Bytes::from(encode(events).concat());
+    let mut steps = Vec::new();
     while !rest.is_empty() {
         steps.push(Step::Data(rest.split_to(rng.random_range(1..200).min(rest.len()))));
     }
@@ -159,7 +161,8 @@ fn script(events: &[Value], rng: &mut StdRng) -> Script {
 
 /// Runs `check` on the response for each stream and each split of its text.
 async fn for_each_split(rule: &str, check: impl Fn(&Stream, &TestResponse)) {
-    let (backend, mut rng) = (Backend::start().await, StdRng::seed_from_u64(66));
+    let backend = Backend::start().await;
+    let mut rng = StdRng::seed_from_u64(66);
     let gateway = start_with(&backend.mock, &guardrail(rule)).await;
     let is_restored = rule.contains("restore");
     for stream in streams(EMAIL) {
@@ -196,7 +199,8 @@ async fn a_split_placeholder_is_restored() {
 #[tokio::test]
 async fn a_split_value_ends_the_stream_before_any_of_it_is_sent() {
     for_each_split("{name: mail, detect: [email], applyTo: Responses}", |stream, response| {
-        let (sent, text) = (stream.read(response).1, stream.text("§"));
+        let sent = stream.read(response).1;
+        let text = stream.text("§");
         assert!(text.starts_with(&sent) && response.text().contains(stream.ending), "{response:?}");
     })
     .await;
@@ -204,13 +208,16 @@ async fn a_split_value_ends_the_stream_before_any_of_it_is_sent() {
 
 #[tokio::test]
 async fn clean_text_is_passed_on_at_once_and_byte_for_byte() {
-    let (backend, gate) = (Backend::start().await, Arc::new(SetOnce::new()));
+    let backend = Backend::start().await;
+    let gate = Arc::new(SetOnce::new());
     let rule =
         "{name: all, detect: [secrets, email, phone, creditCard, iban, usSsn, ipAddress], applyTo: Both}";
-    let (gateway, stream) = (start_with(&backend.mock, &guardrail(rule)).await, streams("Hello").remove(0));
+    let gateway = start_with(&backend.mock, &guardrail(rule)).await;
+    let stream = streams("Hello").remove(0);
     let events = encode(&stream.events(&["Good day, ", "Ann"]));
     backend.play(Script::stream(events.clone()).with(2, Step::Gate(Arc::clone(&gate))));
-    let (mut response, mut received) = (gateway.client.open(&stream.request).await, Vec::new());
+    let mut response = gateway.client.open(&stream.request).await;
+    let mut received = Vec::new();
     while received.len() < events[..2].concat().len() {
         received.extend(response.next_chunk().await.unwrap().unwrap());
     }
@@ -229,8 +236,8 @@ async fn signed_thinking_is_never_changed() {
     )
     .await;
     let mut stream = streams(EMAIL).remove(5);
-    (stream.delta["delta"], stream.pointer) =
-        (json!({"type": "thinking_delta", "thinking": ""}), "/delta/thinking");
+    stream.delta["delta"] = json!({"type": "thinking_delta", "thinking": ""});
+    stream.pointer = "/delta/thinking";
     gateway.send(&stream.request).await;
     let sent = String::from_utf8(backend.mock.take_requests().pop().unwrap().into_body().into()).unwrap();
     let events = encode(&stream.events(&[placeholder(&sent), " or bo@example.org"]));
@@ -242,7 +249,8 @@ async fn signed_thinking_is_never_changed() {
 
 #[tokio::test]
 async fn a_realtime_session_restores_a_value_from_an_earlier_event() {
-    let (listener, upstream) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Upstream::start().await);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let upstream = Upstream::start().await;
     let routes = routes(&upstream)
         .replace(&upstream.address.port().to_string(), &listener.local_addr().unwrap().port().to_string());
     let gateway =
@@ -259,7 +267,8 @@ async fn a_realtime_session_restores_a_value_from_an_earlier_event() {
     let (client, provider) = tokio::join!(connect, async {
         tokio_tungstenite::accept_async(listener.accept().await.unwrap().0).await
     });
-    let (mut client, mut provider) = (client.unwrap().0, provider.unwrap());
+    let mut client = client.unwrap().0;
+    let mut provider = provider.unwrap();
     client
         .send(Message::text(
             json!({"type": "session.update", "session": {"instructions": EMAIL}}).to_string(),

@@ -27,7 +27,8 @@ async fn stalled_requests_block_neither_metrics_nor_a_revocation() {
         + MEMBER
         + &resource("AdminToken", "member", token)
         + &resource("Consumer", "leaked", "apiKeys: [{name: old, key: sk-leaked}]");
-    let (arguments, variables) = (&["--client-timeout", "2s"], &[("TOLLGATE_ADMIN_TOKEN", "sk-root")]);
+    let arguments = &["--client-timeout", "2s"];
+    let variables = &[("TOLLGATE_ADMIN_TOKEN", "sk-root")];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, variables }).await;
     let as_member = |request| signed("member-with-a-stalled-script", request);
     let chat = signed("leaked", TestRequest::chat("gpt-test"));

@@ -42,7 +42,8 @@ fn errors(request: &Request<String>) -> Option<(u16, Value)> {
 impl Fixture {
     /// Both backends have the API `schema`.
     async fn start(schema: &str, key_kind: KeyKind) -> Self {
-        let (preferred, fallback) = (Upstream::with(errors).await, Upstream::start().await);
+        let preferred = Upstream::with(errors).await;
+        let fallback = Upstream::start().await;
         let provider = |name, upstream: &Upstream| {
             let reference = format!("{{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}");
             let own = "  credentialOverride: {fromRequestHeaders: {header: x-own-key, fallbackToConfigured: true}}\n";
@@ -133,7 +134,8 @@ async fn server_errors_move_others_only_if_they_get_one_too() {
 #[tokio::test]
 async fn a_key_without_the_realtime_api_is_avoided_only_for_that() {
     let fixture = Fixture::start("OpenAI", KeyKind::OpenAi).await;
-    let (handshake, mut counts) = (signed("ann", TestRequest::get("/v1/realtime?model=shared")), Vec::new());
+    let handshake = signed("ann", TestRequest::get("/v1/realtime?model=shared"));
+    let mut counts = Vec::new();
     for _ in 0..2 {
         Socket::open(&fixture.gateway, &handshake).await.unwrap();
         counts.push(fixture.preferred.received_count());
@@ -145,7 +147,8 @@ async fn a_key_without_the_realtime_api_is_avoided_only_for_that() {
 /// An HTTPRoute has no priorities. Its fallback is the other endpoint of a Backend.
 #[tokio::test]
 async fn uploads_that_their_client_aborts_move_nobody() {
-    let (first, second) = (Upstream::start().await, Upstream::start().await);
+    let first = Upstream::start().await;
+    let second = Upstream::start().await;
     let other = format!("endpoints: [{{ip: {{address: 127.0.0.1, port: {}}}}}, ", second.address.port());
     let gateway = Gateway::start(&manifest(&first).replace("endpoints: [", &other)).await;
     for attempt in 0..2 * REPEATS {

@@ -30,7 +30,8 @@ async fn start(arguments: &[&str]) -> (Upstream, Gateway) {
 async fn stall(client: Client, request: &TestRequest, withheld: usize) -> TcpStream {
     let TestRequest { method, path, headers, body } = request;
     let headers: Vec<_> = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    let (length, headers) = (body.len(), headers.concat());
+    let length = body.len();
+    let headers = headers.concat();
     let head =
         format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {length}\r\n{headers}\r\n");
     let mut connection = TcpStream::connect(client.address).await.unwrap();

@@ -76,7 +76,8 @@ async fn stalled_uploads_leave_a_slot_for_others() {
 #[tokio::test]
 async fn idle_websockets_leave_connections_for_others() {
     let upstream = Upstream::start().await;
-    let (manifest, variables) = (&manifest(&upstream), &[(MAX_OPEN_FILES, "400")]);
+    let manifest = &manifest(&upstream);
+    let variables = &[(MAX_OPEN_FILES, "400")];
     let gateway = Gateway::with(Settings { manifest, variables, ..Settings::default() }).await;
     let mut idle = Vec::new();
     let refused = loop {
@@ -94,9 +95,11 @@ async fn idle_websockets_leave_connections_for_others() {
 async fn connections_without_a_request_reduce_nobodys_share() {
     let upstream = Upstream::start().await;
     // The node then accepts 72 connections.
-    let (manifest, variables) = (&manifest(&upstream), &[(MAX_OPEN_FILES, "400")]);
+    let manifest = &manifest(&upstream);
+    let variables = &[(MAX_OPEN_FILES, "400")];
     let gateway = Gateway::with(Settings { manifest, variables, ..Settings::default() }).await;
-    let (mut silent, mut open) = (Vec::new(), Vec::new());
+    let mut silent = Vec::new();
+    let mut open = Vec::new();
     for _ in 0..50 {
         silent.push(TcpStream::connect(gateway.client.address).await.unwrap());
     }

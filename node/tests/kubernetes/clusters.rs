@@ -69,8 +69,8 @@ async fn move_leader(cluster: &mut Cluster, is_wanted: impl Fn(usize) -> bool) {
             return;
         }
         let others = (0..3).filter(|index| *index != leader);
-        let (clients, is_done): (Vec<_>, _) =
-            (others.map(|index| node(cluster, index).client).collect(), Arc::new(AtomicBool::new(false)));
+        let clients: Vec<_> = others.map(|index| node(cluster, index).client).collect();
+        let is_done = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&is_done);
         let traffic = tokio::spawn(async move {
             while !stop.load(Ordering::Relaxed) {
@@ -94,8 +94,8 @@ async fn the_config_cluster_decides_whichever_region_leads() {
     let (Some(mut eu), Some(us)) = (started().await, started().await) else {
         return;
     };
-    let (eu_server, us_server) =
-        (Simulator::start(&["--no-auth"]).await, Simulator::start(&["--no-auth"]).await);
+    let eu_server = Simulator::start(&["--no-auth"]).await;
+    let us_server = Simulator::start(&["--no-auth"]).await;
     let shared = GATEWAY.to_owned() + SERVICE + &route("probe", ("tollgate", "probe", "models"));
     eu.apply(&(shared.clone() + &route("only-eu", ("tollgate", "only-eu", "models"))));
     slice(&eu, "a", (eu_server.port(), true)).await;
@@ -163,7 +163,8 @@ async fn assert_a_restore_drops_the_old_nodes(original: &Gateway, config_cluster
     let (code, output) =
         Process::run(&["restore", &backup, "--passphrase-file", &passphrase, "--data", &data], &[]).await;
     assert_eq!(code, 0, "{output}");
-    let (arguments, kubeconfig) = (&["--kubernetes", "--data", &data], config_cluster.kubeconfig());
+    let arguments = &["--kubernetes", "--data", &data];
+    let kubeconfig = config_cluster.kubeconfig();
     let restored = Gateway::with(Settings {
         arguments,
         variables: &[("KUBECONFIG", &kubeconfig)],

@@ -28,7 +28,8 @@ pub(super) const SERVICE: &str = "---\napiVersion: v1\nkind: Service\nmetadata: 
 #[tokio::test]
 async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     let Some(kubernetes) = started().await else { return };
-    let (old, new) = (Simulator::start(&["--no-auth"]).await, Simulator::start(&["--no-auth"]).await);
+    let old = Simulator::start(&["--no-auth"]).await;
+    let new = Simulator::start(&["--no-auth"]).await;
     let gateway = gateway(&kubernetes).await;
     let all = GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"));
     slice(&kubernetes, "old", (old.port(), true)).await;

@@ -34,7 +34,8 @@ const TEAMS: &str = "---\napiVersion: v1\nkind: Namespace\nmetadata: {name: red,
 #[tokio::test]
 async fn gateways_are_doors_of_their_own() {
     let Some(kubernetes) = started().await else { return };
-    let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
+    let simulator = Simulator::start(&[]).await;
+    let gateway = gateway(&kubernetes).await;
     let of_red = ", allowedRoutes: {namespaces: {from: Selector, selector: {matchLabels: {team: red}}}}";
     let finalized = ", finalizers: [aigateway.envoyproxy.io/finalizer]";
     kubernetes.apply(TEAMS);

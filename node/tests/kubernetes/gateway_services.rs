@@ -65,7 +65,8 @@ async fn two_gateways_on_one_port_have_their_own_addresses() {
 
     for (namespace, scheme) in [("default", "public"), ("red", "internal")] {
         let service = until("the Service", async || service(&kubernetes, namespace)).await;
-        let (port, annotations) = (&service["spec"]["ports"][0], &service["metadata"]["annotations"]);
+        let port = &service["spec"]["ports"][0];
+        let annotations = &service["metadata"]["annotations"];
         assert_eq!(
             json!([port["port"], annotations["scheme"], annotations["own"]]),
             json!([8080, scheme, "1"])

@@ -25,7 +25,8 @@ impl StatefulSet {
 
     /// Starts a node as the chart does.
     async fn start(&self, ordinal: usize) -> Gateway {
-        let (name, kubeconfig) = (format!("pod-{ordinal}"), self.kubernetes.kubeconfig());
+        let name = format!("pod-{ordinal}");
+        let kubeconfig = self.kubernetes.kubeconfig();
         let mut arguments = vec!["--kubernetes", "--node", &name, "--pod", &name, "--founder", "pod-0"];
         arguments.extend([
             "--cluster",
@@ -46,8 +47,8 @@ impl StatefulSet {
     /// Waits until the cluster consists of `count` nodes, which all vote, and returns their IDs. It authenticates with
     /// the token on the volume of pod 0.
     async fn wait_for_voters(&self, node: &Gateway, count: usize) -> Vec<u64> {
-        let (admin, token) =
-            (format!("http://{}", node.admin.address), self.volumes[0].path().join("admin-token"));
+        let admin = format!("http://{}", node.admin.address);
+        let token = self.volumes[0].path().join("admin-token");
         let arguments =
             ["node", "list", "--json", "--admin", &admin, "--admin-token-file", token.to_str().unwrap()];
         until(&format!("{count} voters"), async || {

@@ -99,7 +99,8 @@ async fn a_tenant_affects_only_itself() {
     for namespace in ["apps", "other"] {
         kubernetes.kubectl(&["create", "namespace", namespace], "");
     }
-    let (simulator, kubeconfig) = (Simulator::start(&[]).await, kubernetes.kubeconfig());
+    let simulator = Simulator::start(&[]).await;
+    let kubeconfig = kubernetes.kubeconfig();
     let arguments = &["--kubernetes", "--platform-namespaces", "default"];
     let settings = Settings { arguments, variables: &[("KUBECONFIG", &kubeconfig)], ..Settings::default() };
     let lab = Fixture { gateway: Gateway::with(settings).await, kubernetes };

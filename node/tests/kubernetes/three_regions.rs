@@ -66,7 +66,8 @@ async fn the_manuals_commands_install_three_regions() {
     let (Some(eu), Some(us), Some(ap)) = tokio::join!(started(), started(), started()) else {
         return;
     };
-    let (clusters, work) = ([eu, us, ap], tempfile::tempdir().unwrap());
+    let clusters = [eu, us, ap];
+    let work = tempfile::tempdir().unwrap();
     let addresses = REGIONS.map(|_| format!("127.0.0.1:{}", ports::reserve()));
     std::os::unix::fs::symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy"), work.path().join("deploy"))
         .unwrap();
@@ -101,7 +102,8 @@ async fn the_manuals_commands_install_three_regions() {
     for cluster in &clusters {
         cluster.condition(("gateway", "front"), ("Programmed", "True")).await;
     }
-    let (admin, token) = (pods[2].announced("admin on ").await, token(&clusters[0], "tollgate-admin"));
+    let admin = pods[2].announced("admin on ").await;
+    let token = token(&clusters[0], "tollgate-admin");
     let list = async |what, field: &str| {
         let variables = [("TOLLGATE_ADMIN_TOKEN", token.as_str())];
         let (code, output) = Process::run(&[what, "list", "--json", "--admin", &admin], &variables).await;

@@ -47,8 +47,10 @@ async fn a_restored_cluster_has_the_ledger_keys_secrets_and_remaining_budgets() 
     // A learner has no volumes, so it reads them from another node.
     company.cluster.add_learner().await;
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (folder.path().join("store"), folder.path().join("data"));
-    let (store, data) = (store.to_str().unwrap(), data.to_str().unwrap());
+    let store = folder.path().join("store");
+    let data = folder.path().join("data");
+    let store = store.to_str().unwrap();
+    let data = data.to_str().unwrap();
     check(&["backup", store, "--admin", &company.node(3).admin.address.to_string()], 0, " 0 skipped").await;
     check(&["restore", store, "--data", data], 0, " 0 skipped").await;
     check(&["restore", store, "--data", data], 1, "is not empty").await;
@@ -57,7 +59,8 @@ async fn a_restored_cluster_has_the_ledger_keys_secrets_and_remaining_budgets() 
     let old_address = company.cluster.join_address();
     let mut first =
         start(&["--data", data, "--node", "new", "--region", "moon", "--join", old_address]).await;
-    let (address, token) = (first.process.announced("cluster on ").await, format!("{data}/join-token"));
+    let address = first.process.announced("cluster on ").await;
+    let token = format!("{data}/join-token");
     let second = start(&["--join", address.trim_end_matches(','), "--join-token-file", &token]).await;
     eventually(&second, "ledger --group-by user", "bob 3 ").await;
     for words in ["backup cluster", "restore cluster", "Budget default/trial"] {
@@ -131,7 +134,8 @@ async fn backups_are_incremental_and_damage_is_reported() {
 async fn no_node_starts_after_a_failed_restore() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let (node, store) = (start(&[]).await, path("store"));
+    let node = start(&[]).await;
+    let store = path("store");
     check(&["backup", &store, "--admin", &node.admin.address.to_string()], 0, " 0 skipped").await;
     fs::write(path("wrong"), "another long passphrase").unwrap();
     let mistakes: [&[&str]; 4] = [

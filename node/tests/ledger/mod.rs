@@ -27,14 +27,16 @@ struct Company {
 
 impl Company {
     async fn start(more: &[(&str, &str)]) -> Self {
-        let (simulator, parents) = (Simulator::start(&[]).await, Arc::new(Mutex::new(Vec::new())));
+        let simulator = Simulator::start(&[]).await;
+        let parents = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&parents);
         let down = StubServer::start(move |request| {
             seen.lock().unwrap().extend(request.header("traceparent").map(str::to_owned));
             (503, "{}".to_owned())
         })
         .await;
-        let (openai, anthropic) = (format!("http://{}/v1", simulator.address()), down.url());
+        let openai = format!("http://{}/v1", simulator.address());
+        let anthropic = down.url();
         let usual = [
             ("OPENAI_API_KEY", "any"),
             ("OPENAI_BASE_URL", &openai),

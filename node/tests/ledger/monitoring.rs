@@ -55,7 +55,8 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     let url = collector.url();
     let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*url), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")];
     let company = Company::start(&variables).await;
-    let (trace, parent) = ("ab".repeat(16), "cd".repeat(8));
+    let trace = "ab".repeat(16);
+    let parent = "cd".repeat(8);
     let request = chat("alice", "shaky").header("traceparent", &format!("00-{trace}-{parent}-01"));
     let tokens = company.call(0, &request, 200).await.json()["usage"]["completion_tokens"].to_string();
     let span = until("the span", async || {
@@ -95,7 +96,8 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
         include_str!("../../../deploy/monitoring/alerts.yaml"),
         include_str!("../../../deploy/monitoring/grafana.json")
     );
-    let (mut named, exported) = (words(files), words(&exported));
+    let mut named = words(files);
+    let exported = words(&exported);
     named.retain(|word| word.starts_with("tollgate_") || word.starts_with("gen_ai_"));
     assert!(named.len() > 20);
     // In a month's first hour there is no forecast.

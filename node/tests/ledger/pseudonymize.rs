@@ -43,7 +43,8 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     );
 
     let leader = company.cluster.leader().await;
-    let (down, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let down = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let folders = |index| ["ledger/volumes", "incidents"].map(|name| company.cluster.data(index).join(name));
     let folders = [0, 1, 2].map(folders);
     until("the first segment", async || names_bob(&folders[down][0]).then_some(())).await;

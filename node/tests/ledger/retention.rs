@@ -48,14 +48,16 @@ async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
     let folder = tempfile::tempdir().unwrap();
-    let (one, two) = (folder.path().join("one"), folder.path().join("two"));
+    let one = folder.path().join("one");
+    let two = folder.path().join("two");
     let first = start(&one, &[], &past).await;
     add_volume(&first, 1).await;
     stop(first).await;
 
     let mut first = start(&one, &[], &[]).await;
     add_volume(&first, 2).await;
-    let (address, token) = (first.process.announced("cluster on ").await, one.join("join-token"));
+    let address = first.process.announced("cluster on ").await;
+    let token = one.join("join-token");
     let join = ["--join", address.trim_end_matches(','), "--join-token-file", token.to_str().unwrap()];
     let second = start(&two, &join, &[]).await;
     wait_for_files(&two, 2).await;

@@ -17,7 +17,8 @@ const USD: u64 = 1_000_000_000;
 async fn an_alert_names_the_sessions_on_all_nodes_and_is_sent_once() {
     let left_ms = HOUR_MS - unix_ms() % HOUR_MS; // Spend is counted per clock hour.
     tokio::time::sleep(Duration::from_millis(if left_ms < 45_000 { left_ms } else { 0 })).await;
-    let (simulator, (server, requests)) = (Simulator::start(&[]).await, hook().await);
+    let simulator = Simulator::start(&[]).await;
+    let (server, requests) = hook().await;
     let consumer = |name| {
         format!(
             "---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{user: {name}, team: {name}s, apiKeys: [{{key: sk-{name}}}]}}\n"

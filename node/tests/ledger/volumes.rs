@@ -97,8 +97,8 @@ async fn a_learner_fetches_on_demand_and_reports_missing_volumes() {
         eventually(node, "ledger --group-by team", "search 1 ").await;
     }
     (0..3).for_each(|index| company.cluster.kill(index));
-    let (volumes, backup) =
-        (company.cluster.data(3).join("ledger/volumes"), company.cluster.data(3).join("backup"));
+    let volumes = company.cluster.data(3).join("ledger/volumes");
+    let backup = company.cluster.data(3).join("backup");
     assert_eq!(eventually(company.node(3), "node leave", "no other node has more than 0").await.0, 1);
     fs::rename(&volumes, &backup).unwrap();
     let (complete, partial) = tokio::join!(

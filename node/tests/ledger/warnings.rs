@@ -101,7 +101,8 @@ async fn the_real_end_of_a_budget_is_reported_and_signed() {
 
 #[tokio::test]
 async fn the_secret_can_be_in_a_file() {
-    let ((server, requests), file) = (hook().await, tempfile::NamedTempFile::new().unwrap());
+    let (server, requests) = hook().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), format!("whsec_{}\n", STANDARD.encode(SECRET))).unwrap();
     let (gateway, _provider) =
         start(&server, ("TOLLGATE_BUDGET_WEBHOOK_SECRET_FILE", file.path().to_str().unwrap())).await;

@@ -34,7 +34,8 @@ impl<'a> Caller<'a> {
     /// Creates the object, upload or session that the entry point needs.
     #[rustfmt::skip]
     pub(super) async fn prepare(&mut self) {
-        let (gateway, key) = (self.gateway, format!("{}-setup", self.name));
+        let gateway = self.gateway;
+let key = format!("{}-setup", self.name);
         let new = async |request| create(gateway, &key, request).await;
         let header = async |request, name| {
             gateway.send(&signed(&key, request)).await.expect(200).header(name).unwrap().to_owned()
@@ -90,7 +91,8 @@ impl<'a> Caller<'a> {
     }
 
     pub(super) fn disconnect(&mut self) {
-        (self.socket, self.stream) = (None, None);
+        self.socket = None;
+        self.stream = None;
     }
 
     /// Waits until the gateway has ended the WebSocket or the stream, if there is one.
@@ -107,8 +109,8 @@ impl<'a> Caller<'a> {
 
     /// Makes the call, and checks that its content reaches the upstream only if it is served.
     pub(super) async fn call(&mut self, content: &Content) -> Result<(), Refused> {
-        let (has_body, outcome) =
-            (requests::call(self.entry, &self.id, content).has_body(), self.send(content).await);
+        let has_body = requests::call(self.entry, &self.id, content).has_body();
+        let outcome = self.send(content).await;
         let is_forwarded = has_body && ![Entry::WarmUp, Entry::McpMessage].contains(&self.entry);
         let has_arrived = self.upstream.has_received(&content.marker);
         assert_eq!(has_arrived, is_forwarded && outcome.is_ok(), "arrival at the upstream after {outcome:?}");
@@ -123,7 +125,9 @@ impl<'a> Caller<'a> {
         let call = requests::call(self.entry, &self.id, content);
         // Otherwise the authorization service could deny a call without seeing its body.
         let note = if call.has_body() { "" } else { &content.text[..content.text.len().min(100)] };
-        let (gateway, name, entry) = (self.gateway, self.name.clone(), self.entry);
+        let gateway = self.gateway;
+        let name = self.name.clone();
+        let entry = self.entry;
         let complete = |request: TestRequest| {
             if entry == Entry::UploadPart {
                 request

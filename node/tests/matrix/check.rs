@@ -32,7 +32,8 @@ pub(super) async fn before(caller: &mut Caller<'_>, policy: Policy) {
 
 /// Runs when the policy is on.
 pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
-    let (expected, plain) = (expectation(caller.entry, policy), Content::new(""));
+    let expected = expectation(caller.entry, policy);
+    let plain = Content::new("");
     match policy {
         Policy::Revocation => {
             caller.wait_for_end().await;
@@ -113,8 +114,8 @@ async fn verify_stored(caller: &mut Caller<'_>, expected: Expectation) {
 
 /// The content of all of the caller's requests.
 async fn stored_content(caller: &Caller<'_>) -> String {
-    let (list, mut all) =
-        (caller.gateway.admin_json(&format!("/v1/requests?consumer={}", caller.name)).await, String::new());
+    let list = caller.gateway.admin_json(&format!("/v1/requests?consumer={}", caller.name)).await;
+    let mut all = String::new();
     for request in
         list["requests"].as_array().unwrap().iter().filter(|request| request["has_content"] == true)
     {
@@ -180,7 +181,8 @@ pub(super) fn count(caller: &Caller<'_>, policy: Policy, records: &[Value]) -> u
         let rows = own.filter(|row| is(&row["key"], TESTED_KEY));
         return rows.map(|row| serde_json::from_value::<usize>(row["requests"].clone()).unwrap()).sum();
     }
-    let (is_event, is_line) = (caller.is_event(), matches!(caller.entry, Entry::BatchLine(_)));
+    let is_event = caller.is_event();
+    let is_line = matches!(caller.entry, Entry::BatchLine(_));
     // Each message of a JSON-RPC batch has a line, and so has the request that carries them.
     own.filter(|line| is(&line["api_key"], TESTED_KEY))
         .filter(|line| caller.entry != Entry::McpBatch || line["mcp_method"] == "tools/call")

@@ -124,7 +124,8 @@ impl Entry {
     }
 
     fn of_action(action: Action) -> Vec<Self> {
-        let (read, write) = (Self::ObjectRead, Self::ObjectWrite);
+        let read = Self::ObjectRead;
+        let write = Self::ObjectWrite;
         match action {
             Action::Object => vec![write(Write::Search), read(Read::Retrieve), read(Read::Delete)],
             Action::Items => vec![write(Write::AddItems), read(Read::Items)],

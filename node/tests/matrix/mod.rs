@@ -44,9 +44,11 @@ async fn every_policy_applies_at_every_entry_point() {
 
 /// Returns the failures of one policy.
 async fn column(policy: Policy) -> Vec<String> {
-    let (upstream, service) = (Upstream::start().await, Mock::start(authorize).await);
+    let upstream = Upstream::start().await;
+    let service = Mock::start(authorize).await;
     let routes = routes(&upstream) + &price_list("all", PRICES);
-    let (manifest, arguments) = (routes.clone() + &consumers("", "sk"), policy.arguments());
+    let manifest = routes.clone() + &consumers("", "sk");
+    let arguments = policy.arguments();
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
     let rows = Entry::all().into_iter().enumerate();
     let callers = rows.map(|(row, entry)| Caller::new(entry, name(row), &gateway, &upstream)).collect();
@@ -100,7 +102,8 @@ impl<'a> Column<'a> {
     /// Records are written in the background. Once all expected ones are there, and then that of a later request, a
     /// surplus one would be there too.
     async fn compare_records(&mut self, gateway: &Gateway) {
-        let (policy, started) = (self.policy, Instant::now());
+        let policy = self.policy;
+        let started = Instant::now();
         let expected = |caller: &Caller<'_>| check::expected_records(caller.entry, policy);
         until("the records of all calls", async || {
             let records = check::records(gateway, policy).await;
@@ -114,7 +117,8 @@ impl<'a> Column<'a> {
         gateway.logged(&last).await;
         let records = check::records(gateway, policy).await;
         self.run(async |caller| {
-            let (found, expected) = (check::count(caller, policy, &records), expected(caller));
+            let found = check::count(caller, policy, &records);
+            let expected = expected(caller);
             assert!(found == expected, "expected {expected} records, found {found}");
         })
         .await;

@@ -161,8 +161,8 @@ impl Policy {
         let guardrail = |fields: &str| {
             routes.to_owned() + &resource("Guardrail", "all", &format!("rules: [{{name: word, {fields}}}]"))
         };
-        let (requests, lifetime) =
-            (format!("unit: requests, limit: {BATCH_LINES}"), "window: {lifetime: true}");
+        let requests = format!("unit: requests, limit: {BATCH_LINES}");
+        let lifetime = "window: {lifetime: true}";
         match self {
             Self::RequestBudget => budget(&format!("per: [consumer], {requests}, {lifetime}")),
             Self::RateLimit => budget(&format!("per: [consumer], {requests}, window: {{rolling: 59m}}")),

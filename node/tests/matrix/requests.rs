@@ -150,7 +150,8 @@ pub(super) fn call(entry: Entry, id: &str, content: &Content) -> Call {
 
 fn model(endpoint: Endpoint, content: &Content) -> TestRequest {
     let Content { text, user, .. } = content;
-    let (path, messages) = (endpoint.path(), content.chat()["messages"].take());
+    let path = endpoint.path();
+    let messages = content.chat()["messages"].take();
     let openai =
         |field: &str| post(&format!("/v1{path}"), &json!({"model": "gpt-test", field: text, "user": user}));
     let with_file = |field| {

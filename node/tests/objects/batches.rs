@@ -83,7 +83,8 @@ pub(super) async fn check_ledger(
     (model, upstream): (&str, &str),
     requests: u64,
 ) -> Value {
-    let (row, billed) = (node.ledger_row(model, requests).await, simulator.model(upstream).await);
+    let row = node.ledger_row(model, requests).await;
+    let billed = simulator.model(upstream).await;
     assert_eq!(
         [&row["requests"], &row["unknown_requests"], &row["estimated_requests"]],
         [requests, 0, 0],
@@ -136,8 +137,8 @@ async fn a_batch_is_reserved_and_then_charged_at_batch_prices() {
 #[tokio::test]
 async fn a_refused_batch_names_the_cause_and_leaves_nothing_reserved() {
     let (simulator, gateway) = start(100_000).await;
-    let (good, foreign) =
-        (line("gpt"), create(&gateway, "bob", form("/v1/files", &[], ("file", b"text"))).await);
+    let good = line("gpt");
+    let foreign = create(&gateway, "bob", form("/v1/files", &[], ("file", b"text"))).await;
     let with_file =
         good.replace("\"Hi\"", &json!([{"type": "file", "file": {"file_id": foreign}}]).to_string());
     #[rustfmt::skip]

@@ -16,7 +16,8 @@ fn upload(content: &[u8]) -> TestRequest {
 
 /// Reads a whole list in pages of two.
 async fn list(gateway: &Gateway, user: &str, collection: &str) -> Vec<String> {
-    let (mut ids, mut after) = (Vec::new(), String::new());
+    let mut ids = Vec::new();
+    let mut after = String::new();
     loop {
         let page = json(gateway, user, TestRequest::get(&format!("/v1/{collection}?limit=2{after}"))).await;
         assert!(!page.to_string().contains("tg0n"), "{page}");
@@ -44,7 +45,8 @@ async fn each_consumer_lists_and_uses_only_its_own_files() {
     }
     assert!(list(&gateway, "eve", "files").await.is_empty());
 
-    let (id, path) = (&owned[0].1[0], format!("/v1/files/{}", owned[0].1[0]));
+    let id = &owned[0].1[0];
+    let path = format!("/v1/files/{}", owned[0].1[0]);
     let input = json!([{"role": "user", "content": [{"type": "input_file", "file_id": id}]}]);
     for number in 0..8 {
         let request = || ask().with("input", input.clone()).with("prompt_cache_key", number.to_string());
@@ -65,8 +67,8 @@ async fn each_consumer_lists_and_uses_only_its_own_files() {
 #[tokio::test]
 async fn a_vector_store_takes_only_its_owners_files() {
     let (_simulator, gateway) = start("").await;
-    let (own, foreign) =
-        (create(&gateway, "ann", upload(b"a")).await, create(&gateway, "bob", upload(b"b")).await);
+    let own = create(&gateway, "ann", upload(b"a")).await;
+    let foreign = create(&gateway, "bob", upload(b"b")).await;
     let store = json(&gateway, "ann", TestRequest::post("/v1/vector_stores", r#"{"name":"notes"}"#)).await;
     let id = store["id"].as_str().unwrap();
     assert_eq!(store["name"], "notes");
@@ -99,7 +101,8 @@ async fn anthropics_files_go_to_anthropic() {
 async fn anthropics_list_is_followed_by_page_and_filtered_by_ids() {
     let files = Mutex::new(Vec::<Value>::new());
     let provider = Mock::start(move |request| {
-        let (mut files, query) = (files.lock().unwrap(), request.uri().query().unwrap_or_default());
+        let mut files = files.lock().unwrap();
+let query = request.uri().query().unwrap_or_default();
         let response = if let Some(name) = std::str::from_utf8(request.body()).unwrap().split("filename=\"").nth(1) {
             let file = json!({"id": format!("file_{}", files.len()), "filename": name.split('"').next()});
             files.push(file.clone());
@@ -118,8 +121,8 @@ async fn anthropics_list_is_followed_by_page_and_filtered_by_ids() {
     let consumers = ["ann", "bob"].map(|name| {
         format!("---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{apiKeys: [{{key: sk-{name}}}]}}\n")
     });
-    let (backend, rule) =
-        (anthropic("one", &provider.address.to_string()), rule("claude", "{name: one}", ""));
+    let backend = anthropic("one", &provider.address.to_string());
+    let rule = rule("claude", "{name: one}", "");
     let gateway =
         Gateway::start(&[GATEWAY, &backend, &route("all", "", &rule), &consumers.concat()].concat()).await;
     let mut ids = Vec::new();
@@ -146,7 +149,8 @@ async fn an_upload_is_streamed_and_a_bad_one_is_refused_early() {
         status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap().parse::<usize>().unwrap()
     };
     json(&gateway, "ann", upload(b"a")).await;
-    let (before, size) = (peak_kib(), 60 << 20);
+    let before = peak_kib();
+    let size = 60 << 20;
     assert_eq!(json(&gateway, "ann", upload(&vec![b'a'; size])).await["bytes"], size);
     assert!(peak_kib() - before < 20 << 10, "{before} KiB, then {} KiB", peak_kib());
 

@@ -71,7 +71,8 @@ async fn foreign_forged_and_deleted_ids_get_the_same_response() {
     let [id, deleted] = [create(&gateway, "ann", ask()).await, create(&gateway, "bob", ask()).await];
     json(&gateway, "bob", delete(&format!("/v1/responses/{deleted}"))).await;
     json(&gateway, "ann", get(&id)).await;
-    let (raw, forged) = (provider_id(&simulator).await, id[..id.len() - 8].to_owned());
+    let raw = provider_id(&simulator).await;
+    let forged = id[..id.len() - 8].to_owned();
     let error =
         async |request, id: &str| send(&gateway, "bob", request).await.expect(404).text().replace(id, "ID");
     let missing = error(get(&deleted), &deleted).await;
@@ -176,7 +177,8 @@ async fn a_session_keeps_its_backend_and_key_while_they_work() {
             json(&gateway, "ann", request).await;
             simulator.last_request().await["headers"]["authorization"].to_string()
         };
-        let (mut all, mut moves) = (BTreeSet::new(), 0);
+        let mut all = BTreeSet::new();
+        let mut moves = 0;
         for session in 0..24 {
             let first = key(session).await;
             moves += usize::from(key(session).await != first);
@@ -242,7 +244,8 @@ async fn a_background_response_is_charged_once_whoever_polls() {
         () = until("the provider to get it", is_received) => {}
     }
 
-    let (row, billed) = (gateway.ledger_row("gpt", 5).await, simulator.total().await);
+    let row = gateway.ledger_row("gpt", 5).await;
+    let billed = simulator.total().await;
     assert_eq!((&row["requests"], &row["unknown_requests"]), (&json!(5), &json!(0)));
     assert_eq!(
         (&row["usage"]["input"], &row["usage"]["output"]),

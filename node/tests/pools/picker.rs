@@ -41,7 +41,8 @@ impl Picker {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (decision, received) = (Arc::new(Mutex::new(Decision::Nothing)), Arc::<Mutex<Vec<_>>>::default());
+        let decision = Arc::new(Mutex::new(Decision::Nothing));
+        let received = Arc::<Mutex<Vec<_>>>::default();
         let shared = (Arc::clone(&decision), Arc::clone(&received));
         let serving = tokio::spawn(async move {
             loop {
@@ -90,7 +91,8 @@ async fn process(
     let (sender, outgoing) = mpsc::unbounded_channel();
     let mut body = request.into_body();
     tokio::spawn(async move {
-        let (mut read, mut full_body) = (BytesMut::new(), BytesMut::new());
+        let mut read = BytesMut::new();
+        let mut full_body = BytesMut::new();
         while let Some(Ok(frame)) = body.frame().await {
             read.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(message) = message(&mut read) {

@@ -48,7 +48,8 @@ async fn serve_once(mut stream: TcpStream, provider: Provider) {
 }
 
 async fn respond(stream: &mut TcpStream, provider: Provider) -> Option<()> {
-    let (address, body) = (stream.local_addr().ok()?, stub::chat());
+    let address = stream.local_addr().ok()?;
+    let body = stub::chat();
     stub::read(stream, address).await?;
     let server = if provider == Provider::Llama { "llama.cpp" } else { "other" };
     let headers = format!("server: {server}\r\ncontent-type: application/json\r\ntransfer-encoding: chunked");

@@ -62,9 +62,11 @@ fn rows() -> Vec<Row> {
     let thread = json!({"type": "continue", "previous_message_id": "msg_of_somebody"});
     let hosted = |kind: &str| responses("gpt-5").with("tools", json!([{"type": kind}]));
     let text = chat("gpt-4.1", json!({"type": "text", "text": "word ".repeat(4_700)}));
-    let (small, medium) = ("unit: totalTokens, limit: 10k", "unit: totalTokens, limit: 30k");
+    let small = "unit: totalTokens, limit: 10k";
+    let medium = "unit: totalTokens, limit: 30k";
     let small_full = "unit: totalTokens, limit: 10k, reservation: Full";
-    let (pages, searches) = ("tool-uses=1,tool-tokens=50000", "tool-uses=1,tool-tokens=8000");
+    let pages = "tool-uses=1,tool-tokens=50000";
+    let searches = "tool-uses=1,tool-tokens=8000";
     #[rustfmt::skip]
     let rows = vec![
         ("image-url",      small,          image("https://images.invalid/a.png"),           "media=25416", 429), // may be the largest image

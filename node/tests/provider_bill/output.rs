@@ -47,7 +47,8 @@ async fn leave(mut stream: StreamingResponse) {
 #[tokio::test]
 async fn output_that_cannot_be_stopped_stays_within_the_budget() {
     const LIMIT: u64 = 600;
-    let (reasons, continues) = ("reasoning=1500,tokens=20", "tokens=4000,ignore-disconnect");
+    let reasons = "reasoning=1500,tokens=20";
+    let continues = "tokens=4000,ignore-disconnect";
     #[rustfmt::skip]
     let rows = [
         ("chat",      TestRequest::chat("gpt-5").streamed(),                                        reasons),
@@ -76,8 +77,8 @@ async fn output_that_cannot_be_stopped_stays_within_the_budget() {
 /// A growing reservation leaves room for a second request. A full one makes it wait.
 #[tokio::test]
 async fn only_the_reservation_of_a_stoppable_model_grows() {
-    let (adaptive, full) =
-        ("unit: totalTokens, limit: 5k", "unit: totalTokens, limit: 5k, reservation: Full");
+    let adaptive = "unit: totalTokens, limit: 5k";
+    let full = "unit: totalTokens, limit: 5k, reservation: Full";
     #[rustfmt::skip]
     let rows = [
         // consumer    model      budget    status of the second request
@@ -120,7 +121,8 @@ async fn an_abandoned_response_is_read_to_its_end_if_the_provider_bills_it() {
     for (name, request, _) in rows {
         simulator.play("tokens=100,slow=5ms,ignore-disconnect").await;
         leave(open(gateway, name, &request.streamed()).await).await;
-        let (row, billed) = (ledger(gateway, name, 1).await, bill(simulator).await);
+        let row = ledger(gateway, name, 1).await;
+        let billed = bill(simulator).await;
         assert_eq!([&row["usage"]["total"], &row["estimated_requests"]], [billed, 0], "{name}: {row}");
         assert_eq!(simulator.total().await["cancelled"], 0, "{name}");
     }
@@ -189,7 +191,8 @@ async fn a_request_that_never_reached_the_provider_costs_nothing() {
     let served = TestRequest::chat("gpt-5");
     send(gateway, "app", &served).await.expect(200);
 
-    let (client, request) = (gateway.client, authenticated("app", &TestRequest::chat("waits")));
+    let client = gateway.client;
+    let request = authenticated("app", &TestRequest::chat("waits"));
     let waiting = tokio::spawn(async move { client.try_send(&request).await });
     // The first request tries to connect while this one times out.
     send(gateway, "app", &TestRequest::chat("times-out")).await.expect(504);

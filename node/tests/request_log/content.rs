@@ -150,8 +150,8 @@ async fn content_expires_before_its_record() {
 async fn a_full_store_loses_its_oldest_content_or_refuses_requests() {
     let mock = Mock::start(provider).await;
     for (on_full, last_status, oldest_status) in [("Drop", 200, 404), ("Refuse", 503, 200)] {
-        let (manifest, arguments) =
-            (&logging(&mock, &format!("onFull: {on_full}")), &["--content-log-size", "1Mi"]);
+        let manifest = &logging(&mock, &format!("onFull: {on_full}"));
+        let arguments = &["--content-log-size", "1Mi"];
         let gateway = Gateway::with(Settings { manifest, arguments, ..Settings::default() }).await;
         let request =
             || chat("ann", "good", &hex::encode((0..50_000).map(|_| rand::random()).collect::<Vec<u8>>()));

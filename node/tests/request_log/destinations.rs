@@ -12,7 +12,8 @@ use crate::every_route::resource;
 
 #[tokio::test]
 async fn only_the_content_logs_with_export_are_copied() {
-    let (mock, folder) = (Mock::start(provider).await, tempfile::tempdir().unwrap());
+    let mock = Mock::start(provider).await;
+    let folder = tempfile::tempdir().unwrap();
     let manifest = &(manifest(&mock)
         + &resource("ContentLog", "ads", "match: {team: ads}")
         + &resource("ContentLog", "search", "match: {team: search}, export: true"));
@@ -43,7 +44,8 @@ async fn only_the_content_logs_with_export_are_copied() {
 
 #[tokio::test]
 async fn spans_have_masked_content_only_where_a_content_log_asks_for_it() {
-    let (mock, collector) = (Mock::start(provider).await, Mock::start(|_| Script::json(200, "{}")).await);
+    let mock = Mock::start(provider).await;
+    let collector = Mock::start(|_| Script::json(200, "{}")).await;
     let manifest = &(manifest(&mock)
         + &resource("Guardrail", "g", "rules: [{name: mail, detect: [email], action: Mask, restore: true}]")
         + &resource("ContentLog", "ads", "match: {team: ads}")

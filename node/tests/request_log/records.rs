@@ -57,7 +57,8 @@ async fn any_node_finds_any_request_also_after_a_restart() {
         [("ann", "good", 200), ("bob", "invalid", 400), ("ann", "unknown", 404), ("bob", "good", 200)];
     let mut ids = Vec::new();
     for ((caller, model, status), node) in calls.into_iter().zip([0, 1, 2, 1]) {
-        let (node, request) = (cluster.nodes[node].as_ref().unwrap(), chat(caller, model, "Hi"));
+        let node = cluster.nodes[node].as_ref().unwrap();
+        let request = chat(caller, model, "Hi");
         ids.push(send(node, &request.header("agent-session-id", &format!("of-{caller}")), status).await);
         record(node, ids.last().unwrap()).await;
     }
@@ -114,7 +115,8 @@ async fn a_refusal_belongs_to_the_consumer_of_an_expired_key() {
 #[tokio::test]
 async fn without_the_log_only_incidents_are_kept() {
     let mock = Mock::start(provider).await;
-    let (manifest, arguments) = (&manifest(&mock), &["--request-log", "off"]);
+    let manifest = &manifest(&mock);
+    let arguments = &["--request-log", "off"];
     let gateway = Gateway::with(Settings { manifest, arguments, ..Settings::default() }).await;
     let served = send(&gateway, &chat("ann", "good", "Hi"), 200).await;
     let failed = send(&gateway, &chat("ann", "invalid", "Hi"), 400).await;
@@ -159,7 +161,8 @@ async fn a_failed_tool_call_has_the_servers_error_unless_a_guardrail_masks_it() 
     let upstream = Upstream::with(|request| {
         let message: Value = serde_json::from_str(request.body()).ok()?;
         let mut reply = message["params"]["arguments"].get("reply")?.clone();
-        (reply["jsonrpc"], reply["id"]) = ("2.0".into(), message["id"].clone());
+        reply["jsonrpc"] = "2.0".into();
+        reply["id"] = message["id"].clone();
         Some((200, reply))
     })
     .await;

@@ -57,8 +57,10 @@ async fn a_client_certificate_is_a_consumer() {
     if lacks("curl", "--version") {
         return;
     }
-    let (provider, authority) = (provider().await, Authority::new());
-    let (folder, server) = (folder(&authority), authority.sign(&["localhost"]));
+    let provider = provider().await;
+    let authority = Authority::new();
+    let folder = folder(&authority);
+    let server = authority.sign(&["localhost"]);
     save(folder.path(), "app", &authority.sign(&["app.example.com"]));
     save(folder.path(), "other", &authority.sign(&["other.example.com"]));
     save(folder.path(), "forged", &Authority::new().sign(&["app.example.com"]));
@@ -126,7 +128,9 @@ async fn start_with_admin_tls(manifest: &str, folder: &Path, more: &[&str]) -> G
 
 #[tokio::test]
 async fn the_admin_port_has_tls_and_reloads_its_certificate() {
-    let (provider, first, second) = (provider().await, folder(&Authority::new()), folder(&Authority::new()));
+    let provider = provider().await;
+    let first = folder(&Authority::new());
+    let second = folder(&Authority::new());
     let gateway = start_with_admin_tls(&routes(&provider), first.path(), &[]).await;
     let url = format!("https://localhost:{}", gateway.admin.address.port());
     let trusts = async |folder: &TempDir| {
@@ -169,11 +173,14 @@ async fn both_ports_work_behind_nginx_with_a_prefix_and_tls() {
     if lacks("curl", "--version") || lacks("nginx", "-v") {
         return;
     }
-    let (provider, folder) = (provider().await, folder(&Authority::new()));
+    let provider = provider().await;
+    let folder = folder(&Authority::new());
     let manifest = routes(&provider) + &consumer("app", "limitedTo: {addresses: [127.0.0.7]}");
     let flags = ["--path-prefix", "/ai", "--admin-path-prefix", "/console", "--trusted-proxy", "127.0.0.1"];
-    let (gateway, port) = (start_with_admin_tls(&manifest, folder.path(), &flags).await, ports::reserve());
-    let (client, admin) = (gateway.client.address, gateway.admin.address);
+    let gateway = start_with_admin_tls(&manifest, folder.path(), &flags).await;
+    let port = ports::reserve();
+    let client = gateway.client.address;
+    let admin = gateway.admin.address;
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|name| format!("{name}_temp_path .;"))
         .concat();
@@ -201,7 +208,8 @@ async fn both_ports_work_behind_nginx_with_a_prefix_and_tls() {
             .spawn()
             .unwrap(),
     );
-    let (url, folder) = (format!("https://localhost:{port}"), folder.path());
+    let url = format!("https://localhost:{port}");
+    let folder = folder.path();
     until("nginx", async || (curl(folder, &format!("{url}/ai/readyz"), &[]).await.0 == 200).then_some(()))
         .await;
 

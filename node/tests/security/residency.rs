@@ -29,7 +29,8 @@ fn upload() -> TestRequest {
 #[tokio::test]
 async fn every_call_goes_to_the_allowed_backend() {
     for limits in ["backends: [eu]", "backendLabels: {region: 'eu-*', retention: zero}"] {
-        let (us, eu) = (provider().await, provider().await);
+        let us = provider().await;
+        let eu = provider().await;
         let gateway = Gateway::start(&manifest(&us, &eu, limits)).await;
         let count = TestRequest::post(
             "/v1/responses/input_tokens",
@@ -45,7 +46,8 @@ async fn every_call_goes_to_the_allowed_backend() {
 
 #[tokio::test]
 async fn failover_stays_within_the_limit() {
-    let (us, eu) = (provider().await, Mock::start(|_| Script::json(503, "{}")).await);
+    let us = provider().await;
+    let eu = Mock::start(|_| Script::json(503, "{}")).await;
     let gateway = Gateway::start(&manifest(&us, &eu, "backends: [eu]")).await;
     for _ in 0..8 {
         gateway.send(&signed("app", TestRequest::chat("gpt"))).await.expect(503);
@@ -55,7 +57,8 @@ async fn failover_stays_within_the_limit() {
 
 #[tokio::test]
 async fn an_object_at_a_forbidden_backend_is_refused_with_the_reason() {
-    let (us, eu) = (provider().await, provider().await);
+    let us = provider().await;
+    let eu = provider().await;
     let gateway = Gateway::start(&manifest(&us, &eu, "")).await;
     let id = gateway.send(&upload()).await.expect(200).json()["id"].as_str().unwrap().to_owned();
     std::fs::write(gateway.file(), manifest(&us, &eu, "backends: [eu]")).unwrap();

@@ -71,8 +71,10 @@ fn files_with_marker(folder: &Path) -> Vec<String> {
 
 #[tokio::test]
 async fn no_secret_leaves_its_field() {
-    let (backend, collector) = (Mock::start(quote).await, Mock::start(|_| Script::json(200, "{}")).await);
-    let (written, traces) = (tempfile::tempdir().unwrap(), format!("http://{}", collector.address));
+    let backend = Mock::start(quote).await;
+    let collector = Mock::start(|_| Script::json(200, "{}")).await;
+    let written = tempfile::tempdir().unwrap();
+    let traces = format!("http://{}", collector.address);
     let path = |name: &str| written.path().join(name).display().to_string();
     let manifest = GATEWAY.to_owned() + &RESOURCES.replace("9999", &backend.address.port().to_string());
     let variables = [("RUST_LOG", "tollgate=debug"), ("OTEL_EXPORTER_OTLP_ENDPOINT", &*traces)];

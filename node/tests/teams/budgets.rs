@@ -48,8 +48,8 @@ async fn forty_teams_are_all_listed_with_what_they_have_left() {
 #[tokio::test]
 async fn grants_work_before_a_first_request_and_stay_within_the_team() {
     let world = World::start().await;
-    let ((lead, _), (member, token)) =
-        (world.sign_in("lena", &["lead-search"]).await, world.sign_in("mia", &["team-search"]).await);
+    let (lead, _) = world.sign_in("lena", &["lead-search"]).await;
+    let (member, token) = world.sign_in("mia", &["team-search"]).await;
     world.wait_for(ADMIN, "/v1/budgets", "default/people").await;
     world.run(ADMIN, "budget give teams 5 --for zebra --reason launch", 0).await;
     world.run(ADMIN, "budget give teams 5 --for team=search --reason launch", 0).await;
@@ -109,10 +109,8 @@ async fn a_bucket_is_listed_once_around_the_end_of_its_window() {
     let mut windows = std::collections::BTreeSet::new();
     while windows.len() < 5 {
         world.chat("sk-zebra", "small").await;
-        let (all, forecast) = (
-            world.get(ADMIN, "/v1/budgets?search=teams").await,
-            world.get(ADMIN, "/v1/budgets/forecast?search=teams&unused=true").await,
-        );
+        let all = world.get(ADMIN, "/v1/budgets?search=teams").await;
+        let forecast = world.get(ADMIN, "/v1/budgets/forecast?search=teams&unused=true").await;
         for buckets in [&all["budgets"][0]["buckets"], &forecast["buckets"]] {
             assert!(buckets[1].is_null(), "{buckets}");
             windows.extend(buckets[0]["from_ms"].as_u64());

@@ -38,8 +38,8 @@ fn in_hours(hours: i64) -> String {
 fn random_operation(random: &mut StdRng, step: usize) -> (&'static str, Value) {
     let kind = random.random_range(0..8);
     let mut pick = |values: Value| values.as_array().unwrap().choose(random).unwrap().clone();
-    let (name, hours) =
-        (pick(json!(["key-1", "key-2", "key-3"])), pick(json!([1, 100, 2_000, 9_000])).as_i64().unwrap());
+    let name = pick(json!(["key-1", "key-2", "key-3"]));
+    let hours = pick(json!([1, 100, 2_000, 9_000])).as_i64().unwrap();
     if kind < 2 {
         let role = pick(json!(["member", "member", "team-admin", "read-only", "admin"]));
         let user = pick(json!([null, null, null, "mia@example.com", "zebra-user"]));
@@ -73,16 +73,15 @@ fn random_operation(random: &mut StdRng, step: usize) -> (&'static str, Value) {
 #[tokio::test]
 async fn no_credential_exceeds_its_creator_or_outlives_them() {
     for (seed, user) in [(1, "user: mia@example.com"), (2, "")] {
-        let (world, mut random) = (world(user).await, StdRng::seed_from_u64(seed));
+        let world = world(user).await;
+        let mut random = StdRng::seed_from_u64(seed);
         for (name, group, roles) in
             [("mia", "team-search", ["member"; 2]), ("lena", "lead-search", ["member", "team-admin"])]
         {
             let (session, model) = world.sign_in(name, &[group]).await;
             let claims = super::id_claims(&world.openid.server.url(), &super::person(name, &[group]));
-            let (mut tokens, mut keys) = (
-                vec![session],
-                vec![model, tollgate_harness::tokens::token(&world.openid.key, "1", &claims)],
-            );
+            let mut tokens = vec![session];
+            let mut keys = vec![model, tollgate_harness::tokens::token(&world.openid.key, "1", &claims)];
             for step in 0..120 {
                 let (operation, body) = random_operation(&mut random, step);
                 let created = world.send(tokens.choose(&mut random).unwrap(), operation, &body).await.json();

@@ -78,8 +78,8 @@ async fn nobody_creates_a_key_beyond_their_own_access() {
     let restricted = "kind: Consumer\nmetadata: {name: lena-at-example.com}\nspec: {user: lena@example.com, team: search, limitedTo: {models: ['sm*']}}";
     world.apply(restricted, 0).await;
     world.run(ADMIN, "key create managed --team search --until 2098-01-01", 0).await;
-    let ((lead, lead_token), (member, _)) =
-        (world.sign_in("lena", &["lead-search"]).await, world.sign_in("mia", &["team-search"]).await);
+    let (lead, lead_token) = world.sign_in("lena", &["lead-search"]).await;
+    let (member, _) = world.sign_in("mia", &["team-search"]).await;
     let own = world.create_key(&member, &json!({"add": {"name": "own"}})).await;
     let service = world.create_key(&lead, &json!({"consumer": "zebra-bot", "add": {}})).await;
     assert_eq!(

@@ -76,10 +76,12 @@ struct OpenId {
 
 impl OpenId {
     async fn start() -> Self {
-        let (key, refreshed) = (Arc::new(tokens::key_pair()), Arc::new(Mutex::new(Value::Null)));
+        let key = Arc::new(tokens::key_pair());
+        let refreshed = Arc::new(Mutex::new(Value::Null));
         let vendor_fields = Arc::new(Mutex::new(json!({})));
-        let (signing, current, vendor) =
-            (Arc::clone(&key), Arc::clone(&refreshed), Arc::clone(&vendor_fields));
+        let signing = Arc::clone(&key);
+        let current = Arc::clone(&refreshed);
+        let vendor = Arc::clone(&vendor_fields);
         let server = StubServer::start(move |request: &StubRequest| {
             let url = &request.url;
             let claims = match (request.method_and_path.as_str(), request.field("code")) {
@@ -139,7 +141,8 @@ impl World {
 
     /// Starts with an edited manifest.
     async fn with(edit: impl Fn(&str) -> String) -> Self {
-        let (openid, forwarded) = (OpenId::start().await, Arc::new(Mutex::new(String::new())));
+        let openid = OpenId::start().await;
+        let forwarded = Arc::new(Mutex::new(String::new()));
         let heads = Arc::clone(&forwarded);
         let upstream = StubServer::start(move |request| {
             heads.lock().unwrap().push_str(&request.head);

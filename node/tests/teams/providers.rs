@@ -6,7 +6,8 @@ use super::{World, person};
 
 #[tokio::test]
 async fn auth0_s_timestamps_are_read() {
-    let (world, mut claims) = (World::start().await, person("mia", &["team-search"]));
+    let world = World::start().await;
+    let mut claims = person("mia", &["team-search"]);
     claims["updated_at"] = "2025-12-23T10:59:07.841Z".into();
     world.try_sign_in(&claims, None).await.expect(200);
 }

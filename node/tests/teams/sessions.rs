@@ -139,7 +139,8 @@ async fn a_jwt_needs_a_role_that_may_call_models() {
 #[tokio::test]
 async fn the_cli_refreshes_its_session_until_the_provider_refuses() {
     let world = World::start().await;
-    let (home, admin) = (tempfile::tempdir().unwrap(), world.gateway.admin.address.to_string());
+    let home = tempfile::tempdir().unwrap();
+    let admin = world.gateway.admin.address.to_string();
     let variables = [("XDG_CONFIG_HOME", home.path().to_str().unwrap()), ("BROWSER", "true")];
     let mut login = Process::start(&["login", "--admin", &admin], &variables);
     let url = format!("?{}", login.announced("/authorize?").await);
@@ -204,8 +205,8 @@ async fn a_sign_in_closes_both_ports_of_a_node_without_an_admin_token() {
 #[tokio::test]
 async fn a_person_who_signs_in_is_explained_and_can_be_pseudonymized() {
     let world = World::with(|manifest| manifest.replace("limit: 20,", "limit: 1,")).await;
-    let ((_, served), (_, refused)) =
-        (world.sign_in("mia", &["team-search"]).await, world.sign_in("noa", &["team-search"]).await);
+    let (_, served) = world.sign_in("mia", &["team-search"]).await;
+    let (_, refused) = world.sign_in("noa", &["team-search"]).await;
     let statuses = [
         world.chat(&served, "small").await,
         world.chat(&served, "small").await,

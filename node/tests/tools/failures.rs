@@ -71,8 +71,8 @@ async fn a_servers_challenge_reaches_only_a_client_that_can_answer_it() {
         format!("{{name: {name}, group: gateway.envoyproxy.io, kind: Backend, path: /{name}, {fields}}}")
     };
     let forward = "forwardHeaders: [{name: authorization}]";
-    let (alone, keyed) =
-        (reference("wiki", forward), reference("wiki", "securityPolicy: {apiKey: {inline: old}}"));
+    let alone = reference("wiki", forward);
+    let keyed = reference("wiki", "securityPolicy: {apiKey: {inline: old}}");
     let both = format!("{}, {alone}", reference("open", ""));
     #[rustfmt::skip]
     let rows = [

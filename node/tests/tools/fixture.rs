@@ -192,7 +192,8 @@ impl User {
         } else {
             self.bodyless(Method::GET)
         };
-        let (stream, user) = (self.node().open(&request).await, self.clone());
+        let stream = self.node().open(&request).await;
+        let user = self.clone();
         assert_eq!(stream.head.status, 200);
         tokio::spawn(async move { user.receive(stream).await })
     }

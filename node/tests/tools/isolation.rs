@@ -86,7 +86,8 @@ async fn no_marker_reaches_another_user() {
 
 /// Every call must succeed with its own marker. Returns the owner and the ID of each task.
 async fn run_steps(user: &User, plan: Vec<(&str, u8)>, marker: String) -> Vec<(&'static str, Value)> {
-    let (mut tasks, arguments) = (Vec::new(), json!({"marker": marker}));
+    let mut tasks = Vec::new();
+    let arguments = json!({"marker": marker});
     for (server, step) in plan {
         let context = format!("{marker} at {server}");
         if step == 0 && server != "shared" {
@@ -117,8 +118,8 @@ async fn an_answer_reaches_only_its_own_question_and_only_once() {
     }
     let server = http_server(&["http"]);
     let (gateway, _folder) = start(&json!({"a": url(&server)}), "").await;
-    let (ann, bob) =
-        (User::new(&gateway, "ann", STATELESS).await, User::new(&gateway, "bob", STATELESS).await);
+    let ann = User::new(&gateway, "ann", STATELESS).await;
+    let bob = User::new(&gateway, "bob", STATELESS).await;
     let mut call = json!({"name": "a__ask", "arguments": {"marker": "delete"}});
     let asked = ann.send("tools/call", call.clone()).await["result"].take();
     call["requestState"] = asked["requestState"].clone();
@@ -152,7 +153,8 @@ async fn forwarded_credentials_make_a_principal() {
             with(&User::unconnected(vec![gateway.client], "anyone", version), "one", "1").connect().await;
         let mut base = first.clone();
         base.headers.retain(|(name, _)| !name.starts_with("x-"));
-        let (same, other) = (with(&base, "one", "2"), with(&base, "two", "1"));
+        let same = with(&base, "one", "2");
+        let other = with(&base, "two", "1");
         let session = async |user: &User| user.state("a").await["headers"]["mcp-session-id"].take();
         assert_eq!(session(&first).await, session(&same).await, "{version}");
         assert_ne!(session(&first).await, session(&other).await, "{version}");
@@ -174,8 +176,8 @@ async fn subscriptions_are_authorized_and_a_revoked_keys_streams_end() {
     let base =
         GATEWAY.to_owned() + &backend("a", server.url(0)) + &route(rules, &["name: a"]) + &consumer("bob");
     let gateway = Gateway::start(&(base.clone() + &consumer("ann"))).await;
-    let (ann, bob) =
-        (User::new(&gateway, "ann", STATELESS).await, User::new(&gateway, "bob", SESSIONS).await);
+    let ann = User::new(&gateway, "ann", STATELESS).await;
+    let bob = User::new(&gateway, "bob", SESSIONS).await;
     let subscription =
         ann.listen(json!({"resourceSubscriptions": ["a+file:///secret", "a+file:///open"]})).await;
     let acknowledged = ann.hears("notifications/subscriptions/acknowledged").await;
@@ -187,7 +189,8 @@ async fn subscriptions_are_authorized_and_a_revoked_keys_streams_end() {
     .await;
 
     let caller = User::new(&gateway, "ann", SESSIONS).await;
-    let (stream, kept) = (caller.listen(Value::Null).await, bob.listen(Value::Null).await);
+    let stream = caller.listen(Value::Null).await;
+    let kept = bob.listen(Value::Null).await;
     let call = tokio::spawn(async move { caller.call("a__wait", json!({})).await });
     until("the call", async || (bob.state("a").await["waiting"] == 1).then_some(())).await;
     std::fs::write(gateway.file(), base).unwrap();
@@ -207,8 +210,10 @@ async fn a_token_must_name_this_resource_and_is_exchanged_again_if_rejected() {
     if !has_python() {
         return;
     }
-    let (server, pair) = (http_server(&["http"]), key_pair());
-    let (set, exchanges) = (keys(&pair).to_string(), std::sync::atomic::AtomicUsize::new(0));
+    let server = http_server(&["http"]);
+    let pair = key_pair();
+    let set = keys(&pair).to_string();
+    let exchanges = std::sync::atomic::AtomicUsize::new(0);
     let issuer = StubServer::start(move |request| {
         if request.method_and_path.contains("/keys") {
             return (200, set.clone());

@@ -37,7 +37,8 @@ async fn a_slow_server_is_skipped_and_announced() {
     if !has_python() {
         return;
     }
-    let (server, gate) = (http_server(&["http"]), tempfile::tempdir().unwrap());
+    let server = http_server(&["http"]);
+    let gate = tempfile::tempdir().unwrap();
     let gate = gate.path().join("open");
     let slow = program(&["--wait-for", gate.to_str().unwrap()], json!({}));
     let (gateway, _folder) = start(&json!({"a": url(&server), "slow": slow}), "").await;

@@ -32,7 +32,8 @@ async fn each_principal_has_a_process_within_the_limit() {
     let [ann, bob, cyd] =
         ["ann", "bob", "cyd"].map(|name| User::unconnected(vec![gateway.client], name, STATELESS));
     let pid = async |user: &User, server| user.state(server).await["pid"].take();
-    let (first, second) = (pid(&ann, "own").await, pid(&bob, "own").await);
+    let first = pid(&ann, "own").await;
+    let second = pid(&bob, "own").await;
     assert_ne!(first, second);
     assert_eq!(
         pid(&User::new(&gateway, "bob", "2025-03-26").await, "own").await,
@@ -77,7 +78,8 @@ async fn a_process_is_stopped_gracefully_with_its_children() {
         let child: Value = ann.call(&format!("{server}__child"), json!({})).await.parse().unwrap();
         (ann.state(server).await["pid"].take(), child)
     };
-    let (removed, kept) = (pids("removed").await, pids("kept").await);
+    let removed = pids("removed").await;
+    let kept = pids("kept").await;
     std::fs::write(folder.path().join("mcp.json"), "{\"mcpServers\": {").unwrap();
     until("the problem", async || gateway.process.output().contains("invalid JSON").then_some(())).await;
     assert_eq!(ann.state("removed").await["pid"], removed.0, "a typo stops nothing");
@@ -180,7 +182,8 @@ async fn a_session_keeps_its_process_on_every_node() {
             .await;
     };
     let call = json!({"jsonrpc": "2.0", "id": "long", "method": "tools/call", "params": {"name": "a__wait"}});
-    let (node, call) = (ann.nodes[1], ann.post(&call));
+    let node = ann.nodes[1];
+    let call = ann.post(&call);
     tokio::join!(node.send(&call), cancel);
     until("the cancellation", async || (ann.state("a").await["cancelled"] == 1).then_some(())).await;
 

@@ -89,7 +89,8 @@ fn pairs(values: [usize; DIMENSIONS]) -> Vec<usize> {
 /// None if the combination does not exist.
 fn case([endpoint, size, framing, budget, flags @ ..]: [usize; DIMENSIONS]) -> Option<Case> {
     let [translated, stream, client_h2, backend_h2] = flags.map(|flag| flag == 1);
-    let (client, framing) = (ENDPOINTS[endpoint], FRAMINGS[framing]);
+    let client = ENDPOINTS[endpoint];
+    let framing = FRAMINGS[framing];
     let backend = if !translated {
         client
     } else if client == Format::Embeddings {

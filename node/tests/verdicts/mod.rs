@@ -27,7 +27,8 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
         Err(reason) => return skip::skip(&reason, NEEDS),
     };
     let client = kubernetes.client().await;
-    let (mut mismatches, mut known) = (Vec::new(), BTreeMap::new());
+    let mut mismatches = Vec::new();
+    let mut known = BTreeMap::new();
     let definitions: Value =
         serde_json::from_str(&kubernetes.kubectl(&["get", "crd", "-o", "json"], "")).unwrap();
     for (plural, version, bases) in objects::all() {

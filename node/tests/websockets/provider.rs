@@ -68,7 +68,8 @@ fn acceptor(identity: &Identity) -> TlsAcceptor {
 #[expect(clippy::result_large_err, reason = "the callback's type is tungstenite's")]
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, received: Arc<Mutex<Vec<Value>>>) {
     let record = |request: &Request, response: Response| {
-        let (uri, headers) = (request.uri().to_string(), format!("{:?}", request.headers()));
+        let uri = request.uri().to_string();
+        let headers = format!("{:?}", request.headers());
         received.lock().unwrap().push(json!({"type": "handshake", "uri": uri, "headers": headers}));
         Ok(response)
     };

@@ -307,8 +307,8 @@ async fn a_revoked_key_ends_the_session() {
 #[tokio::test]
 async fn a_drain_lets_the_running_response_finish() {
     let (_provider, mut gateway) = start("").await;
-    let (mut idle, mut busy) =
-        (Client::open(&gateway, PATH, "ann").await, Client::open(&gateway, PATH, "ann").await);
+    let mut idle = Client::open(&gateway, PATH, "ann").await;
+    let mut busy = Client::open(&gateway, PATH, "ann").await;
     busy.send(create("hold")).await;
     busy.expect("response.created").await;
     gateway.process.terminate();

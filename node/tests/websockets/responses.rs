@@ -20,7 +20,8 @@ async fn start(resources: &str, arguments: &[&str]) -> (Simulator, Gateway) {
 }
 
 fn create(model: &str, mut fields: Value) -> Value {
-    (fields["type"], fields["model"]) = ("response.create".into(), model.into());
+    fields["type"] = "response.create".into();
+    fields["model"] = model.into();
     fields.as_object_mut().unwrap().entry("input").or_insert("hello".into());
     fields
 }
@@ -104,7 +105,8 @@ async fn a_failed_turn_evicts_the_response_that_it_continued() {
 #[tokio::test]
 async fn a_handshake_needs_a_key_and_an_allowed_origin() {
     let (_simulator, gateway) = start("", &[]).await;
-    let (key, own) = (("authorization", "Bearer sk-ann"), format!("http://{}", gateway.client.address));
+    let key = ("authorization", "Bearer sk-ann");
+    let own = format!("http://{}", gateway.client.address);
     for (headers, expected) in [
         (&[][..], Err(401)),
         (&[("authorization", "Bearer sk-nobody")], Err(401)),
@@ -197,7 +199,8 @@ async fn a_revoked_key_ends_an_idle_connection() {
 #[tokio::test]
 async fn a_drain_lets_the_running_turn_finish() {
     let (_simulator, mut gateway) = start("", &["--drain-timeout", "600"]).await;
-    let (mut idle, mut busy) = (Client::open(&gateway, PATH, "ann").await, slow_client(&gateway).await);
+    let mut idle = Client::open(&gateway, PATH, "ann").await;
+    let mut busy = slow_client(&gateway).await;
     busy.send(create("gpt", json!({}))).await;
     busy.expect("response.created").await;
     gateway.process.terminate();

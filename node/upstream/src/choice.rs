@@ -160,7 +160,8 @@ mod tests {
         };
         let mut counts = [0_u32; 3];
         for session in 0..8_000 {
-            let (before, after) = (choose(session, Readiness::Ready), choose(session, Readiness::Unhealthy));
+            let before = choose(session, Readiness::Ready);
+            let after = choose(session, Readiness::Unhealthy);
             assert!(after != 2 && (before == after || before == 2));
             counts[before] += 1;
         }

@@ -55,7 +55,8 @@ impl TransportConfig {
 
     /// The settings for any TCP endpoint of a backend.
     pub fn for_any_host(backend: &Backend) -> Self {
-        let (egress, tls) = (backend.egress.clone(), backend.tls.clone());
+        let egress = backend.egress.clone();
+        let tls = backend.tls.clone();
         Self { unix: None, egress, tls, h2: backend.h2 }
     }
 
@@ -77,7 +78,8 @@ impl TransportConfig {
 
     /// The settings for a server that is not a backend, such as a token endpoint. HTTPS uses the system's root CAs.
     pub fn for_uri(uri: &Uri, egress: Egress) -> Self {
-        let (roots, alt_names) = (Roots::System, Vec::new());
+        let roots = Roots::System;
+        let alt_names = Vec::new();
         let tls = (uri.scheme_str() == Some("https")).then_some(UpstreamTls {
             server_name: None,
             roots,

@@ -122,8 +122,10 @@ mod tests {
     use super::*;
 
     fn signed_token(algorithm: &str, key: &str) -> Result<String, String> {
-        let (issuer, subject) = ("https://us".to_owned(), "gateway".to_owned());
-        let (key, algorithm) = (Sensitive::new(key), algorithm.to_owned());
+        let issuer = "https://us".to_owned();
+        let subject = "gateway".to_owned();
+        let key = Sensitive::new(key);
+        let algorithm = algorithm.to_owned();
         let actor = Actor::Signed { issuer, subject, key, algorithm, lifetime: Duration::from_mins(10) };
         actor_token(&actor, "https://sts", 1_000)
     }

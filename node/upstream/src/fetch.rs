@@ -91,12 +91,14 @@ pub(super) async fn fetch_text(
 ) -> Result<String, FetchError> {
     let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
     let failed = |message| FetchError { is_client_error: false, message };
-    let (has_no_body, secrets) = (request.body().is_empty(), secrets_of(&request));
+    let has_no_body = request.body().is_empty();
+    let secrets = secrets_of(&request);
     let result = tokio::time::timeout(timeout, send_once(request, egress, MAX_RESPONSE_BYTES)).await;
     let response = result
         .map_err(|_| failed(format!("{server} did not respond within {} s", timeout.as_secs())))?
         .map_err(|error| failed(format!("{server}: {error}")))?;
-    let (status, body) = (response.status(), String::from_utf8_lossy(response.body()).into_owned());
+    let status = response.status();
+    let body = String::from_utf8_lossy(response.body()).into_owned();
     if status.is_success() {
         return Ok(body);
     }

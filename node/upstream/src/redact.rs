@@ -149,7 +149,8 @@ impl State {
     }
 
     fn starts_error(&mut self, chunk: &[u8]) -> bool {
-        let (mut joint, length) = ([0; 3 * TAIL_BYTES], chunk.len().min(2 * TAIL_BYTES));
+        let mut joint = [0; 3 * TAIL_BYTES];
+        let length = chunk.len().min(2 * TAIL_BYTES);
         joint[..TAIL_BYTES].copy_from_slice(&self.tail);
         joint[TAIL_BYTES..][..length].copy_from_slice(&chunk[..length]);
         let joint = &joint[..TAIL_BYTES + length];
@@ -182,7 +183,8 @@ fn has_marker(text: &[u8]) -> bool {
 
 /// Within a JSON string the quotes would be escaped, so a model's output has no marker.
 fn is_marker(text: &[u8], at: usize) -> bool {
-    let (before, after) = (&text[..at], &text[at + MARKER_END.len()..]);
+    let before = &text[..at];
+    let after = &text[at + MARKER_END.len()..];
     let value = after.strip_prefix(b":").unwrap_or(after).trim_ascii_start();
     (before.ends_with(b"\"e") || before.ends_with(b"\"isE"))
         && !value.starts_with(b"null")
@@ -213,7 +215,8 @@ mod tests {
             (200, r#"data: {"text":"hi"} data: {"error": {"message":"sk-secret-1"}}"#),
             (200, r#"{"isError":true,"content":"sk-secret-1"}"#),
         ] {
-            let (bytes, want) = (text.as_bytes(), text.replace("sk-secret-1", "REDACTED***"));
+            let bytes = text.as_bytes();
+            let want = text.replace("sk-secret-1", "REDACTED***");
             for first in 0..bytes.len() {
                 for second in first..bytes.len() {
                     assert_eq!(

@@ -132,7 +132,8 @@ async fn refresh_loop<T, F>(
             result.unwrap_or_else(|_| Err(format!("timed out after {} s", ATTEMPT_TIMEOUT.as_secs())));
         match result {
             Ok(Expiring { value, lifetime }) => {
-                (backoff, last_reason) = (MIN_BACKOFF, String::new());
+                backoff = MIN_BACKOFF;
+                last_reason = String::new();
                 let validity = lifetime.map(|lifetime| Validity::new(requested_at, lifetime));
                 sender.send_replace(RenewalState::Value(value, validity));
                 let refresh_at = validity

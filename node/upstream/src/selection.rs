@@ -128,7 +128,8 @@ impl<'u> EndpointSelection<'u> {
         request: &mut UpstreamRequest<'_>,
     ) -> Result<Self, PickError> {
         let UpstreamRequest { model, method, path, .. } = *request;
-        let (headers, body) = (&mut *request.headers, &mut *request.body);
+        let headers = &mut *request.headers;
+        let body = &mut *request.body;
         // The picker knows the pods best, so exclude only those whose breaker is open on this node.
         let is_usable = |endpoint: &&Endpoint| endpoint.breaker.check_model(model, now_ms) != Health::Open;
         let usable: Vec<&Endpoint> = upstream.endpoints.iter().filter(is_usable).collect();

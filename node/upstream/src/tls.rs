@@ -25,7 +25,8 @@ pub(crate) fn client_config(settings: &UpstreamTls, only_h2: bool) -> Result<Cli
     let verifier = Verifier::new(trust(settings, &provider)?, provider);
     // rustls calls any custom verifier "dangerous". This one wraps webpki, and skips it only if configured to.
     let mut config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
-    let (h1, h2) = (b"http/1.1".to_vec(), b"h2".to_vec());
+    let h1 = b"http/1.1".to_vec();
+    let h2 = b"h2".to_vec();
     config.alpn_protocols = match (only_h2, settings.offers_h2) {
         (true, _) => vec![h2],
         (false, true) => vec![h2, h1],

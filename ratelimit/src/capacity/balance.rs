@@ -93,7 +93,8 @@ impl Balance {
 
     /// The provider's bucket is empty, so the ledger's must not pay for a burst. Draws empty it and repay nothing.
     pub(super) const fn discard_burst(&mut self, burst_ms: u64) {
-        (self.ms, self.discard_ms) = (self.ms.min(0.0), real(burst_ms));
+        self.ms = self.ms.min(0.0);
+        self.discard_ms = real(burst_ms);
     }
 
     pub(super) fn needs_draw(&self) -> bool {
@@ -123,7 +124,8 @@ impl Balance {
 
     /// Only the fraction `usable` of a draw repays the debt. The rest is left to other users of the account.
     pub(super) fn end_draw(&mut self, amount: Amount, result: DrawResult, usable: f64, now: NodeTime) {
-        (self.is_drawing, self.is_unreachable) = (false, result == DrawResult::Unreachable);
+        self.is_drawing = false;
+        self.is_unreachable = result == DrawResult::Unreachable;
         if result == DrawResult::Granted {
             let ms = real(amount) / real(UNITS_PER_MS);
             self.add((ms - self.discard_ms).max(0.0) * usable);
@@ -131,7 +133,8 @@ impl Balance {
             self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
         } else {
             self.discard_ms = 0.0;
-            (self.doublings, self.retry_at) = (self.doublings.saturating_sub(2), now.plus(RETRY_MS));
+            self.doublings = self.doublings.saturating_sub(2);
+            self.retry_at = now.plus(RETRY_MS);
         }
     }
 }

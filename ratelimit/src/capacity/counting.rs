@@ -116,7 +116,8 @@ impl Counting {
 
     /// What a request with this usage counts in the end.
     pub(super) fn count(self, size: Size, Tokens { input, cached, output }: Tokens) -> Amounts {
-        let (estimate, uncached) = (real(size.input), (input - cached).max(0.0));
+        let estimate = real(size.input);
+        let uncached = (input - cached).max(0.0);
         let (tokens, input) = match self {
             Self::OpenAi => (estimate.max(size.max_output.map_or(0.0, real)), estimate),
             Self::Azure => (estimate + size.max_output.map_or(output, real), estimate),
@@ -198,7 +199,8 @@ mod tests {
 
     #[test]
     fn cache_reads_are_predicted() {
-        let (mut typical, size) = (Typical::default(), Size { input: 100_000, max_output: None });
+        let mut typical = Typical::default();
+        let size = Size { input: 100_000, max_output: None };
         (0..3).for_each(|_| typical.record(size, Tokens { input: 100_000.0, cached: 98_000.0, output: 0.0 }));
         let [_, _, input, _] = Counting::Anthropic.count(size, typical.predict(size));
         assert!((1_900.0..2_100.0).contains(&input), "{input}");

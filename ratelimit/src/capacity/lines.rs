@@ -32,10 +32,12 @@ pub(super) struct Lines {
 impl Lines {
     pub(super) fn push(&mut self, waiter: Waiter) -> Ticket {
         self.issued += 1;
-        let (ticket, request) = (Ticket(self.issued), &waiter.request);
+        let ticket = Ticket(self.issued);
+        let request = &waiter.request;
         let line = self.by_flow.entry((request.priority, request.flow.clone())).or_default();
         line.tickets.insert(ticket);
-        (line.bytes, line.cost_ms) = (line.bytes + request.bytes, line.cost_ms + waiter.cost_ms);
+        line.bytes = line.bytes + request.bytes;
+        line.cost_ms = line.cost_ms + waiter.cost_ms;
         self.bytes += request.bytes;
         self.waiters.insert(ticket, waiter);
         ticket
@@ -43,10 +45,12 @@ impl Lines {
 
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.waiters.remove(&ticket)?;
-        let (request, key) = (&waiter.request, (waiter.request.priority, waiter.request.flow.clone()));
+        let request = &waiter.request;
+        let key = (waiter.request.priority, waiter.request.flow.clone());
         let line = self.by_flow.get_mut(&key)?;
         line.tickets.remove(&ticket);
-        (line.bytes, line.cost_ms) = (line.bytes - request.bytes, line.cost_ms - waiter.cost_ms);
+        line.bytes = line.bytes - request.bytes;
+        line.cost_ms = line.cost_ms - waiter.cost_ms;
         self.bytes -= request.bytes;
         if line.tickets.is_empty() {
             self.by_flow.remove(&key);

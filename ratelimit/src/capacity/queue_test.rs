@@ -41,7 +41,8 @@ fn limited(meter: Meter, per_minute: u64) -> Settings {
 
 impl Rig {
     fn new(settings: Settings) -> Self {
-        let (settings, now) = (Arc::new(settings), NodeTime(0));
+        let settings = Arc::new(settings);
+        let now = NodeTime(0);
         let (waiting, served, evicted) = Default::default();
         let queue = Queue::new(Arc::clone(&settings), now);
         Self { queue, settings, now, waiting, served, evicted, bytes: 1, drawn: Some([0; 4]) }
@@ -137,7 +138,8 @@ fn idleness_earns_little_credit() {
 #[test]
 fn a_full_queue_evicts_the_newest_request_of_the_largest_lowest_line() {
     let mut rig = Rig::new(Settings { max_bytes: 5, ..settings(&[(0, 1, 0.0), (0, 1, 0.0), (1, 1, 0.0)]) });
-    let (large, small) = (rig.add(0, 4, 1), rig.add(1, 1, 1));
+    let large = rig.add(0, 4, 1);
+    let small = rig.add(1, 1, 1);
     rig.add(2, 3, 1);
     rig.run(STEP_MS);
     assert_eq!(rig.evicted, [large[3], large[2]]);

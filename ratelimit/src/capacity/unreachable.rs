@@ -44,15 +44,19 @@ impl Unreachable {
 
     /// The fraction of the limit that `request` leaves to higher priorities, and by weight to its own.
     pub(super) fn reserved(&self, request: &Request, service: &Service, settings: &Settings) -> f64 {
-        let (mut higher, mut equal, mut weight) = (0.0, 0.0, 0.0);
+        let mut higher = 0.0;
+        let mut equal = 0.0;
+        let mut weight = 0.0;
         let flows = self.0.values().flat_map(|(flows, _)| flows);
         for LostFlow { served, reachable_tokens } in flows.filter(|lost| lost.served.flow != request.flow) {
-            let (class, tokens) = (settings.class(&served.flow), service.tokens(&served.flow));
+            let class = settings.class(&served.flow);
+            let tokens = service.tokens(&served.flow);
             if class.priority > request.priority {
                 let moved = (tokens - reachable_tokens) / served.tokens;
                 higher += served.share * (1.0 - moved).clamp(0.0, 1.0);
             } else if class.priority == request.priority && tokens < served.tokens * PRESENT {
-                (equal, weight) = (equal + served.share, weight + f64::from(class.weight));
+                equal = equal + served.share;
+                weight = weight + f64::from(class.weight);
             }
         }
         let by_weight = weight / (weight + f64::from(settings.class(&request.flow).weight));

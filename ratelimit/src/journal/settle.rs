@@ -97,7 +97,8 @@ pub fn settle_previous_session(
 /// session's last batch according to a copy of that ledger. Without it, or if the copy is out of date, the batch that
 /// was in flight is left out, because it may have been applied.
 pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
-    let (opened, sent) = (replayed.opened(), replayed.state.sent);
+    let opened = replayed.opened();
+    let sent = replayed.state.sent;
     let last_sequence = last_applied.filter(|last| last.saturating_add(1) >= sent).unwrap_or(sent);
     let unfinished = UnfinishedSession {
         session: opened.session,
@@ -190,7 +191,8 @@ fn lease_items(
     complete: bool,
 ) -> (Vec<Item>, Vec<(LeaseId, Amount)>) {
     let mut spent = spent_by_source(replayed);
-    let (mut items, mut forfeited) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut forfeited = Vec::new();
     for record in &unfinished.leases {
         let journal = spent.remove(&FundingSource::Lease(record.lease)).unwrap_or_default();
         let known = merged_totals(record, journal);

@@ -168,7 +168,8 @@ impl JournalState {
         };
         let mut spent = self.spent.clone();
         spent.retain(|source, _| matches!(source, FundingSource::Bucket(_)));
-        let (open, unleased) = (self.open.clone(), self.unleased.clone());
+        let open = self.open.clone();
+        let unleased = self.unleased.clone();
         Self { opened, phase: Phase::Open, spent, open, unleased, rows, ..Self::default() }
     }
 
@@ -244,7 +245,8 @@ impl JournalState {
 
     /// Moves the amounts recorded under a bucket's name to its first lease.
     fn lease(&mut self, bucket: BucketName, lease: LeaseId) {
-        let (from, to) = (FundingSource::Bucket(bucket), FundingSource::Lease(lease));
+        let from = FundingSource::Bucket(bucket);
+        let to = FundingSource::Lease(lease);
         if let Some(spent) = self.spent.remove(&from) {
             self.spend(Part { source: to.clone(), spent });
         }
@@ -285,7 +287,8 @@ impl JournalState {
             self.rows = left;
         }
         taken.ok_or(RecordOrderError::NotSettled { sequence })?;
-        (self.sent, self.in_flight) = (sequence, batch);
+        self.sent = sequence;
+        self.in_flight = batch;
         Ok(())
     }
 
@@ -310,7 +313,10 @@ impl JournalState {
     fn restore(&mut self, entry: CheckpointEntry) {
         match entry {
             CheckpointEntry::Opened(opened) => self.opened = opened,
-            CheckpointEntry::Batches { sent, reported } => (self.sent, self.reported) = (sent, reported),
+            CheckpointEntry::Batches { sent, reported } => {
+                self.sent = sent;
+                self.reported = reported;
+            }
             CheckpointEntry::Spent(part) => self.spend(part),
             CheckpointEntry::Hold { hold, open } => self.insert(hold, open),
             CheckpointEntry::Row { key, row } => _ = self.rows.insert(Arc::new(key), row),

@@ -140,7 +140,8 @@ impl Ledger {
 
     /// Checks that totals only grow and do not exceed what was granted.
     fn check_totals(&self, slot: u32, item: &Item) -> Result<(), Rejected> {
-        let (lease, refilled) = (&self.leases[slot], item.target.refilled());
+        let lease = &self.leases[slot];
+        let refilled = item.target.refilled();
         let granted = lease.granted.saturating_add(refilled);
         if refilled > 0 && (granted > MAX_AMOUNT || !self.is_rolling(lease.bucket)) {
             return Err(Rejected::invalid("refilled", "a part of a rolling bucket"));

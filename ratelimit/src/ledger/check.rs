@@ -63,7 +63,9 @@ impl Ledger {
         if self.index.find(lookup, &self.buckets) != Some(slot) {
             return Err(Violation(format!("bucket {slot} is missing from the index")));
         }
-        let (mut outstanding, mut count, mut denied) = (0, 0_usize, 0);
+        let mut outstanding = 0;
+        let mut count = 0_usize;
+        let mut denied = 0;
         for (lease_slot, lease) in self.bucket_leases(bucket) {
             let ended = lease.settled.checked_add(lease.returned);
             if ended.is_none_or(|ended| ended > lease.granted) || lease.covered > lease.overrun {

@@ -48,7 +48,8 @@ fn allowance_is_restored_only_by_covered_overrun() {
             let one = &mut nodes[node as usize];
             let on_lease = one.granted - one.settled - one.returned;
             let lendable = PER_NODE - (one.overrun - one.covered);
-            let (want, amount) = (rng.below(20), rng.below(12));
+            let want = rng.below(20);
+            let amount = rng.below(12);
             match rng.below(5) {
                 0 => one.settled += amount.min(on_lease),
                 1 => one.returned += amount.min(on_lease),
@@ -60,7 +61,9 @@ fn allowance_is_restored_only_by_covered_overrun() {
                 None => Item { overrun: one.overrun, ..ask(Target::Current(name()), want, 0) },
             };
             let state = harness.lease(1, node, item);
-            (one.lease, one.granted, one.covered) = (Some(state.lease), state.granted, state.covered);
+            one.lease = Some(state.lease);
+            one.granted = state.granted;
+            one.covered = state.covered;
             let spent = harness.ledger.total_spent(BudgetId(1));
             assert!(spent <= 60 + 3 * PER_NODE, "seed {seed}: {spent} spent");
         }

@@ -83,11 +83,13 @@ impl Ledger {
         if let Err(rejected) = check_compatible(old, new) {
             return Outcome::Rejected(rejected);
         }
-        let (old_default, old_overrides) = (BucketLimit::of(old), entry.overrides());
+        let old_default = BucketLimit::of(old);
+        let old_overrides = entry.overrides();
         let overrides = overrides.unwrap_or(&old_overrides);
         let lowered = BucketLimit::of(new).is_below(old_default) || *overrides != old_overrides;
         let raised = new.limit > old.limit;
-        let (buckets, mut old_rule) = (self.buckets_of(id), old.clone());
+        let buckets = self.buckets_of(id);
+        let mut old_rule = old.clone();
         for slot in &buckets {
             self.mint(*slot); // Refill at the old rate up to now.
             self.add_debt(*slot, 0);
@@ -109,7 +111,8 @@ impl Ledger {
                 self.resize(slot, &old_rule);
             } else if let Some(entry) = self.budgets.get(&id) {
                 let bucket = &mut self.buckets[slot];
-                let (rule, old_capacity) = (entry.rule(&bucket.key), old_limit.capacity);
+                let rule = entry.rule(&bucket.key);
+                let old_capacity = old_limit.capacity;
                 if old_override == overrides.get(&bucket.key) {
                     bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
                 } else {

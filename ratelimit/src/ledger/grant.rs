@@ -66,7 +66,8 @@ impl Ledger {
         notifications: &mut Vec<LeaseNotification>,
     ) -> LeaseState {
         let lease = &self.leases[slot];
-        let (bucket_slot, session) = (lease.bucket, lease.session);
+        let bucket_slot = lease.bucket;
+        let session = lease.session;
         let verdict = match self.decide(slot, request) {
             Decision::Grant(amount) => {
                 if request.need > 0 {
@@ -118,7 +119,8 @@ impl Ledger {
         }
         let now = self.now;
         let lease = &mut self.leases[slot];
-        let (bucket_slot, denied_before) = (lease.bucket, lease.denied_need > 0);
+        let bucket_slot = lease.bucket;
+        let denied_before = lease.denied_need > 0;
         let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
         let is_superseded = is_superseded(self.sessions.get(&lease.session));
         lease.denied_need = 0;
@@ -130,7 +132,8 @@ impl Ledger {
         if bucket.window.end <= now || is_superseded {
             return Decision::Deny(Verdict::Exhausted { until: bucket.window.end });
         }
-        let (session, mut holders) = (lease.session, bucket.leases);
+        let session = lease.session;
+        let mut holders = bucket.leases;
         if self.has_lost_mandate() {
             return Decision::Deny(Verdict::Unreachable);
         }
@@ -176,10 +179,12 @@ impl Ledger {
 
     fn shortfall(&self, requester: u32, request: GrantRequest) -> Shortfall {
         let own = &self.leases[requester];
-        let (idle, withheld) = (request.idle.min(own.outstanding()), self.withheld(own.bucket, own.session));
+        let idle = request.idle.min(own.outstanding());
+        let withheld = self.withheld(own.bucket, own.session);
         // The session's own running requests will also end.
         let mut is_held = own.outstanding() > idle;
-        let (mut may_recall, mut silent) = (withheld.advanced > 0, withheld.silent);
+        let mut may_recall = withheld.advanced > 0;
+        let mut silent = withheld.silent;
         let mut recoverable =
             self.free(own.bucket) - silent - withheld.reserved_unspent + i128::from(own.outstanding() - idle);
         for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {

@@ -195,7 +195,8 @@ impl Ledger {
         for (part, (&slot, (name, amount))) in (0..).zip(slots.iter().zip(parts)) {
             self.mint(slot);
             let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
-            let (bucket, withheld) = (&self.buckets[slot], self.withheld(slot, NO_SESSION));
+            let bucket = &self.buckets[slot];
+            let withheld = self.withheld(slot, NO_SESSION);
             let at_best = self.free(slot) + i128::from(bucket.outstanding)
                 - withheld.silent
                 - withheld.reserved_unspent;
@@ -218,7 +219,8 @@ impl Ledger {
         (unused, at): (Amount, Timestamp),
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let (slot, now) = (self.find(&part.bucket, part.start), self.now);
+        let slot = self.find(&part.bucket, part.start);
+        let now = self.now;
         let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
         let unused = match (&entry.budget.window, slot) {
             // What has been refilled since is not returned a second time.

@@ -159,7 +159,8 @@ impl Ledger {
 
     pub(super) fn count_as_spent(&mut self, slot: u32) {
         let lease = &self.leases[slot];
-        let (bucket, left) = (lease.bucket, lease.outstanding());
+        let bucket = lease.bucket;
+        let left = lease.outstanding();
         self.mint(bucket);
         if fault::planted(PlantedFault::ForfeitFreed) {
             self.give_back(slot, left);

@@ -40,17 +40,20 @@ impl Ledger {
 
     /// Adapts a bucket that is refilled up to now to its new rule. `old` is the rule that it had.
     pub(super) fn resize(&mut self, slot: u32, old: &Budget) {
-        let (now, bucket) = (self.now, &mut self.buckets[slot]);
+        let now = self.now;
+        let bucket = &mut self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget).filter(|_| bucket.minted.is_some()) else {
             return;
         };
         let rule = entry.rule(&bucket.key);
-        let (old_capacity, capacity) = (base_capacity(old), base_capacity(rule));
+        let old_capacity = base_capacity(old);
+        let capacity = base_capacity(rule);
         if old_capacity == capacity {
             return;
         }
         let before = self.excess.remove(&slot).unwrap_or_default();
-        let (kept, missing) = (before.amount_at(now), bucket.missing(old));
+        let kept = before.amount_at(now);
+        let missing = bucket.missing(old);
         let (amount, until) = if capacity > old_capacity {
             let paid = kept.min(capacity - old_capacity);
             bucket.resize(rule, old_capacity + paid);

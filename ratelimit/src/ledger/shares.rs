@@ -95,8 +95,10 @@ impl Ledger {
             return;
         }
         let holder = self.shares.holders.entry(lease).or_default();
-        let (wanted, nodes) = (demand.wanted.min(MAX_AMOUNT), demand.nodes.max(1));
-        (holder.demand, holder.is_notified) = (ShareDemand { wanted, nodes, ..demand }, false);
+        let wanted = demand.wanted.min(MAX_AMOUNT);
+        let nodes = demand.nodes.max(1);
+        holder.demand = ShareDemand { wanted, nodes, ..demand };
+        holder.is_notified = false;
         self.shares.needs.remove(&lease);
         let lease = &mut self.leases[lease];
         self.buckets[lease.bucket].denied -= u32::from(std::mem::take(&mut lease.denied_need) > 0);
@@ -144,7 +146,8 @@ impl Ledger {
 
     /// Grants a share what it lacks, as far as that is free, and starts to collect the rest.
     pub(super) fn grant_share(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) -> Verdict {
-        let (slot, session) = (self.leases[lease].bucket, self.leases[lease].session);
+        let slot = self.leases[lease].bucket;
+        let session = self.leases[lease].session;
         if self.budgets[&self.buckets[slot].budget].deleted {
             return Verdict::NotKept;
         }
@@ -171,7 +174,8 @@ impl Ledger {
             return;
         }
         for (lease, share) in self.allocate(slot) {
-            let (session, holder) = (self.leases[lease].session, self.shares.holders[&lease]);
+            let session = self.leases[lease].session;
+            let holder = self.shares.holders[&lease];
             let can_grow = self.lacks(lease, share) && self.grantable(slot, session) > 0;
             let must_shrink = share.size < holder.announced.size.min(self.leases[lease].outstanding());
             if !can_grow && !must_shrink {
@@ -181,7 +185,8 @@ impl Ledger {
                 self.fill_share(lease, share);
             } else if !holder.is_notified {
                 self.shares.holders.insert(lease, Holder { is_notified: true, ..holder });
-                let (lease, reason) = (self.lease_id(lease), NotificationReason::Changed);
+                let lease = self.lease_id(lease);
+                let reason = NotificationReason::Changed;
                 notifications.push(LeaseNotification { session, lease, reason });
             }
         }
@@ -269,10 +274,14 @@ impl Ledger {
 
     /// Divides a bucket among the holders of its shares. A holder keeps a surplus until someone else needs it.
     fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
-        let (claimants, need) = (self.claimants(slot), self.total_need(slot));
+        let claimants = self.claimants(slot);
+        let need = self.total_need(slot);
         let Some(any) = claimants.iter().find_map(|(_, lease)| *lease) else { return Vec::new() };
-        let (pool, count) = (self.pool(slot, any), claimants.len() as u64);
-        let (mut left, mut lacking, mut held) = (pool.saturating_sub(need), need, 0);
+        let pool = self.pool(slot, any);
+        let count = claimants.len() as u64;
+        let mut left = pool.saturating_sub(need);
+        let mut lacking = need;
+        let mut held = 0;
         let mut shares = Vec::with_capacity(claimants.len());
         let mut remaining: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
         for (ShareDemand { wanted, min, nodes }, lease) in claimants {
@@ -296,7 +305,8 @@ impl Ledger {
     /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
     fn pool(&self, slot: u32, holder: u32) -> Amount {
         let bucket = &self.buckets[slot];
-        let (entry, free) = (&self.budgets[&bucket.budget], self.free(slot));
+        let entry = &self.budgets[&bucket.budget];
+        let free = self.free(slot);
         let leases = self.bucket_leases(bucket).filter(|(_, lease)| self.is_active(lease.session));
         let active: i128 = leases.map(|(_, lease)| i128::from(lease.outstanding())).sum();
         let withheld = self.withheld(slot, self.leases[holder].session);

@@ -181,7 +181,9 @@ impl Ledger {
         match chunk.section {
             HEAD => {
                 for Head { now, next_budget, next_session } in chunk.items()? {
-                    (self.now, self.next_budget, self.next_session) = (now, next_budget, next_session);
+                    self.now = now;
+                    self.next_budget = next_budget;
+                    self.next_session = next_session;
                 }
             }
             BUDGETS => self.budgets.extend(chunk.items()?),

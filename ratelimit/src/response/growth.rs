@@ -132,12 +132,14 @@ impl Growth {
     pub fn poll(&mut self, progress: StreamProgress, now: NodeTime) -> GrowthAction {
         if progress.tokens > self.max_tokens {
             // The provider exceeded the expected maximum.
-            (self.max_tokens, self.has_output_limit) = (u64::MAX, true);
+            self.max_tokens = u64::MAX;
+            self.has_output_limit = true;
         }
         if self.reserved >= self.max_tokens || (self.has_output_limit && progress.tokens <= self.reserved) {
             return GrowthAction::Continue;
         }
-        let (generated, lead) = (progress.tokens + self.ahead(progress), self.tokens_in_ms(self.lead_ms));
+        let generated = progress.tokens + self.ahead(progress);
+        let lead = self.tokens_in_ms(self.lead_ms);
         if self.is_pending {
             // A pending extension may use half of the provider's reaction time. With all of it, a slow refusal would
             // come too late.
@@ -267,7 +269,8 @@ mod tests {
         // One token per millisecond, and every extension times out after 250 ms.
         let mut asked_at = None;
         let truncated_at = (0..10_000).find(|ms| {
-            let (progress, now) = (StreamProgress { tokens: *ms, largest_chunk: 1 }, NodeTime(*ms));
+            let progress = StreamProgress { tokens: *ms, largest_chunk: 1 };
+            let now = NodeTime(*ms);
             if asked_at.take_if(|at| *ms >= *at + 250).is_some() {
                 growth.timed_out(progress, now);
             }

@@ -209,8 +209,8 @@ fn bin_max(bin: usize) -> u64 {
     if bin < EXACT_BINS {
         return bin;
     }
-    let (doublings, quarter) =
-        ((bin - EXACT_BINS) / 4 + u64::from(EXACT_BINS.ilog2()), (bin - EXACT_BINS) % 4);
+    let doublings = (bin - EXACT_BINS) / 4 + u64::from(EXACT_BINS.ilog2());
+    let quarter = (bin - EXACT_BINS) % 4;
     ((5 + quarter) << (doublings - 2)) - 1
 }
 

@@ -49,7 +49,8 @@ fn small_spend_is_reported_less_often() {
     // Spend per second, and the expected number of reports per minute.
     for (amount, report_count) in [(100, 55..=60), (99, 28..=32), (1, 2..=3)] {
         let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
-        let (mut reported, mut times) = (0, 0);
+        let mut reported = 0;
+        let mut times = 0;
         pair.acquire(0, amount).expect("plenty").settle(&[amount], row());
         for step in 0..600 {
             pair.now += 100;
@@ -96,7 +97,8 @@ fn rows_of_many_users_are_reported_less_often_without_loss() {
     // Users that call every second, and the expected number of batches with rows in 30 s.
     for (users, report_count) in [(50, 28..=30), (1_000, 5..=7)] {
         let mut pair = Pair::new(&budget(MAX_AMOUNT, Window::Lifetime, Enforcement::Strict), 1);
-        let (mut requests, mut times) = (0, 0);
+        let mut requests = 0;
+        let mut times = 0;
         for step in 0..300 {
             for user in (0..users).filter(|user| user % 10 == step % 10) {
                 let (key, row) = row();
@@ -208,7 +210,9 @@ fn unknown_lease_rejection_keeps_the_allowance() {
         let batch = pair.wallets[0].poll(pair.now()).expect("a report is due");
         assert!(!batch.items.is_empty());
         let items = batch.items.iter().map(|_| ItemResponse::Rejected(Rejected::UnknownLease)).collect();
-        let (session, sequence, verdict) = (batch.session, batch.sequence, BatchVerdict::Applied);
+        let session = batch.session;
+        let sequence = batch.sequence;
+        let verdict = BatchVerdict::Applied;
         let response = BatchResponse { session, sequence, at: Timestamp(pair.now), verdict, items };
         drop(pair.wallets[0].handle(&response, pair.now()));
         pair.reserve(0, 20).expect("what was not lent before can be lent still").release();

@@ -408,7 +408,8 @@ fn a_recall_ends_with_its_window() {
 fn allowance_is_available_once_per_window() {
     let mut pair = Pair::new(&budget(10, minute(), Enforcement::Bounded { per_node: 10 }), 1);
     let name = pair.allotments[0].name().clone();
-    (pair.now, pair.clock_stops_at) = (50_000, 59_950);
+    pair.now = 50_000;
+    pair.clock_stops_at = 59_950;
     for tenth in 0..700 {
         // Two a second until nothing is left, then nothing for so long that the next window's lease goes back unused.
         if tenth % 5 == 0
@@ -487,7 +488,8 @@ struct Walk {
 impl Walk {
     fn new(seed: u64, window: Window) -> Self {
         let pair = Pair::new(&budget(1_000, window, Enforcement::Strict), 3);
-        let (holds, responses) = (Vec::new(), Vec::new());
+        let holds = Vec::new();
+        let responses = Vec::new();
         let rng = TestRng(seed);
         Self {
             pair,

@@ -109,7 +109,8 @@ fn waiter_is_registered_before_any_response() {
 fn a_first_request_joins_the_batch_that_is_still_being_flushed() {
     let budget = Budget { per: vec![Dimension::User], ..budget(100, Window::Lifetime, Enforcement::Strict) };
     let mut pair = Pair::new(&budget, 1);
-    let (wallet, now) = (Arc::clone(&pair.wallets[0]), pair.now());
+    let wallet = Arc::clone(&pair.wallets[0]);
+    let now = pair.now();
     let enqueue = |user: &str| {
         let name = BucketName { budget: BudgetId(1), key: Key(user.into()) };
         let allotment = wallet.allotment(&name, &Terms::of(&budget)).unwrap();

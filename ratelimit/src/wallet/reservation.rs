@@ -103,7 +103,8 @@ impl PendingSettlement {
 
     /// Adds the request's usage to the next report to the ledger.
     pub fn record(mut self, (key, row): (impl Into<Arc<RowKey>>, Row)) {
-        let (portions, shared) = (mem::take(&mut self.portions), self.shared.take());
+        let portions = mem::take(&mut self.portions);
+        let shared = self.shared.take();
         if let Some(shared) = portions.first().map(|portion| &portion.handle.shared).or(shared.as_ref()) {
             shared.record(self.id, key.into(), &row);
         }

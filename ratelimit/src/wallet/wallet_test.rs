@@ -38,7 +38,8 @@ struct SmallLedger {
 
 impl SmallLedger {
     fn new(limit: Amount, window_ms: u64) -> Self {
-        let (leases, rows) = (Vec::new(), BTreeMap::new());
+        let leases = Vec::new();
+        let rows = BTreeMap::new();
         Self { limit, window_ms, leases, applied: 0, last: None, rows, recall: false }
     }
 
@@ -86,7 +87,9 @@ impl SmallLedger {
             let grows = item.settled >= lease.settled && item.returned >= lease.returned;
             assert!(grows && item.overrun >= lease.overrun, "totals only grow: {item:?} after {lease:?}");
             assert!(item.settled + item.returned <= lease.granted, "no more than was granted: {item:?}");
-            (lease.settled, lease.returned, lease.overrun) = (item.settled, item.returned, item.overrun);
+            lease.settled = item.settled;
+            lease.returned = item.returned;
+            lease.overrun = item.overrun;
         } else {
             assert_eq!((item.settled, item.overrun, item.returned), (0, 0, 0), "a name has no totals");
         }
@@ -117,7 +120,9 @@ impl SmallLedger {
         };
         let lease = LeaseId { slot: u32::try_from(slot).unwrap(), generation: 1 };
         let granted = self.leases[slot].granted;
-        let (covered, recalled, scarce) = (0, self.recall, false);
+        let covered = 0;
+        let recalled = self.recall;
+        let scarce = false;
         ItemResponse::Lease(LeaseState { lease, window, granted, covered, verdict, recalled, scarce })
     }
 
@@ -569,7 +574,8 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
     let worker = |seed| {
         let mut rng = SplitMix64(seed);
         let parts: Vec<_> = allotments.iter().map(|allotment| Part { allotment, amount: 20 }).collect();
-        let (mut spent, mut done) = (0, 0);
+        let mut spent = 0;
+        let mut done = 0;
         for _ in 0..200_000 {
             match wallet.reserve(&parts, NodeTime(1_000)) {
                 Ok(hold) if rng.below(3) == 0 => hold.release(),
@@ -639,7 +645,9 @@ fn walk(seed: u64) {
     let allotments: Vec<_> = (0..3)
         .map(|at| sim.wallet.allotment(&name(&at.to_string()), &terms(enforcements[at], 2_000)).unwrap())
         .collect();
-    let (mut holds, mut spent, mut settled) = (Vec::new(), [0; 3], 0);
+    let mut holds = Vec::new();
+    let mut spent = [0; 3];
+    let mut settled = 0;
     let mut lost: Option<BatchResponse> = None;
     for _ in 0..600 {
         match rng.below(10) {

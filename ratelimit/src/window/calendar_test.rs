@@ -108,7 +108,8 @@ fn in_every_zone_windows_follow_each_other() {
             assert!(found[0] <= from && from < found[1], "{name}: {every:?} begins around `from`");
             for boundary in found {
                 let date = |ms: u64| zone.to_datetime(instant(Timestamp(ms)).unwrap()).date();
-                let (before, first) = (date(boundary.0 - 1), date(boundary.0));
+                let before = date(boundary.0 - 1);
+                let first = date(boundary.0);
                 let begins = match every {
                     Period::Second | Period::Minute | Period::Hour => false,
                     Period::Day => before < first,

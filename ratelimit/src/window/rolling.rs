@@ -157,8 +157,10 @@ mod tests {
         for round in 0..300 {
             let rolling = Rolling { period_ms: 1 + rng.below(100_000), burst: MAX_AMOUNT };
             let limit = 1 + rng.below(1 << (round % 40));
-            let (mut often, mut once) = (Minted::default(), Minted::default());
-            let (mut at, mut minted) = (0, 0);
+            let mut often = Minted::default();
+            let mut once = Minted::default();
+            let mut at = 0;
+            let mut minted = 0;
             for _ in 0..50 {
                 at += rng.below(2_000);
                 minted += rolling.mint(limit, &mut often, Timestamp(at), u64::MAX);
@@ -179,7 +181,9 @@ mod tests {
         for round in 0..200 {
             let rolling = Rolling { period_ms: 1 + rng.below(5_000), burst: 1 + rng.below(50) };
             let limit = 1 + rng.below(200);
-            let (mut at, mut free, mut state) = (0, rolling.burst, Minted::default());
+            let mut at = 0;
+            let mut free = rolling.burst;
+            let mut state = Minted::default();
             let mut spends = Vec::new();
             for _ in 0..60 {
                 at += rng.below(400);

@@ -32,7 +32,8 @@ const BOTH: Codec<LeaseNotification> = Codec {
 
 #[test]
 fn an_old_version_is_read_as_the_new_one() {
-    let (session, lease) = (SessionId(7), LeaseId { slot: 300, generation: 2 });
+    let session = SessionId(7);
+    let lease = LeaseId { slot: 300, generation: 2 };
     let mut old = vec![b'N', 0];
     bytes::append(&v0::Nudge { session, lease }, &mut old);
     let new = LeaseNotification { session, lease, reason: NotificationReason::Recalled };

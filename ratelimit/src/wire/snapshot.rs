@@ -189,7 +189,10 @@ impl<R: Read> Reader<R> {
         let mut head = [0; CHUNK_HEADER_BYTES];
         self.fill(&mut head)?;
         let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-        let (section, items, length, sum) = (head[0], word(1), word(5), word(9));
+        let section = head[0];
+        let items = word(1);
+        let length = word(5);
+        let sum = word(9);
         if length as usize > MAX_CHUNK_BYTES {
             return Err(self.error(SnapshotErrorKind::TooLong { bytes: u64::from(length) }));
         }

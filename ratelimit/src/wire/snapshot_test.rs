@@ -20,7 +20,8 @@ type Small = (u32, String);
 fn read(input: &[u8]) -> Result<(Vec<Small>, Vec<Vec<u8>>), SnapshotError> {
     let mut reader = Reader::begin(input)?;
     assert_eq!(reader.cluster(), CLUSTER);
-    let (mut small, mut large) = (Vec::new(), Vec::new());
+    let mut small = Vec::new();
+    let mut large = Vec::new();
     while let Some(chunk) = reader.chunk()? {
         match chunk.section {
             1 => small.extend(chunk.items::<Small>()?),
@@ -86,7 +87,9 @@ fn chunks_can_be_neither_left_out_nor_moved() {
     }
     let bytes = writer.finish().expect("memory");
     let chunk = CHUNK_HEADER_BYTES + 3;
-    let (first, second, rest) = (HEADER_BYTES, HEADER_BYTES + chunk, HEADER_BYTES + 2 * chunk);
+    let first = HEADER_BYTES;
+    let second = HEADER_BYTES + chunk;
+    let rest = HEADER_BYTES + 2 * chunk;
     let left_out = [&bytes[..first], &bytes[second..]].concat();
     let moved = [&bytes[..first], &bytes[second..rest], &bytes[first..second], &bytes[rest..]].concat();
     for (bad, why) in [(left_out, "left out"), (moved, "moved")] {

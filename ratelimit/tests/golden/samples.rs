@@ -170,7 +170,8 @@ pub(super) fn commands() -> Vec<Command> {
 }
 
 pub(super) fn job_commands() -> Vec<JobCommand> {
-    let (id, rows) = (JobId([7; 16]), vec![(row_key(), row())]);
+    let id = JobId([7; 16]);
+    let rows = vec![(row_key(), row())];
     vec![
         JobCommand::Reserve { id, parts: vec![(bucket(), 500)], task: name("new") },
         JobCommand::Update { id, task: name("started") },
@@ -211,7 +212,8 @@ pub(super) fn batch_verdicts() -> Vec<BatchVerdict> {
 
 /// One response per batch verdict.
 pub(super) fn responses() -> Vec<BatchResponse> {
-    let (session, at) = (SessionId(3), Timestamp(1_727_800_000_000));
+    let session = SessionId(3);
+    let at = Timestamp(1_727_800_000_000);
     let response = |verdict| {
         let items = if verdict == BatchVerdict::Applied { item_responses() } else { Vec::new() };
         BatchResponse { session, sequence: 12, at, verdict, items }

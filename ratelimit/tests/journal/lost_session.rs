@@ -38,7 +38,8 @@ fn lose_session(world: &mut World, last: LastBatch) {
 
 #[test]
 fn rows_moved_to_a_new_session_are_reported_once() {
-    let (request, reporter) = ([Actor::Request(1); 2], [Actor::Reporter; 4]);
+    let request = [Actor::Request(1); 2];
+    let reporter = [Actor::Reporter; 4];
     let orders =
         [[&reporter[..], &request, &reporter].concat(), [&request[..], &reporter, &reporter].concat()];
     for last in [LastBatch::Refused, LastBatch::Unknown] {

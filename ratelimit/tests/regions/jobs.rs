@@ -23,7 +23,8 @@ fn reserve(sim: &mut Harness, id: u8, amount: u64) -> Outcome {
 
 fn settle(sim: &mut Harness, id: u8, actual: u64) {
     let key = RowKey { consumer: "alice".into(), model: "m".into(), backend: "b".into(), hour: 1_666 };
-    let (rows, receipt) = (vec![(key, Row { requests: 1, ..Row::default() })], (String::new(), 86_400_000));
+    let rows = vec![(key, Row { requests: 1, ..Row::default() })];
+    let receipt = (String::new(), 86_400_000);
     let command = JobCommand::Settle { id: JobId([id; 16]), actual: vec![actual], rows, receipt };
     assert_eq!(sim.apply(GLOBAL, Command::Job(Box::new(command))), Outcome::Done);
 }
@@ -105,16 +106,19 @@ fn jobs_and_requests_together_never_exceed_the_limit() {
         let mut sim = Harness::new(Window::Lifetime);
         sim.apply(GLOBAL, RegionCommand::Configure(Rules::default()));
         let nodes = [0, 1, 2].map(|region| sim.create_group(region).unwrap());
-        let (mut spent, mut settled) = (0, 0);
+        let mut spent = 0;
+        let mut settled = 0;
         for _ in 0..120 {
-            let (id, node) = (u8::try_from(below(12)).unwrap(), usize::try_from(below(3)).unwrap());
+            let id = u8::try_from(below(12)).unwrap();
+            let node = usize::try_from(below(3)).unwrap();
             let held =
                 |sim: &Harness| sim.global().jobs().open.get(&JobId([id; 16])).map(|job| job.parts[0].amount);
             match below(8) {
                 0 | 1 => drop(reserve(&mut sim, id, below(200))),
                 2 => {
                     let actual = held(&sim).map(|reserved| below(reserved + 1));
-                    (spent, settled) = (spent + actual.unwrap_or(0), settled + u64::from(actual.is_some()));
+                    spent = spent + actual.unwrap_or(0);
+                    settled = settled + u64::from(actual.is_some());
                     settle(&mut sim, id, actual.unwrap_or(50));
                 }
                 3 => drop(sim.restart()),

@@ -52,8 +52,8 @@ fn a_credit_and_a_limit_reach_regions() {
     let (mut sim, all @ [ap, eu, _]) = three(Window::Lifetime);
     assert_eq!(sim.spend(ap, "alice", LIMIT, &all), Granted);
     assert!(is_spent(sim.spend(ap, "alice", 1, &all)));
-    let (text, buckets) =
-        (|| "x".to_owned(), vec![BucketAdjustment { bucket: bucket("alice"), window: None, amount: 50 }]);
+    let text = || "x".to_owned();
+    let buckets = vec![BucketAdjustment { bucket: bucket("alice"), window: None, amount: 50 }];
     sim.apply(
         GLOBAL,
         Command::Adjust(Box::new(Adjustment {

@@ -27,7 +27,8 @@ const fn has_overrides(seed: u64) -> bool {
 fn nothing_is_overspent_and_totals_match() {
     let seeds = std::env::var("SEEDS").map_or(1_000, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
-        let (steady, restarted) = (Run::through(seed, STEPS), Run::through(seed, 97));
+        let steady = Run::through(seed, STEPS);
+        let restarted = Run::through(seed, 97);
         assert!(steady == restarted, "seed {seed}: ledgers that began from snapshots went another way");
     }
 }
@@ -88,8 +89,8 @@ impl Run {
         match rng.below(200) {
             0..60 => {
                 // Users rotate, so that lifetime budgets run out repeatedly.
-                let (user, need) =
-                    (format!("u{}", step / 150 + rng.below(2)), pick(rng, &[1, 20, 50, 100, 100, 200]));
+                let user = format!("u{}", step / 150 + rng.below(2));
+                let need = pick(rng, &[1, 20, 50, 100, 100, 200]);
                 self.open.extend(sim.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
                 self.collect_forfeited();
                 self.check();
@@ -141,7 +142,8 @@ impl Run {
     fn check(&self) {
         let Some((_, user, last)) = self.open.last() else { return };
         let same = self.open.iter().filter(|(_, of, lease)| of == user && lease.window == last.window);
-        let (mut sum, now): (u64, _) = (same.map(|(.., lease)| lease.granted).sum(), self.sim.now);
+        let mut sum: u64 = same.map(|(.., lease)| lease.granted).sum();
+        let now = self.sim.now;
         let spent = self.spent.get(&(user.clone(), last.window.start)).into_iter().flatten().rev();
         let own = OVERRIDES[..2].iter().find(|(of, _)| has_overrides(self.seed) && of == user);
         let limit = own.map_or(LIMIT, |(_, limit)| *limit);
@@ -167,7 +169,8 @@ impl Run {
             self.sim.apply(GLOBAL, RegionCommand::Close { group: ledger });
         }
         self.sim.sync(&self.nodes, 8);
-        let (world, seed) = (self.sim.global(), self.seed);
+        let world = self.sim.global();
+        let seed = self.seed;
         assert!(
             world.groups().values().all(|group| group.phase == Phase::Lost),
             "seed {seed}: {:?}",

@@ -21,7 +21,8 @@ impl World {
         match first {
             "budget" => self.make_budget(words),
             "limit" => {
-                let (name, limit) = (words.next("a budget")?, words.number("a limit")?);
+                let name = words.next("a budget")?;
+                let limit = words.number("a limit")?;
                 let burst = words.named_number("burst")?;
                 words.done()?;
                 self.change_limit(&name, limit, burst)
@@ -128,7 +129,8 @@ impl World {
     }
 
     fn extend_calendar(&mut self, mut words: Args) -> Result<(), String> {
-        let (name, more) = (words.next("a budget")?, words.number("how many windows")?);
+        let name = words.next("a budget")?;
+        let more = words.number("how many windows")?;
         words.done()?;
         let (_, budget) = self.ledger.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
         let Window::Fixed(fixed) = &budget.window else { return Err(format!("{name} has no calendar")) };
@@ -142,7 +144,8 @@ impl World {
     fn credit(&mut self, mut words: Args) -> Result<(), String> {
         let bucket = self.bucket(&words.next("a bucket")?)?;
         let amount = signed("amount", &words.next("an amount")?)?;
-        let (id, reason) = (words.named("id"), words.next("why")?);
+        let id = words.named("id");
+        let reason = words.next("why")?;
         words.done()?;
         self.adjust(id, reason, vec![BucketAdjustment { bucket, window: None, amount }], Vec::new())
     }
@@ -160,7 +163,8 @@ impl World {
             *field = words.named(name).map_or(Ok(0), |text| signed(name, &text))?;
         }
         let model = words.named("model").unwrap_or_else(|| "gpt".to_owned());
-        let (id, reason) = (words.named("id"), words.next("why")?);
+        let id = words.named("id");
+        let reason = words.next("why")?;
         words.done()?;
         let key = RowKey { consumer, model, backend: "default/openai".to_owned(), hour: self.now.hour() };
         self.adjust(id, reason, Vec::new(), vec![(key, change)])

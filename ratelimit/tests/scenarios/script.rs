@@ -82,9 +82,11 @@ fn outcome(commands: &[(usize, String)], world: &mut World) -> Result<Vec<String
 
 /// The differing lines, without the common prefix and suffix.
 pub(crate) fn difference(name: &str, kept: &str, got: &str) -> String {
-    let (kept, got): (Vec<&str>, Vec<&str>) = (kept.lines().collect(), got.lines().collect());
+    let kept: Vec<&str> = kept.lines().collect();
+    let got: Vec<&str> = got.lines().collect();
     let same = kept.iter().zip(&got).take_while(|(one, other)| one == other).count();
-    let (kept, got) = (&kept[same..], &got[same..]);
+    let kept = &kept[same..];
+    let got = &got[same..];
     let end = kept.iter().rev().zip(got.iter().rev()).take_while(|(one, other)| one == other).count();
     let marked = |mark: char, lines: &[&str]| -> Vec<String> {
         lines[..lines.len() - end].iter().map(|line| format!("  {mark} {line}")).collect()

@@ -33,7 +33,8 @@ impl World {
             }
             "time" => {
                 words.done()?;
-                let (now, told) = (texts::moment(self.now), texts::moment(self.ledger.now()));
+                let now = texts::moment(self.now);
+                let told = texts::moment(self.ledger.now());
                 self.say(format!("it is {now}; the ledger's last command was at {told}"));
                 Ok(())
             }

@@ -110,7 +110,8 @@ impl World {
             Err(refused) => {
                 let part = &request.parts[refused.part];
                 let then = texts::then(self.rule(part.bucket.budget).on_exhausted);
-                let (why, text) = (texts::refusal(refused.reason), part.text.clone());
+                let why = texts::refusal(refused.reason);
+                let text = part.text.clone();
                 if self.node(node)?.life()?.holds.contains_key(name) {
                     self.say(format!("{name} gets no more of {text}: {why}"));
                 } else {

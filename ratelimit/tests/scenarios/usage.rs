@@ -8,7 +8,8 @@ use crate::scenarios::words::Args;
 
 /// The maximum usage and cost that a reservation of these amounts represents.
 pub(crate) fn max_usage(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
-    let (mut usage, mut cost_nano_usd) = (Usage::default(), 0);
+    let mut usage = Usage::default();
+    let mut cost_nano_usd = 0;
     for (unit, amount) in amounts {
         match unit {
             Unit::Requests | Unit::Expression(_) => {}

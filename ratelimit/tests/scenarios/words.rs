@@ -13,7 +13,8 @@ pub(crate) struct Args {
 impl Args {
     /// Splits at blanks that are not within quotes.
     pub(crate) fn of(line: &str) -> Self {
-        let (mut placed, mut named) = (VecDeque::new(), BTreeMap::new());
+        let mut placed = VecDeque::new();
+        let mut named = BTreeMap::new();
         let mut is_quoted = false;
         let split = line.split(|letter: char| {
             is_quoted ^= letter == '"';
@@ -100,7 +101,8 @@ pub(crate) fn signed(what: &str, text: &str) -> Result<i64, String> {
 /// Milliseconds of `1d2h3m4s5ms`.
 pub(crate) fn duration(text: &str) -> Result<u64, String> {
     let wrong = || format!("expected a duration such as 1h30m, not {text:?}");
-    let (mut sum, mut rest) = (0_u64, text);
+    let mut sum = 0_u64;
+    let mut rest = text;
     while !rest.is_empty() {
         let digits = rest.find(|letter: char| !letter.is_ascii_digit()).ok_or_else(wrong)?;
         let unit_end =

@@ -30,11 +30,14 @@ pub(super) fn is_in(text: &str) -> bool {
 /// The position of the last byte of the first hint.
 fn find(bytes: &[u8]) -> Option<usize> {
     // A bit stands for a byte: the lower half for those of the previous block, the upper half for this block's.
-    let (mut digits, mut dashes, mut keys) = (0_u64, 0_u64, 0_u64);
+    let mut digits = 0_u64;
+    let mut dashes = 0_u64;
+    let mut keys = 0_u64;
     for (index, chunk) in bytes.chunks(BLOCK_BYTES).enumerate() {
         let block = u8x32::from_array(chunk.try_into().unwrap_or_else(|_| padded(chunk)));
         let is = |byte| block.simd_eq(u8x32::splat(byte));
-        let (digit, dash) = (within(block, b'0', b'9'), is(b'-'));
+        let digit = within(block, b'0', b'9');
+        let dash = is(b'-');
         let key =
             within(block | u8x32::splat(0x20), b'a', b'z') | digit | dash | is(b'_') | is(b'+') | is(b'/');
         for (bits, new) in [(&mut digits, digit), (&mut dashes, dash), (&mut keys, key)] {

@@ -102,7 +102,8 @@ fn leading_card(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let ends = text.match_indices(' ').map(|(at, _)| at).take(6).chain([text.len()]);
     let is_card = |end: &usize| {
         let text = &text[..*end];
-        let (groups, is_named) = (groups(text), candidate.follows(labels::CARD));
+        let groups = groups(text);
+        let is_named = candidate.follows(labels::CARD);
         let digits = groups.concat();
         let is_grouped =
             matches!(shape(&groups)[..], [_] | [4, 4, 4, 1..=4] | [4, 4, 4, 4, 1..=3] | [4, 6, 4 | 5]);
@@ -141,7 +142,8 @@ pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
 fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
-    let (groups, is_named) = (groups(text), candidate.follows(labels::SSN));
+    let groups = groups(text);
+    let is_named = candidate.follows(labels::SSN);
     let has_shape = match shape(&groups)[..] {
         [3, 2, 4] => is_named || text.matches(['-', '\u{2011}']).count() == 2,
         [9] => is_named,
@@ -165,7 +167,8 @@ fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('(') && !candidate.text.contains(')'));
     let text = candidate.text[start..].split(['x', 'e']).next()?;
     let groups = groups(text);
-    let (shape, count) = (shape(&groups), groups.concat().len());
+    let shape = shape(&groups);
+    let count = groups.concat().len();
     let is_date = matches!(shape[..], [4, 1 | 2, 1 | 2, ..] | [1 | 2, 1 | 2, 4, ..])
         && text.matches(['-', '.']).count() >= 2;
     let is_other = text.parse::<Ipv4Addr>().is_ok()

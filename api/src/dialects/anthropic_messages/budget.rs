@@ -49,7 +49,8 @@ pub(in crate::dialects) struct OutputLimits<'a> {
 
 impl<'a> OutputLimits<'a> {
     pub(in crate::dialects) const fn of(request: &Request, target: &EncodeTarget<'a>) -> Self {
-        let (cap, model_max) = (target.output_cap, target.model_max_output);
+        let cap = target.output_cap;
+        let model_max = target.model_max_output;
         Self { model: target.model, max_output: request.max_output, cap, model_max }
     }
 }

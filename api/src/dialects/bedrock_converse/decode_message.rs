@@ -69,7 +69,8 @@ fn content(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     }
     if let Some(mut call) = block.object("toolUse")? {
         let input = call.raw("input").ok_or_else(|| call.refuse("input", "it is missing."))?;
-        let (id, name) = (call.required("toolUseId")?, call.required("name")?);
+        let id = call.required("toolUseId")?;
+        let name = call.required("name")?;
         call.finish()?;
         return Ok(Content::ToolCall { id, name, arguments: input.json.to_owned() });
     }

@@ -145,7 +145,8 @@ fn json_schema(mut fields: Fields<'_>) -> Result<JsonSchema, Untranslatable> {
     let raw = RawValue::from_string(text).map_err(|_| fields.refuse("schema", "it is not JSON."))?;
     let schema = Json(raw);
     let strict = Some(schema::is_closed(&schema));
-    let (name, description) = (fields.optional("name")?, fields.optional("description")?);
+    let name = fields.optional("name")?;
+    let description = fields.optional("description")?;
     fields.finish()?;
     Ok(JsonSchema { name, description, schema, strict })
 }

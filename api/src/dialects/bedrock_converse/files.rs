@@ -46,7 +46,8 @@ impl DocumentNames {
     /// Returns a valid, unique name based on `title`.
     pub(super) fn unique_name(&mut self, title: Option<&str>) -> String {
         let base = sanitize(title.unwrap_or_default());
-        let (mut name, mut number) = (base.clone(), self.0.get(&base).copied().unwrap_or(1));
+        let mut name = base.clone();
+        let mut number = self.0.get(&base).copied().unwrap_or(1);
         while self.0.contains_key(&name) {
             number += 1;
             name = format!("{base} ({number})");

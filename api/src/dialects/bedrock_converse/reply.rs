@@ -59,7 +59,8 @@ fn decode_block(read: BlockRead<'_>) -> Option<Block> {
     }
     if let Some(ToolUseRead { tool_use_id, name, input }) = tool_use {
         let arguments = input.map_or("{}", RawValue::get).to_owned();
-        let (id, name) = (tool_use_id.0.into_owned(), name.0.into_owned());
+        let id = tool_use_id.0.into_owned();
+        let name = name.0.into_owned();
         return Some(Block::ToolCall { id, name, arguments });
     }
     non_empty(text).map(Block::Text)
@@ -67,7 +68,8 @@ fn decode_block(read: BlockRead<'_>) -> Option<Block> {
 
 fn thinking(read: ReasoningRead<'_>) -> Option<Block> {
     if let Some(reasoning) = read.reasoning_text {
-        let (text, signature) = (reasoning.text.0.into_owned(), non_empty(reasoning.signature));
+        let text = reasoning.text.0.into_owned();
+        let signature = non_empty(reasoning.signature);
         return Some(Block::Thinking { text, signature });
     }
     non_empty(read.redacted_content).map(|data| Block::RedactedThinking { data })

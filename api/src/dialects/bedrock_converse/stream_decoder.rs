@@ -67,7 +67,8 @@ impl EventDecoder for Decoder {
 impl Decoder {
     fn start(&mut self, out: &mut Vec<Event>) {
         if !std::mem::replace(&mut self.started, true) {
-            let (id, model) = (String::new(), String::new());
+            let id = String::new();
+            let model = String::new();
             out.push(Event::Started { id, model, created_s: 0, usage: None });
         }
     }

@@ -92,7 +92,8 @@ impl Decoder {
     fn start(&mut self, id: Text<'_>, out: &mut Vec<Event>) {
         if !std::mem::replace(&mut self.started, true) {
             self.ids = CallIds::of(&id, 0);
-            let (id, model) = (id.0.into_owned(), String::new());
+            let id = id.0.into_owned();
+            let model = String::new();
             out.push(Event::Started { id, model, created_s: 0, usage: None });
         }
     }

@@ -25,7 +25,9 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
     fields.ignore(&["model"]);
     fields.drop_hints(&["user"]);
     let labels = labels(&mut fields)?;
-    let (mut texts, mut groups, mut messages) = (Vec::new(), Vec::new(), Vec::new());
+    let mut texts = Vec::new();
+    let mut groups = Vec::new();
+    let mut messages = Vec::new();
     match fields.peek("input") {
         Some(input) if has_items(input) => {
             for item in fields.one_or_more("input")? {

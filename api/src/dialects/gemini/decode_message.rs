@@ -192,7 +192,8 @@ fn function_result(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslat
     let Some(raw) = fields.raw("response") else { return Ok((String::new(), false)) };
     let json = raw.json;
     let mut response = fields.nested("response", raw)?;
-    let (output, error) = (response.raw("output"), response.raw("error"));
+    let output = response.raw("output");
+    let error = response.raw("error");
     let is_sole_field = response.is_empty();
     Ok(match (output, error) {
         (Some(output), None) if is_sole_field => (text_of(output.json), false),

@@ -19,7 +19,8 @@ const CONFIG_HINTS: &[&str] = &["mediaResolution", "audioTimestamp", "enableEnha
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = either_case(Fields::of_body(body)?);
     let config = object(&mut fields, "generationConfig")?;
-    let (turns, mut tools) = (turns(&mut fields)?, tools(&mut fields)?);
+    let turns = turns(&mut fields)?;
+    let mut tools = tools(&mut fields)?;
     let choice = object(&mut fields, "toolConfig")?.map_or(Ok((None, Vec::new())), tool_choice)?;
     let (tool_choice, allowed) = choice;
     if !allowed.is_empty() {

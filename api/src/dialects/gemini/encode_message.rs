@@ -186,7 +186,8 @@ fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, U
 fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
     let mut encoded: Vec<PartWritten<'_>> = Vec::new();
     let mut pending_signature: Option<&str> = None;
-    let (mut is_visible, mut awaits_call) = (false, false);
+    let mut is_visible = false;
+    let mut awaits_call = false;
     for (index, part) in parts.iter().enumerate() {
         if let Content::Thinking { text, signature } = &part.content {
             awaits_call = call_follows(&parts[index + 1..]);

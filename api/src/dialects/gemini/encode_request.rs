@@ -136,9 +136,11 @@ fn tool_config(choice: &ToolChoice) -> ToolConfig<'_> {
 }
 
 fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> GenerationConfig<'a> {
-    let (sampling, accepts_penalties) = (&request.sampling, models::accepts_penalties(target.model));
+    let sampling = &request.sampling;
+    let accepts_penalties = models::accepts_penalties(target.model);
     let max_output_tokens = max_output(request.max_output, target.output_cap);
-    let (logprobs, image_output) = (request.logprobs.as_ref(), request.image_output.as_ref());
+    let logprobs = request.logprobs.as_ref();
+    let image_output = request.image_output.as_ref();
     let aspect_ratio = image_output.and_then(|output| output.aspect_ratio);
     let (constrained_type, response_schema) =
         request.constraint.as_ref().map(|constraint| text_schema(&constraint.rule)).unzip();

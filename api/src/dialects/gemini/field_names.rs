@@ -31,7 +31,9 @@ fn matches_camel_case(name: &str, camel: &str) -> bool {
     if name.len() > camel.len() + MAX_UNDERSCORES {
         return false;
     }
-    let (mut expected, mut is_first_word, mut begins_word) = (camel.bytes(), true, false);
+    let mut expected = camel.bytes();
+    let mut is_first_word = true;
+    let mut begins_word = false;
     for byte in name.bytes() {
         if byte == b'_' {
             begins_word = !is_first_word;
@@ -41,7 +43,8 @@ fn matches_camel_case(name: &str, camel: &str) -> bool {
         if expected.next() != Some(byte) {
             return false;
         }
-        (is_first_word, begins_word) = (false, false);
+        is_first_word = false;
+        begins_word = false;
     }
     expected.next().is_none()
 }

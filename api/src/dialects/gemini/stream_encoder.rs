@@ -44,7 +44,8 @@ impl EventEncoder for Encoder {
                 self.part(PartWritten::signature(signature_envelope::wrap_redacted(data)), out);
             }
             Event::ToolCallStarted { index, id, name } => {
-                let (id, name) = (id.clone(), name.clone());
+                let id = id.clone();
+                let name = name.clone();
                 self.calls.push(PendingCall { index: *index, id, name, arguments: String::new() });
             }
             Event::ToolCallArguments { index, text } => {

@@ -36,7 +36,8 @@ impl UsageRead {
         } else {
             0
         };
-        let (output, reasoning) = (output + unlisted, reasoning + unlisted);
+        let output = output + unlisted;
+        let reasoning = reasoning + unlisted;
         Some(Usage {
             input,
             cached_input: count(self.cached_content_token_count),

@@ -34,7 +34,8 @@ pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     if !tools_exclude_reasoning(model) {
         return false;
     }
-    let (effort, has_tools) = (request.reasoning.effort_level(), !request.tools.is_empty());
+    let effort = request.reasoning.effort_level();
+    let has_tools = !request.tools.is_empty();
     let wants_max = effort == Some(Effort::Max) && has_max_effort(model);
     if !can_disable_reasoning(model) {
         return has_tools || wants_max;

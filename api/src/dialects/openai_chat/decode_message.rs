@@ -189,7 +189,8 @@ pub(in crate::dialects) fn is_http_url(url: &str) -> bool {
 
 fn audio(part: &mut Fields<'_>) -> Result<Audio, Untranslatable> {
     let mut input_audio = part.required_object("input_audio")?;
-    let (data, format): (_, String) = (input_audio.required("data")?, input_audio.required("format")?);
+    let data = input_audio.required("data")?;
+    let format: String = input_audio.required("format")?;
     let media_type =
         AUDIO_FORMATS.iter().find(|(known, _)| *known == format).map(|(_, media_type)| *media_type);
     let media_type = media_type.ok_or_else(|| input_audio.refuse("format", "it must be wav or mp3."))?;

@@ -67,7 +67,8 @@ pub(in crate::dialects) fn never_reasons(model: &str) -> bool {
 
 /// The efforts that an OpenAI model supports, lowest first. `None` if the name is unknown.
 fn efforts(model: &str) -> Option<&'static [Effort]> {
-    let (model, generation) = (base_name(model), generation(model));
+    let generation = generation(model);
+    let model = base_name(model);
     if !is_openai_model(model) && generation < (7, 0) {
         return None;
     }

@@ -79,7 +79,8 @@ impl SignatureReplay {
 
     /// The `extra_content` of each tool call of an assistant turn. A signature belongs to the call that follows it.
     pub(super) fn extra_contents(self, turn: &[Part], has_details: bool) -> Vec<Option<Value>> {
-        let (mut signatures, mut pending) = (Vec::new(), None);
+        let mut signatures = Vec::new();
+        let mut pending = None;
         for part in turn.iter().filter(|_| self.google) {
             if matches!(part.content, Content::ToolCall { .. }) {
                 signatures.push(pending.take());

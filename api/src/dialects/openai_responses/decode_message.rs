@@ -180,7 +180,8 @@ fn search_result(item: &mut Fields<'_>, tools: &mut ToolSet) -> Result<Part, Unt
 /// Decodes a reasoning item: its summary, or else its full thinking, and the vendor's signature.
 fn reasoning(item: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     let id: String = item.optional("id")?.unwrap_or_default();
-    let (summary, full_text) = (texts(item, "summary")?, texts(item, "content")?);
+    let summary = texts(item, "summary")?;
+    let full_text = texts(item, "content")?;
     let text = if summary.is_empty() { full_text } else { summary };
     let encrypted: Option<String> = item.optional("encrypted_content")?;
     let content = match encrypted.map(|encrypted| signature::decode(&id, &encrypted)) {

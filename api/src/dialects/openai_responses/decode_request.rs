@@ -39,7 +39,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     tools.add(fields.objects("tools")?)?;
     let mut extensions = extensions::take(&mut fields)?;
     extensions.append(&mut tools.server_tools);
-    let (reasoning, format) = (reasoning(&mut fields)?, format(&mut fields)?);
+    let reasoning = reasoning(&mut fields)?;
+    let format = format(&mut fields)?;
     let logprobs = decode_logprobs(&mut fields)?;
     let mut request = Request {
         model: fields.required("model")?,

@@ -100,7 +100,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     }
     let effort = openai_chat::closest_effort(target.model, request.reasoning.effort_level());
     let accepts_sampling = !openai_chat::is_reasoning(target.model, effort);
-    let (has_tools, logprobs) = (!request.tools.is_empty(), request.logprobs.as_ref());
+    let has_tools = !request.tools.is_empty();
+    let logprobs = request.logprobs.as_ref();
     // Non-reasoning models return "Encrypted content is not supported with this model".
     let encrypted = (!openai_chat::never_reasons(target.model)).then_some(ENCRYPTED_REASONING);
     let body = Body {

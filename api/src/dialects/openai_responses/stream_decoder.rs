@@ -94,7 +94,8 @@ impl Decoder {
         self.started = true;
         let created_s = response.created_at.0.unwrap_or(0);
         self.ids = CallIds::of(&response.id, created_s);
-        let (id, model) = (response.id.0.clone().into_owned(), response.model.0.clone().into_owned());
+        let id = response.id.0.clone().into_owned();
+        let model = response.model.0.clone().into_owned();
         out.push(Event::Started { id, model, created_s, usage: None });
     }
 
@@ -110,7 +111,8 @@ impl Decoder {
         if let Some(item) = item.filter(|item| &*item.r#type == "function_call")
             && !self.calls.contains(&output_index)
         {
-            let (index, id) = (self.calls.len(), self.ids.next(non_empty(item.call_id)));
+            let index = self.calls.len();
+            let id = self.ids.next(non_empty(item.call_id));
             self.calls.push(output_index);
             out.push(Event::ToolCallStarted { index, id, name: non_empty(item.name).unwrap_or_default() });
         }

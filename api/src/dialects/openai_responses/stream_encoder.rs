@@ -96,7 +96,8 @@ impl EventEncoder for Encoder {
                 self.finish(position, "completed", out);
             }
             Event::ToolCallStarted { id, name, index: _ } => {
-                let (id, name) = (id.clone(), name.clone());
+                let id = id.clone();
+                let name = name.clone();
                 let position = self.begin(Block::ToolCall { id, name, arguments: String::new() }, out);
                 self.calls.push(position);
             }

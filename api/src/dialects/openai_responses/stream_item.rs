@@ -105,7 +105,8 @@ impl Item {
         sink: &mut EventSink<'_>,
     ) -> Self {
         let id = item_id(&block, (response_id, sink.echo), output_index);
-        let (chosen, arguments_depth) = (Vec::new(), JsonDepth::default());
+        let chosen = Vec::new();
+        let arguments_depth = JsonDepth::default();
         let item = Self { id, output_index, block, logprobs: chosen, arguments_depth, status: "in_progress" };
         item.write_item_event("response.output_item.added", sink);
         item

@@ -121,8 +121,8 @@ impl ToolSet {
         if let Some(mut format) = tool.object("format")? {
             let kind: String = format.required("type")?;
             if kind == "grammar" {
-                let (syntax, grammar): (String, String) =
-                    (format.required("syntax")?, format.required("definition")?);
+                let syntax: String = format.required("syntax")?;
+                let grammar: String = format.required("definition")?;
                 let before = description.map(|text| text + "\n\n").unwrap_or_default();
                 description = Some(format!("{before}Its input matches this {syntax} grammar:\n{grammar}"));
             }

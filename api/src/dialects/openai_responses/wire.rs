@@ -320,7 +320,8 @@ impl<'a> ItemWritten<'a> {
                 let Some(client_tool) = echo.tools.get(name) else {
                     return Self::FunctionCall { id, status, call_id, namespace: None, name, arguments };
                 };
-                let (namespace, name) = (client_tool.namespace.as_deref(), client_tool.name.as_str());
+                let namespace = client_tool.namespace.as_deref();
+                let name = client_tool.name.as_str();
                 match client_tool.kind {
                     ToolKind::Function => {
                         Self::FunctionCall { id, status, call_id, namespace, name, arguments }

@@ -7,7 +7,8 @@ use super::*;
 use crate::framing::bedrock_events::BedrockEvents;
 
 fn adapt(path: &str, body: &Value) -> Result<(Endpoint, Value, HeaderMap), String> {
-    let (adapter, mut headers) = (Adapter::of_path(path).ok_or("no such path")?, HeaderMap::new());
+    let adapter = Adapter::of_path(path).ok_or("no such path")?;
+    let mut headers = HeaderMap::new();
     let body = adapter
         .request(&mut headers, body.to_string().into(), &mut Dropped::default())
         .map_err(|error| error.message)?;

@@ -141,8 +141,8 @@ struct Item<'a> {
 
 impl Reply<'_> {
     pub(super) fn to_titan(&self) -> Option<String> {
-        let (vector, tokens) =
-            (self.data.first()?.embedding, self.usage["prompt_tokens"].as_u64().unwrap_or(0));
+        let vector = self.data.first()?.embedding;
+        let tokens = self.usage["prompt_tokens"].as_u64().unwrap_or(0);
         Some(format!(
             r#"{{"embedding":{vector},"embeddingsByType":{{"float":{vector}}},"inputTextTokenCount":{tokens}}}"#
         ))

@@ -172,7 +172,8 @@ impl Adapter {
         let translated = prepare::translate((Wire::Converse, Wire::of(self.endpoint)), body, &peek, &target);
         let (translated, echo) = translated.expect("all three formats have a codec")?;
         *dropped = echo.dropped;
-        let (mut translated, original) = (Draft::read(translated), Draft::read(body.clone()));
+        let mut translated = Draft::read(translated);
+        let original = Draft::read(body.clone());
         if let Some(additional) =
             original.value("additionalModelRequestFields").filter(|_| self.endpoint == Endpoint::Messages)
         {

@@ -79,7 +79,8 @@ impl ResponseAdapter {
             None => body,
         };
         let Some(events) = &mut self.events else { return self.whole(body) };
-        let (mut frames, mut at) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut at = 0;
         while let Some(event) = events.next(&body, &mut at)? {
             frames.extend(to_frame(self.client, &event));
         }

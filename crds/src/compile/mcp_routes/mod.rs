@@ -77,7 +77,8 @@ fn read<'a>(
     route: &AttachedRoute<'a, McpRouteSpec>,
     problems: &mut Vec<Problem>,
 ) -> Option<RouteSettings<'a>> {
-    let (loaded, spec) = (route.loaded, route.spec);
+    let loaded = route.loaded;
+    let spec = route.spec;
     if spec.backend_traffic_policy.is_some() {
         problems.push(loaded.not_honoured("spec.backendTrafficPolicy", "a Budget instead"));
     }
@@ -117,8 +118,8 @@ fn add_entries(
     (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
     problems: &mut Vec<Problem>,
 ) {
-    let (loaded, RouteSettings { path, conditions, selector, authorization, oauth, access: _ }) =
-        (route.loaded, settings);
+    let loaded = route.loaded;
+    let RouteSettings { path, conditions, selector, authorization, oauth, access: _ } = settings;
     let tags = super::tags::read(loaded, problems);
     let mut rule = |candidates: Vec<Candidate>, name: Option<String>, access: Option<Arc<Access>>| {
         let rule = Arc::new(Rule {
@@ -143,7 +144,9 @@ fn add_entries(
         table.add_rule(&rule);
         rule
     };
-    let (mut servers, mut rules, mut all) = (Vec::new(), Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut rules = Vec::new();
+    let mut all = Vec::new();
     for ServerEntry { candidate, server } in servers::compile(context, loaded, route.spec, http, problems) {
         rules.push(rule(vec![candidate.clone()], Some(server.name.clone()), access.clone()));
         all.push(candidate);

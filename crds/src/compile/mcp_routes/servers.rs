@@ -77,7 +77,8 @@ fn read_server(
     } = reference;
     let own_ns = loaded.name.namespace.as_str();
     let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
-    let (group, kind) = (group.as_deref().unwrap_or_default(), kind.as_deref().unwrap_or("Service"));
+    let group = group.as_deref().unwrap_or_default();
+    let kind = kind.as_deref().unwrap_or("Service");
     let upstream = grants::check(context.index, (AI_GROUP, "MCPRoute", own_ns), (group, kind), &target)
         .and_then(|()| context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded)))
         .map_err(|expected| (".name".to_owned(), excerpt(name), expected))?;

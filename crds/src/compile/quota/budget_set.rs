@@ -121,7 +121,8 @@ impl BudgetSet {
         loaded: &Arc<Loaded>,
         context: &BudgetContext<'_>,
     ) -> Option<Arc<CompiledBudget>> {
-        let (position, mut problems) = (Position(Arc::clone(loaded)), Vec::new());
+        let position = Position(Arc::clone(loaded));
+        let mut problems = Vec::new();
         let budget = budgets::compile(context, loaded, &mut problems)
             .build(&Tier::Budget(position.clone()))
             .into_iter()

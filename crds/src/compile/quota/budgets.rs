@@ -232,7 +232,8 @@ fn read_dimensions(
         let idle_ms = u64::try_from(timeout.to_duration().as_millis())
             .ok()
             .filter(|ms| (1_000..=31 * DAY_MS).contains(ms));
-        let (field, expected) = ("sessions.idleTimeout".into(), "from 1s to 744h".to_owned());
+        let field = "sessions.idleTimeout".into();
+        let expected = "from 1s to 744h".to_owned();
         *session = Dimension::Session {
             idle_ms: idle_ms.ok_or_else(|| BudgetError { field, value: timeout.to_string(), expected })?,
         };
@@ -245,7 +246,8 @@ fn limit_to_tenant(context: &BudgetContext<'_>, loaded: &Loaded, budget: Compile
     if !context.index.is_tenant(loaded) {
         return budget;
     }
-    let (namespace, mut known) = (&loaded.name.namespace, context.tenant_rules.borrow_mut());
+    let namespace = &loaded.name.namespace;
+    let mut known = context.tenant_rules.borrow_mut();
     let rules = known.entry(namespace.clone()).or_insert_with(|| context.base.tenant_rules(namespace));
     CompiledBudget {
         rules: Some(Arc::clone(rules)),
@@ -258,7 +260,8 @@ fn read_reserved(
     spec: &BTreeMap<String, AmountText>,
     budget: &Budget,
 ) -> Result<RegionReserves, BudgetError> {
-    let (mut reserved, mut remaining) = (RegionReserves::new(), budget.limit);
+    let mut reserved = RegionReserves::new();
+    let mut remaining = budget.limit;
     for (region, text) in spec {
         let invalid = |expected: &str| BudgetError {
             field: "reserved".into(),
@@ -415,7 +418,8 @@ fn distinct_problems(
     expected: impl Iterator<Item = String>,
     problem: impl FnOnce() -> Problem,
 ) -> Vec<Problem> {
-    let (problem, mut seen) = (LazyCell::new(problem), HashSet::new());
+    let problem = LazyCell::new(problem);
+    let mut seen = HashSet::new();
     expected
         .filter(|text| seen.insert(text.clone()))
         .map(|expected| Problem { expected, ..problem.clone() })

@@ -174,7 +174,8 @@ fn backends(
     covers: &CapacityMatch,
     problems: &mut Vec<Problem>,
 ) -> Vec<Arc<Backend>> {
-    let (CapacityMatch { backends, models }, namespace) = (covers, &loaded.name.namespace);
+    let CapacityMatch { backends, models } = covers;
+    let namespace = &loaded.name.namespace;
     let is_own = |backend: &Backend| !context.index.is_tenant(loaded) || backend.name.namespace == *namespace;
     let mut found = Vec::new();
     for (i, pattern) in backends.iter().enumerate() {
@@ -237,11 +238,13 @@ fn read_classes(
     loaded: &Loaded,
     specs: &[CapacityClass],
 ) -> Result<Vec<Class>, FieldError> {
-    let (mut classes, mut total_percent) = (Vec::new(), 0);
+    let mut classes = Vec::new();
+    let mut total_percent = 0;
     for (i, CapacityClass { name, covers: _, priority, objective, weight, min_share_percent }) in
         specs.iter().enumerate()
     {
-        let (path, percent) = (format!("classes[{i}]"), min_share_percent.unwrap_or(0));
+        let path = format!("classes[{i}]");
+        let percent = min_share_percent.unwrap_or(0);
         total_percent += u32::from(percent);
         if total_percent > 100 {
             let expected = "minimum shares whose sum is at most 100";

@@ -18,7 +18,8 @@ impl ConsumerCheck {
         (loaded, field): (&Loaded, &str),
         selector: &BudgetSelector,
     ) -> Vec<Self> {
-        let (has_sign_in, mut checks) = (index.sign_ins.iter().next().is_some(), Vec::new());
+        let has_sign_in = index.sign_ins.iter().next().is_some();
+        let mut checks = Vec::new();
         for Matcher { dimension, patterns } in &selector.matchers {
             let is_claim = has_sign_in
                 && matches!(dimension, Dimension::Organization | Dimension::Team | Dimension::User);

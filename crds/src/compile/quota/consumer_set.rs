@@ -131,12 +131,13 @@ impl ConsumerSet {
         base: &Base,
         budgets: &mut BudgetTable,
     ) -> BTreeSet<Value> {
-        let (mut staged, mut toggled) = (Vec::new(), BTreeSet::new());
+        let mut staged = Vec::new();
+        let mut toggled = BTreeSet::new();
         let mut seen: HashSet<Arc<str>> = changes.keys().cloned().collect();
         let mut queue: Vec<_> = changes.into_iter().rev().collect();
         while let Some((name, loaded)) = queue.pop() {
-            let (old, new) =
-                (self.by_name.get(&name).cloned(), loaded.map(|loaded| Staged::new(&name, loaded, index)));
+            let old = self.by_name.get(&name).cloned();
+            let new = loaded.map(|loaded| Staged::new(&name, loaded, index));
             let credentials = old
                 .iter()
                 .flat_map(|old| &old.credentials)
@@ -201,7 +202,8 @@ impl ConsumerSet {
 
     fn register(&mut self, staged: Staged, base: &Base, toggled: &mut BTreeSet<Value>) -> Arc<Compiled> {
         let Staged { name, loaded, prepared, credentials, mut problems } = staged;
-        let (position, mut budgets) = (Position(Arc::clone(&loaded)), Box::default());
+        let position = Position(Arc::clone(&loaded));
+        let mut budgets = Box::default();
         if let Some((prepared, entry)) = prepared.zip(entry(&loaded)) {
             toggle(toggled, (Dimension::Consumer, (*name).into()));
             for value in attributes(&prepared.consumer) {

@@ -20,7 +20,8 @@ pub(super) fn compile(
     checks: &mut Vec<ConsumerCheck>,
     problems: &mut Vec<Problem>,
 ) -> Arc<[Arc<ContentLog>]> {
-    let (index, mut all) = (context.index, Vec::new());
+    let index = context.index;
+    let mut all = Vec::new();
     for Entry { loaded, spec } in index.content_logs.iter() {
         if index.is_tenant(loaded) {
             let expected =

@@ -122,8 +122,8 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
 fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
     let uri = url.parse::<Uri>().ok().filter(|_| is_base_url(url))?;
     let is_https = uri.scheme_str() == Some("https");
-    let (host, port) =
-        (uri.host()?.trim_matches(['[', ']']), uri.port_u16().unwrap_or(if is_https { 443 } else { 80 }));
+    let host = uri.host()?.trim_matches(['[', ']']);
+    let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
     let tls = is_https.then(|| UpstreamTls {
         server_name: None,
         roots: Roots::System,

@@ -19,7 +19,8 @@ pub(super) fn compile(
     checks: &mut Vec<ConsumerCheck>,
     problems: &mut Vec<Problem>,
 ) -> Arc<[Arc<Guardrail>]> {
-    let (index, mut all) = (context.index, Vec::new());
+    let index = context.index;
+    let mut all = Vec::new();
     for entry @ Entry { loaded, spec } in index.guardrails.iter() {
         let empty =
             without_rules(loaded, coverage::compile(context, (loaded, &spec.covers), checks, problems));

@@ -83,7 +83,8 @@ pub(super) fn compile_policies(
     problems: &mut Vec<Problem>,
 ) -> Policies {
     let context = Context { index, rules: routing.routes.rules(), backends: &routing.backends };
-    let (mut budgets, mut checks) = (BudgetBuilder::default(), Vec::new());
+    let mut budgets = BudgetBuilder::default();
+    let mut checks = Vec::new();
     traffic::compile(&context, &mut budgets, problems);
     quota_policies::compile(&context, &mut budgets, problems);
     let capacities = capacities::compile(&context, (&mut budgets, &mut checks), problems);

@@ -100,7 +100,8 @@ pub(super) fn read(
         .or(providers)
         .or(vendor.map(PriceScope::Vendor))
         .unwrap_or(PriceScope::Any);
-    let (mut price, discount) = (price(entry, layer)?, discount(entry)?);
+    let mut price = price(entry, layer)?;
+    let discount = discount(entry)?;
     // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
     // Parts that are unused are omitted, so that older versions stay the same.
     price.version = version(&|| {
@@ -119,7 +120,9 @@ pub(super) fn read(
     if change.is_some() && layer != PriceLayer::Override {
         return Err(invalid("", "discountPercent and inherit only in a list with the layer Override"));
     }
-    let (price, change, facts) = (price.map(Arc::new), change.map(Arc::new), facts(entry, layer));
+    let price = price.map(Arc::new);
+    let change = change.map(Arc::new);
+    let facts = facts(entry, layer);
     let row = |model: &Pattern| PriceRow {
         model: if layer == PriceLayer::Catalog { model.to_ascii_lowercase() } else { model.to_string() },
         scope: scope.clone(),
@@ -188,7 +191,8 @@ fn effect(
     price: Price,
     discount: Option<Factor>,
 ) -> Result<(Option<Price>, Option<PriceChange>), FieldError> {
-    let (tokens, calls) = (entry.per_million_tokens.as_ref(), entry.per_thousand_calls.as_ref());
+    let tokens = entry.per_million_tokens.as_ref();
+    let calls = entry.per_thousand_calls.as_ref();
     let has_price = tokens.is_some() || entry.per_request.is_some() || entry.per_audio_minute.is_some();
     let has_tiers = !entry.tiers.is_empty() || !entry.service_tiers.is_empty() || !entry.off_peak.is_empty();
     let Prices { rates, request, searches, .. } = price.prices;
@@ -224,7 +228,8 @@ fn discount(entry: &PriceEntry) -> Result<Option<Factor>, FieldError> {
 
 fn off_peak_period((i, period): (usize, &OffPeakPeriod)) -> Result<OffPeak, FieldError> {
     let OffPeakPeriod { weekdays, from_hour, until_hour, factor: text } = period;
-    let (hours, factor) = (*from_hour..*until_hour, nano_usd(&format!(".offPeak[{i}].factor"), text)?);
+    let hours = *from_hour..*until_hour;
+    let factor = nano_usd(&format!(".offPeak[{i}].factor"), text)?;
     if hours.is_empty() {
         let expected = "an hour after fromHour (use two periods across midnight)".to_owned();
         return Err((format!(".offPeak[{i}].untilHour"), until_hour.to_string(), expected));

@@ -63,7 +63,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             let own_namespace = loaded.name.namespace.as_str();
             let backend =
                 ResourceName::new(target.namespace.as_deref().unwrap_or(own_namespace), &*target.name);
-            let (index, kind) = (context.index, (&*target.group, &*target.kind));
+            let index = context.index;
+            let kind = (&*target.group, &*target.kind);
             let found = grants::check(index, (AI_GROUP, "QuotaPolicy", own_namespace), kind, &backend)
                 .and_then(|()| {
                     index.service_backends.find(&backend).ok_or_else(|| index.missing(kind.1, &backend))

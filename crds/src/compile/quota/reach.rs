@@ -116,7 +116,8 @@ impl Base {
 
 impl Target {
     fn new(rule: &Rule, candidate: &Candidate) -> Self {
-        let (route, backend) = (String::from(&rule.route), String::from(&candidate.backend.name));
+        let route = String::from(&rule.route);
+        let backend = String::from(&candidate.backend.name);
         Self { rule: rule.index, rule_name: rule.name.clone(), route, backend }
     }
 

@@ -12,7 +12,8 @@ use crate::load::Loaded;
 /// Returns the stage of each resource. Each Consumer has its own stage. A Budget has the first stage by which all that
 /// it matches exists, and everything else has stage 0.
 pub fn stages(resources: &[&Loaded]) -> Vec<usize> {
-    let (index, mut first) = (Index::default(), BTreeMap::new());
+    let index = Index::default();
+    let mut first = BTreeMap::new();
     for (stage, loaded) in (1..).zip(resources) {
         let Some(entry) = entry(loaded) else { continue };
         let consumer = consumers::prepare(&index, entry, &mut Vec::new()).consumer;

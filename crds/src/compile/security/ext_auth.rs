@@ -127,7 +127,8 @@ fn backend(
     loaded: &Loaded,
     (reference, name): (&HttpBackendRef, String),
 ) -> Result<Backend, String> {
-    let (namespace, kind) = (loaded.name.namespace.as_str(), (&*reference.group, &*reference.kind));
+    let namespace = loaded.name.namespace.as_str();
+    let kind = (&*reference.group, &*reference.kind);
     let target = ResourceName::new(reference.namespace.as_deref().unwrap_or(namespace), &*reference.name);
     grants::check(index, (loaded.group(), loaded.kind, namespace), kind, &target)?;
     let upstream = match kind {

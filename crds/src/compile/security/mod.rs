@@ -238,8 +238,8 @@ fn access(
     };
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
     let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
-    let (jwt, api_keys) =
-        (jwt.map_or(Some(None), |jwt| jwt.map(Some))?, api_keys.map_or(Some(None), |keys| keys.map(Some))?);
+    let jwt = jwt.map_or(Some(None), |jwt| jwt.map(Some))?;
+    let api_keys = api_keys.map_or(Some(None), |keys| keys.map(Some))?;
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
     (enforceable && has_settings).then(|| {
         Arc::new(Access {

@@ -39,8 +39,8 @@ pub(super) fn table(
     gateways: &[CompiledGateway],
     issuers: &[Arc<Issuer>],
 ) -> TenantTable {
-    let (mut table, mut policies) =
-        (TenantTable { with_consumers, ..TenantTable::default() }, HashSet::new());
+    let mut table = TenantTable { with_consumers, ..TenantTable::default() };
+    let mut policies = HashSet::new();
     for loaded in index.all().filter(|loaded| index.is_tenant(loaded)) {
         policies
             .extend(["SecurityPolicy", "MCPRoute"].contains(&loaded.kind).then(|| loaded.name.to_string()));

@@ -44,7 +44,8 @@ pub(in crate::compile) fn remove_conflicts(
         let of_kind = all.filter(|loaded| (loaded.kind == "AIGatewayRoute") == is_model_route);
         of_kind.map(|loaded| (&loaded.name, loaded)).collect()
     };
-    let (model_routes, path_routes) = (routes(true), routes(false));
+    let model_routes = routes(true);
+    let path_routes = routes(false);
     let claims = models.iter().enumerate().map(|(position, entry)| Claim {
         position,
         route: model_routes[&entry.rule.route],
@@ -72,7 +73,8 @@ fn remove<T>(entries: &mut Vec<T>, positions: &HashSet<usize>) {
 fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<Problem>) -> HashSet<usize> {
     claims.sort_by_cached_key(|claim| index.precedence(claim.route));
     let (mut by_model, mut others): (HashMap<&str, Vec<&Claim<'_>>>, Vec<&Claim<'_>>) = Default::default();
-    let (mut accepted, mut conflicting): (Vec<&Claim<'_>>, _) = (Vec::new(), HashSet::new());
+    let mut accepted: Vec<&Claim<'_>> = Vec::new();
+    let mut conflicting = HashSet::new();
     for claim in &claims {
         let overlaps = |earlier: &&&Claim<'_>| claim.overlaps(earlier);
         let owner = match claim.subject {

@@ -85,7 +85,8 @@ fn a_newer_gateway_takes_no_clients_from_another_namespace() {
 
 #[test]
 fn a_more_specific_route_of_a_tenant_takes_no_model() {
-    let (exact, any) = ("value: m", "type: RegularExpression, value: '.*'");
+    let exact = "value: m";
+    let any = "type: RegularExpression, value: '.*'";
     #[rustfmt::skip]
     let rows = [
         // older route         newer route    its other fields        serves m
@@ -121,7 +122,8 @@ fn a_longer_path_of_a_tenant_takes_no_requests() {
     for (older, owner) in [("/docs", "default"), ("/doc", "apps")] {
         let text =
             gateway("default/front", "port: 80") + &route("default/r", older) + &route("apps/r", "/docs/a");
-        let (snapshot, headers) = (compile(&text, &["default"]).0, &HeaderMap::new());
+        let snapshot = compile(&text, &["default"]).0;
+        let headers = &HeaderMap::new();
         let request = HttpMatchInput {
             listener_id: 0,
             host: "a",

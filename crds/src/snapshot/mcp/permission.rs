@@ -244,7 +244,9 @@ mod tests {
     #[test]
     fn the_first_matching_rule_decides() {
         let claims = json!({"sub": "ann", "scope": "read write", "groups": ["dev"]});
-        let (method, path, headers) = ("POST", "/mcp", HeaderMap::new());
+        let method = "POST";
+        let path = "/mcp";
+        let headers = HeaderMap::new();
         let caller = McpCaller { claims: &claims, method, path, headers: &headers };
         let params = json!({"arguments": {"path": "/tmp"}});
         #[rustfmt::skip]

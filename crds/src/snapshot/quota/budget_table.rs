@@ -93,7 +93,8 @@ impl BudgetTable {
         read: impl FnOnce(&RequestAttributes<'_>) -> T,
     ) -> T {
         let address = AddressText::new(request.source);
-        let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
+        let label = |name: &str| request.label(name);
+        let header = |name: &str| request.header(name);
         read(&to_limiter_attributes(request, self.names(request, &address), (&label, &header)))
     }
 

@@ -146,7 +146,8 @@ impl CompiledBudget {
             MissingDimension::SharedBucket
             | MissingDimension::SkipWithoutSession
             | MissingDimension::RefuseWithoutSession => {
-                let (label, header) = (attributes.label, attributes.header);
+                let label = attributes.label;
+                let header = attributes.header;
                 let empty = Some("");
                 let attributes = RequestAttributes {
                     organization: attributes.organization.or(empty),

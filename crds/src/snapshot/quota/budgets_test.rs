@@ -135,7 +135,8 @@ fn covering(
         path: "/v1/chat/completions",
         source: Some("10.0.0.1".parse().unwrap()),
     };
-    let (mut buffer, mut found) = (String::new(), Vec::new());
+    let mut buffer = String::new();
+    let mut found = Vec::new();
     table.for_request(&request, &mut buffer, |budget, key| {
         found.push(format!("{}={}", budget.budget.name, key.unwrap_or("too long")));
     });
@@ -246,8 +247,10 @@ fn lookup_does_not_scan_ten_thousand_budgets() {
     let snapshot = routes();
     let mut budgets: Vec<CompiledBudget> = Vec::new();
     for number in 0..2_500 {
-        let (user, team) = (format!("user-{number}"), format!("team-{number}*"));
-        let (model, org) = (format!("model-{number}"), format!("org-{number}"));
+        let user = format!("user-{number}");
+        let team = format!("team-{number}*");
+        let model = format!("model-{number}");
+        let org = format!("org-{number}");
         budgets.push(compiled_budget("u", &[(Dimension::User, &[&user])], &[]));
         budgets.push(compiled_budget("t", &[(Dimension::Team, &[&team])], &[]));
         budgets.push(compiled_budget("m", &[(Dimension::Model, &[&model])], &[Dimension::User]));

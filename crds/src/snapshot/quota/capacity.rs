@@ -62,7 +62,8 @@ pub struct Claim<'a> {
 impl Quota {
     /// The request's place in each Capacity that covers it.
     pub fn claims(&self, request: &BudgetRequest<'_>) -> Vec<Claim<'_>> {
-        let (backend, model) = (&*request.candidate.backend, request.upstream_model());
+        let backend = &*request.candidate.backend;
+        let model = request.upstream_model();
         let covering = self.capacities.iter().filter(|capacity| capacity.covers(backend, &model));
         let claims = covering.map(|capacity| {
             self.budgets.with_attributes(request, |attributes| {
@@ -149,7 +150,8 @@ impl Capacity {
 
 impl fmt::Display for Capacity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (settings, backends) = (&*self.settings, self.backends.iter().map(ToString::to_string));
+        let settings = &*self.settings;
+        let backends = self.backends.iter().map(ToString::to_string);
         write!(f, "capacity {}: {}", self.name, backends.collect::<Vec<_>>().join(", "))?;
         self.models.iter().try_for_each(|model| write!(f, ", model {model}"))?;
         let limits = Meter::ALL.map(Meter::name).into_iter().zip(settings.per_minute);

@@ -343,7 +343,8 @@ mod tests {
 
     #[test]
     fn revoking_the_only_key_keeps_authentication_on() {
-        let (mut builder, alice) = (ConsumerTable::default(), consumer("alice"));
+        let mut builder = ConsumerTable::default();
+        let alice = consumer("alice");
         builder.add(&alice);
         builder.require_auth();
         let record = KeyRecord { consumer: alice, key: "one".into(), not_after_s: None, allowlist: None };

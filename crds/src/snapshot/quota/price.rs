@@ -64,7 +64,8 @@ impl Price {
 
     /// The factor for token prices in an hour since 1970-01-01, which was a Thursday.
     pub fn off_peak_factor(&self, hour: u32) -> Option<Factor> {
-        let (weekday, hour) = (u8::try_from((hour / 24 + 3) % 7 + 1).ok()?, u8::try_from(hour % 24).ok()?);
+        let weekday = u8::try_from((hour / 24 + 3) % 7 + 1).ok()?;
+        let hour = u8::try_from(hour % 24).ok()?;
         let contains = |period: &&OffPeak| {
             period.hours.contains(&hour) && (period.weekdays.is_empty() || period.weekdays.contains(&weekday))
         };

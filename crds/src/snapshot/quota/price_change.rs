@@ -72,7 +72,8 @@ impl Patch {
         let inherited = base.overrides.iter().filter(|(term, _)| !self.price.has_term(*term));
         let mut overrides: Vec<_> = overrides.iter().chain(inherited).cloned().collect();
         for tier in tier_prices(&mut overrides) {
-            (tier.request, tier.searches) = (prices.request, prices.searches);
+            tier.request = prices.request;
+            tier.searches = prices.searches;
         }
         Price {
             version: format!("{} with {version}", base.version),

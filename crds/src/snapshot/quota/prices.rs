@@ -185,7 +185,9 @@ impl PriceTable {
         day: Option<u32>,
     ) -> Option<FoundPrice<'m>> {
         let query = Query { backend, vendors: vendors::of(backend), model: "", day };
-        let (mut patches, mut discount, mut found) = (Vec::new(), None, None);
+        let mut patches = Vec::new();
+        let mut discount = None;
+        let mut found = None;
         let rows_of = |model| {
             self.overrides.matching(Query { model, ..query.own_vendor() }).map(move |row| (row, model))
         };
@@ -231,9 +233,11 @@ impl PriceTable {
 
     /// The matching catalog rows, most specific first, and whether each is built in. Names are not case-sensitive.
     fn in_catalog<'t>(&'t self, query: Query<'_>) -> impl Iterator<Item = (&'t PriceRow, bool)> + use<'t> {
-        let (lower_case, mut found) = (query.model.to_ascii_lowercase(), Vec::new());
+        let lower_case = query.model.to_ascii_lowercase();
+        let mut found = Vec::new();
         for model in vendors::names(query.vendors, &lower_case) {
-            let (query, start) = (Query { model, ..query }, found.len());
+            let query = Query { model, ..query };
+            let start = found.len();
             found.extend(self.imported.matching(query).map(|row| (row, false)));
             for vendor in query.vendors.iter().copied().map(Some).chain([None]) {
                 found.extend(

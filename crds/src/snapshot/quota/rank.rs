@@ -33,7 +33,8 @@ impl Position {
 
 impl Ord for Position {
     fn cmp(&self, other: &Self) -> Ordering {
-        let (one, two) = (self.0.source(), other.0.source());
+        let one = self.0.source();
+        let two = other.0.source();
         // Looking up the group is slower, and rarely needed.
         (&one.file, one.line).cmp(&(&two.file, two.line)).then_with(|| {
             if self.0.kind == other.0.kind {

@@ -195,7 +195,8 @@ impl Cluster {
                 self.apply(Level::Regional, Command::Tick);
             }
             Event::Apply(limit) => {
-                (self.limit, self.ceiling) = (limit, self.ceiling.max(limit));
+                self.limit = limit;
+                self.ceiling = self.ceiling.max(limit);
                 self.reconcile(vec![daily_budget(limit)]);
             }
             Event::Remove if bug == Some(ReleasedBug::EarlyDeletion) && self.is_retired_without_buckets() => {
@@ -335,7 +336,9 @@ impl Cluster {
         let outcome = self.apply(level, Command::OpenSession { node: NodeId(role as u64), incarnation: 1 });
         let Outcome::SessionOpened { session, .. } = outcome else { panic!("no session: {outcome:?}") };
         let node = &mut self.nodes[role as usize];
-        (node.level, node.session, node.sequence) = (level, session, 0);
+        node.level = level;
+        node.session = session;
+        node.sequence = 0;
     }
 
     /// Sends a batch that closes the node's lease, if it has one, followed by `request`.

@@ -92,7 +92,8 @@ impl Model for GroupModel {
     type Action = GroupAction;
 
     fn init_states(&self) -> Vec<GroupState> {
-        let (cluster, counts) = (Cluster::new(self.scope.start, self.bug), StepCounts::default());
+        let cluster = Cluster::new(self.scope.start, self.bug);
+        let counts = StepCounts::default();
         vec![State::new(GroupWorld { cluster, delayed: None, counts, stage: Stage::Running })]
     }
 
@@ -142,7 +143,8 @@ impl Model for GroupModel {
 
 impl GroupModel {
     fn running_actions(&self, world: &GroupWorld, actions: &mut Vec<GroupAction>) {
-        let (scope, counts) = (&self.scope, &world.counts);
+        let scope = &self.scope;
+        let counts = &world.counts;
         let requests = Role::ALL.into_iter().zip([scope.member, scope.direct]).filter_map(|(role, all)| {
             all.get(counts.requests[role as usize]).map(|need| GroupAction::Request(role, *need))
         });
@@ -195,7 +197,8 @@ impl GroupModel {
             }
             GroupAction::Heal => {
                 cluster.heal();
-                (*counts, *stage) = (StepCounts::default(), Stage::Healed);
+                *counts = StepCounts::default();
+                *stage = Stage::Healed;
             }
             GroupAction::RequestRoom(role) => {
                 *stage = if cluster.request_room(role) { Stage::Granted } else { Stage::Refused };

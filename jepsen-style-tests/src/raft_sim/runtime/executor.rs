@@ -49,7 +49,8 @@ struct Cleanup;
 pub(super) fn run<T>(seed: u64, future: impl Future<Output = T>) -> T {
     drop(STATE.replace(State::new(seed)));
     let _cleanup = Cleanup;
-    let (mut future, waker) = (pin!(future), with(|state| state.schedule(MAIN)));
+    let mut future = pin!(future);
+    let waker = with(|state| state.schedule(MAIN));
     loop {
         let round = with(|state| take(&mut *state.ready.lock().unwrap_or_else(PoisonError::into_inner)));
         if round.is_empty() {

@@ -11,7 +11,8 @@ pub(super) async fn partition(
     targets: &[usize],
     deadline: Deadline,
 ) -> FaultResult {
-    let (network, pairs) = (&fleet.testbed.network, blocked_pairs(fleet.testbed.nodes, kind, targets));
+    let network = &fleet.testbed.network;
+    let pairs = blocked_pairs(fleet.testbed.nodes, kind, targets);
     pairs.iter().try_for_each(|(from, to)| network.block(*from, *to))?;
     deadline.wait().await;
     pairs.iter().try_for_each(|(from, to)| network.unblock(*from, *to))?;
@@ -40,7 +41,8 @@ pub(super) async fn degrade(
 fn blocked_pairs(nodes: usize, kind: &PartitionKind, targets: &[usize]) -> Vec<(usize, usize)> {
     let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
     let is_blocked = |from: usize, to: usize| {
-        let (is_from, is_to) = (targets.contains(&from), targets.contains(&to));
+        let is_from = targets.contains(&from);
+        let is_to = targets.contains(&to);
         match kind {
             PartitionKind::DropOutbound(_) => is_from && !is_to,
             PartitionKind::DropInbound(_) => !is_from && is_to,

@@ -78,7 +78,8 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
     let ScheduledFault { from_ms, until_ms, fault } = planned;
     clock.wait_until(from_ms).await;
     let nodes = resolve_targets(fleet, &fault).await;
-    let (from_ms, deadline) = (clock.now_ms(), Deadline { clock, at_ms: until_ms });
+    let from_ms = clock.now_ms();
+    let deadline = Deadline { clock, at_ms: until_ms };
     println!("{:>6.1} s  {fault}: {}", seconds(from_ms), node_names(&nodes));
     let outcome = match &fault {
         InjectedFault::Partition(kind) => links::partition(fleet, kind, &nodes, deadline).await,
@@ -106,7 +107,8 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
     let Some(outcome) = outcome? else { return Ok(None) };
     let until_ms = clock.now_ms();
     println!("{:>6.1} s  ended ({fault}): {}", seconds(until_ms), node_names(&nodes));
-    let (what, stops) = (fault.to_string(), stops_process(&fault));
+    let what = fault.to_string();
+    let stops = stops_process(&fault);
     let partitions = matches!(fault, InjectedFault::Partition(_));
     Ok(Some(FaultRecord { from_ms, until_ms, what, nodes, stops, lost_data: outcome.lost_data, partitions }))
 }

@@ -71,7 +71,8 @@ impl Client {
         let mut sent = Vec::new();
         while run.is_active() {
             let behavior = self.pick_behavior(&mut rng);
-            let (from_ms, mut model) = (run.clock.now_ms(), run.model(budget, node));
+            let from_ms = run.clock.now_ms();
+            let mut model = run.model(budget, node);
             if matches!(behavior, Behavior::Disconnect(_)) {
                 model += ".left";
             }
@@ -118,7 +119,8 @@ pub(in crate::real) async fn send_plain(
 }
 
 async fn send(node: usize, key: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
-    let (token, path) = (format!("key-of-{key}"), "/v1/chat/completions");
+    let token = format!("key-of-{key}");
+    let path = "/v1/chat/completions";
     let spec = RequestSpec {
         method: "POST",
         path,

@@ -37,7 +37,9 @@ pub(in crate::real) async fn raise(run: Run) -> Vec<LimitChange> {
 
 /// Alternately disables and enables the guest key or the swing budget.
 pub(in crate::real) async fn switch(run: Run, what: SwitchTarget) -> Vec<Switch> {
-    let (mut switches, mut on, mut node) = (Vec::new(), true, 0);
+    let mut switches = Vec::new();
+    let mut on = true;
+    let mut node = 0;
     while run.is_active() {
         sleep(if on { ENABLED_FOR } else { DISABLED_FOR }.min(time_left(run))).await;
         on = !on;

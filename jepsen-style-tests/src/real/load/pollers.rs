@@ -26,7 +26,8 @@ pub(in crate::real) async fn probe(run: Run, node: usize) -> Vec<Probe> {
             .map(|response| response.status)
     };
     while run.is_active() {
-        let (ready, sick) = (status("/readyz").await == Some(200), status("/healthz").await == Some(503));
+        let ready = status("/readyz").await == Some(200);
+        let sick = status("/healthz").await == Some(503);
         samples.push(Probe { at_ms: run.clock.now_ms(), node, ready, sick });
         sleep(POLL_INTERVAL).await;
     }

@@ -6,13 +6,12 @@ use crate::real::load::batches::{MODEL, REQUESTS_PER_BATCH, limit};
 
 /// Lists what is wrong.
 pub fn check(history: &History) -> Vec<String> {
-    let (billed, recorded) = (
-        history.truth.get(MODEL).copied().unwrap_or_default(),
-        history.ledger.get(MODEL).copied().unwrap_or_default(),
-    );
-    let (requests, tokens) =
-        (recorded.requests - recorded.unknown_requests, recorded.tokens - recorded.unknown_tokens);
-    let (accepted, limit) = (history.batches * REQUESTS_PER_BATCH, limit(history.lasted_ms));
+    let billed = history.truth.get(MODEL).copied().unwrap_or_default();
+    let recorded = history.ledger.get(MODEL).copied().unwrap_or_default();
+    let requests = recorded.requests - recorded.unknown_requests;
+    let tokens = recorded.tokens - recorded.unknown_tokens;
+    let accepted = history.batches * REQUESTS_PER_BATCH;
+    let limit = limit(history.lasted_ms);
     // All requests are the same, so each has the same tokens.
     let is_correct = (accepted..=billed.requests).contains(&requests)
         && tokens * billed.requests == billed.tokens * requests;

@@ -13,7 +13,9 @@ pub fn check(history: &History) -> Vec<String> {
             && !history.is_stopped(request.node, (request.from_ms, request.until_ms), RESTART_GRACE_MS)
     });
     lost.map(|request| {
-        let (node, model, from_ms) = (request.node, &request.model, request.from_ms);
+        let node = request.node;
+        let model = &request.model;
+        let from_ms = request.from_ms;
         format!("node-{node} did not respond to a request for {model} that was sent at {from_ms} ms")
     })
     .collect()

@@ -52,7 +52,8 @@ mod tests {
     #[test]
     fn a_node_must_recover_within_fifteen_seconds() {
         let struck = FaultRecord { until_ms: 10_000, nodes: vec![0], ..FaultRecord::default() };
-        let (good, bad) = (RequestOutcome::Served(20), RequestOutcome::Failed(503));
+        let good = RequestOutcome::Served(20);
+        let bad = RequestOutcome::Failed(503);
         for (ends, found) in [
             (vec![(11_000, bad), (24_000, good), (26_000, good)], 0),
             (vec![(9_000, good), (11_000, bad), (26_000, good)], 1), // Too late.

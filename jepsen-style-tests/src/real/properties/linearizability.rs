@@ -46,7 +46,8 @@ fn find_stale(about: &str, all: Vec<Operation>) -> Vec<String> {
     let mut started = all;
     started.sort_by_key(|operation| operation.from_ms);
     let mut ended = ended.into_iter().peekable();
-    let (mut newest, mut violations) = (None::<Operation>, Vec::new());
+    let mut newest = None::<Operation>;
+    let mut violations = Vec::new();
     for operation in started {
         while let Some(before) = ended.next_if(|before| before.until_ms < operation.from_ms) {
             newest = newest.filter(|newest| newest.value >= before.value).or(Some(before));
@@ -55,7 +56,8 @@ fn find_stale(about: &str, all: Vec<Operation>) -> Vec<String> {
             operation.value < before.value || operation.is_write && operation.value == before.value
         };
         if let Some(before) = newest.filter(is_stale) {
-            let (from_ms, until_ms) = (operation.from_ms, before.until_ms);
+            let from_ms = operation.from_ms;
+            let until_ms = before.until_ms;
             violations.push(format!(
                 "{about}: got {} at {from_ms} ms, but {} had been returned at {until_ms} ms",
                 operation.value, before.value

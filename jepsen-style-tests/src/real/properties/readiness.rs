@@ -41,10 +41,13 @@ fn check_liveness(history: &History) -> impl Iterator<Item = String> {
 fn check_readiness(history: &History, node: usize) -> Vec<String> {
     let strict = |request: &&Request| request.node == node && request.budget == Budget::Scarce;
     let sent: Vec<&Request> = history.requests.iter().filter(strict).collect();
-    let (mut violations, mut since_ms, mut is_reported) = (Vec::new(), None, false);
+    let mut violations = Vec::new();
+    let mut since_ms = None;
+    let mut is_reported = false;
     for probe in history.probes.iter().filter(|probe| probe.node == node) {
         let Some(from_ms) = since_ms.filter(|_| probe.ready) else {
-            (since_ms, is_reported) = (probe.ready.then_some(probe.at_ms), false);
+            since_ms = probe.ready.then_some(probe.at_ms);
+            is_reported = false;
             continue;
         };
         // A request that was still waiting at the probe counts if it was answered later.
@@ -53,7 +56,8 @@ fn check_readiness(history: &History, node: usize) -> Vec<String> {
         };
         let has_ended = |request: &Request| (from_ms..=probe.at_ms).contains(&request.until_ms);
         if sent.iter().any(|request| is_answered(request)) {
-            (since_ms, is_reported) = (Some(probe.at_ms), false);
+            since_ms = Some(probe.at_ms);
+            is_reported = false;
         } else if probe.at_ms - from_ms > MAX_UNSERVED_MS + 10 * history.distance_ms
             && sent.iter().any(|request| has_ended(request))
         {

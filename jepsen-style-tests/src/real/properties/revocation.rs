@@ -55,7 +55,8 @@ fn check_target(history: &History, target: SwitchTarget) -> Vec<String> {
     };
     let violations = served.filter(is_revoked);
     let describe = |request: &Request| {
-        let (node, from_ms) = (request.node, request.from_ms);
+        let node = request.node;
+        let from_ms = request.from_ms;
         format!("{target:?} was disabled, but node-{node} served a request that was sent at {from_ms} ms")
     };
     violations.map(describe).collect()

@@ -60,7 +60,8 @@ struct Account {
 
 impl Account {
     fn new(history: &History, budget: Budget) -> Self {
-        let (mut spent, mut reserved) = (Vec::new(), Vec::new());
+        let mut spent = Vec::new();
+        let mut reserved = Vec::new();
         let mut served: BTreeMap<&str, Charge> = BTreeMap::new();
         for request in history.requests.iter().filter(|request| budget.pays(&request.model)) {
             let span = Charge { from_ms: request.from_ms, until_ms: request.until_ms, tokens: 0 };
@@ -219,7 +220,8 @@ mod tests {
     fn a_lowered_limit_has_room_again_once_it_is_raised() {
         let switch =
             |from_ms, acknowledged_ms, on| Switch { from_ms, acknowledged_ms, what: SwitchTarget::Limit, on };
-        let (off, on) = (switch(9_000, Some(9_100), false), switch(20_000, Some(20_100), true));
+        let off = switch(9_000, Some(9_100), false);
+        let on = switch(20_000, Some(20_100), true);
         for (switches, found) in [
             (vec![], 1),
             (vec![off.clone()], 0),

@@ -22,7 +22,8 @@ const AXIS_HEIGHT: u64 = 30;
 
 pub(super) fn draw(page: &mut String, history: &History) {
     let seconds = history.lasted_ms.div_ceil(1_000);
-    let (width, budget) = (LEFT + seconds * SECOND_WIDTH + 20, history.nodes as u64 * ROW);
+    let width = LEFT + seconds * SECOND_WIDTH + 20;
+    let budget = history.nodes as u64 * ROW;
     let height = budget + BUDGET_HEIGHT + AXIS_HEIGHT;
     let _ = writeln!(page, "<div><svg width=\"{width}\" height=\"{height}\" role=\"img\">");
     for (node, top) in (0..history.nodes).zip((0..).step_by(usize::try_from(ROW).unwrap_or(1))) {
@@ -47,7 +48,8 @@ fn draw_faults(page: &mut String, history: &History, node: usize, top: u64) {
     let of_node: Vec<&FaultRecord> =
         history.faults.iter().filter(|fault| fault.nodes.contains(&node)).collect();
     for (line, fault) in (0..LABEL_LINES).cycle().zip(of_node) {
-        let (x, width) = (x_of(fault.from_ms), x_of(fault.until_ms) - x_of(fault.from_ms));
+        let x = x_of(fault.from_ms);
+        let width = x_of(fault.until_ms) - x_of(fault.from_ms);
         let _ = writeln!(
             page,
             "<rect class=\"fault\" x=\"{x}\" y=\"{}\" width=\"{width}\" height=\"{}\"/><text x=\"{x}\" y=\"{}\">{}</text>",

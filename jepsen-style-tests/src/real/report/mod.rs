@@ -40,7 +40,8 @@ pub(super) fn summary(history: &History) -> String {
     let by_minute = |kib: fn(&Footprint) -> u64| {
         history.footprints.iter().map(|sample| (kib(sample) >> 10).to_string()).collect::<Vec<_>>().join(" ")
     };
-    let (memory, data) = (by_minute(|sample| sample.memory_kib), by_minute(|sample| sample.data_kib));
+    let memory = by_minute(|sample| sample.memory_kib);
+    let data = by_minute(|sample| sample.data_kib);
     format!(
         "{served} requests served, {refused} refused, {failed} failed; {acknowledged} of {changes} settings acknowledged; \
          {elections} new leaders.\nMax MiB per node, by minute: memory [{memory}], data [{data}]"

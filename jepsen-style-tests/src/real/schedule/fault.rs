@@ -141,7 +141,8 @@ const JUMPS_S: [i64; 6] = [-86_400, -3_600, -5, 5, 61, 3_600];
 
 /// Draws a random fault of the given kind.
 pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault {
-    let (nodes, groups) = (plan.nodes, regions::group_count(plan.nodes, plan.distance_ms));
+    let nodes = plan.nodes;
+    let groups = regions::group_count(plan.nodes, plan.distance_ms);
     let target = if rng.chance(1, 2) { FaultTarget::Leader } else { FaultTarget::Node(rng.index(nodes)) };
     match kind {
         FaultKind::Kill => InjectedFault::Kill(target),

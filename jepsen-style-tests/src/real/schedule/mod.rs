@@ -60,7 +60,8 @@ pub fn schedule(plan: &Plan) -> Vec<ScheduledFault> {
 /// Among other faults, each upgrade takes one node, so that those faults hit a cluster of mixed versions. If there are
 /// only upgrades, they take all nodes however short the run is, so that the data format changes under load.
 fn size_upgrades(plan: &Plan, faults: &mut [ScheduledFault]) {
-    let (total, is_complete) = (faults.len(), plan.kinds == [FaultKind::Upgrade]);
+    let total = faults.len();
+    let is_complete = plan.kinds == [FaultKind::Upgrade];
     let upgrades = faults.iter_mut().filter(|scheduled| matches!(scheduled.fault, InjectedFault::Upgrade(_)));
     for (number, scheduled) in (1_usize..).zip(upgrades) {
         let nodes = if is_complete { (number * plan.nodes).div_ceil(total) } else { number.min(plan.nodes) };
@@ -71,7 +72,8 @@ fn size_upgrades(plan: &Plan, faults: &mut [ScheduledFault]) {
 fn timeline(plan: &Plan, index: u64) -> Vec<ScheduledFault> {
     let mut rng = Rng::new(plan.seed, index);
     let end_ms = (plan.seconds * 1_000).saturating_sub(FINAL_QUIET_MS);
-    let (mut faults, mut from_ms) = (Vec::new(), FIRST_FAULT_MS + index * QUIET_MS.0);
+    let mut faults = Vec::new();
+    let mut from_ms = FIRST_FAULT_MS + index * QUIET_MS.0;
     let mut unused_kinds = Vec::new();
     while !plan.kinds.is_empty() && from_ms + FAULT_MS.0 <= end_ms {
         let is_long = plan.seconds >= LONG_RUN_S && rng.chance(1, 6);

@@ -118,7 +118,8 @@ fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let known = targets(snapshot)
         .filter(|(_, candidate, model)| !model.is_empty() || candidate.fixed_model().is_some());
     known.filter_map(move |(_, candidate, requested)| {
-        let (backend, model) = (&candidate.backend, candidate.model(requested));
+        let backend = &candidate.backend;
+        let model = candidate.model(requested);
         snapshot
             .quota
             .prices
@@ -130,7 +131,8 @@ fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
 
 /// The consumers with a credential for which no request meets a budget.
 fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
-    let (mut targets, consumers) = (targets(snapshot).collect::<Vec<_>>(), &snapshot.quota.consumers);
+    let mut targets = targets(snapshot).collect::<Vec<_>>();
+    let consumers = &snapshot.quota.consumers;
     let has_targets = !targets.is_empty();
     let mut is_limited = move |consumer: &Arc<Consumer>, key: Option<&KeyRecord>| {
         let found = targets.iter().position(|target| meets_budget(snapshot, consumer, key, *target));

@@ -54,7 +54,8 @@ struct Finding {
 }
 
 pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
-    let (member, config) = (&admin.gateway.member, admin.gateway.config.latest());
+    let member = &admin.gateway.member;
+    let config = admin.gateway.config.latest();
     let others = peers::others(member);
     let responses =
         join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))

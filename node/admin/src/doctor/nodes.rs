@@ -29,7 +29,8 @@ impl Exposure {
     }
 
     pub(super) fn findings(&self, gateway: &Gateway) -> Vec<Finding> {
-        let (config, node) = (gateway.config.latest(), &gateway.member.node.member().name);
+        let config = gateway.config.latest();
+        let node = &gateway.member.node.member().name;
         let is_exposed = |address: SocketAddr| !address.ip().to_canonical().is_loopback();
         let plain = config
             .snapshot

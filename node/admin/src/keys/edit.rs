@@ -133,7 +133,8 @@ impl Editor<'_> {
     }
 
     fn stored(&self, ResourceName { namespace, name }: &ResourceName) -> Option<&StoredResource> {
-        let (group, kind) = ("tollgate.dev".to_owned(), "Consumer".to_owned());
+        let group = "tollgate.dev".to_owned();
+        let kind = "Consumer".to_owned();
         self.resources
             .get(&ResourceKey { group, kind, namespace: namespace.clone(), name: name.clone() })
             .map(|stored| &**stored)

@@ -23,7 +23,8 @@ pub(super) fn apply(own: &Loaded, key: &mut Value, namespace: &str) -> Result<()
                 })
                 .collect()
         };
-        let (requested, patterns) = (&mut key["limitedTo"][field], names(allowed, &own.name.namespace));
+        let requested = &mut key["limitedTo"][field];
+        let patterns = names(allowed, &own.name.namespace);
         if is_unlimited(requested) {
             *requested = if allowed.is_array() { patterns.clone().into() } else { allowed.clone() };
         }

@@ -44,12 +44,14 @@ struct KeyStatus {
 
 /// Lists the keys in the caller's scope.
 pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<KeyList> {
-    let (config, listing) = (admin.gateway.config.latest(), Listing::parse(uri.query(), usize::MAX)?);
+    let config = admin.gateway.config.latest();
+    let listing = Listing::parse(uri.query(), usize::MAX)?;
     let consumers = &config.snapshot.quota.consumers;
     let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
     keys.extend(consumers.revoked_keys().map(|record| (record, true)));
     keys.retain(|(record, _)| {
-        let (team, user) = (record.consumer.team.as_deref(), record.consumer.user.as_deref());
+        let team = record.consumer.team.as_deref();
+        let user = record.consumer.user.as_deref();
         let text = || format!("{} {} {}", record.key, team.unwrap_or_default(), user.unwrap_or_default());
         principal.sees(team, user)
             && listing.filters.iter().all(|filter| matches(filter, record))
@@ -74,8 +76,8 @@ pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
 }
 
 fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -> bool {
-    let (team, user) =
-        (consumer.team.as_deref().unwrap_or_default(), consumer.user.as_deref().unwrap_or_default());
+    let team = consumer.team.as_deref().unwrap_or_default();
+    let user = consumer.user.as_deref().unwrap_or_default();
     let values = [(Column::Team, team), (Column::User, user), (Column::Consumer, &consumer.full_name)];
     match values.iter().find(|(column, _)| *column == filter.field.column()) {
         Some((_, value)) => filter.matches(value),
@@ -89,7 +91,8 @@ fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -
 
 /// Maps each key's full name to the hour of its last use.
 fn last_used(admin: &Admin, scope: Option<Filter>) -> Result<HashMap<String, String>, LedgerQueryError> {
-    let (archiver, mut rows) = (&admin.gateway.history.archiver, 0);
+    let archiver = &admin.gateway.history.archiver;
+    let mut rows = 0;
     let too_old = archiver.archive().volumes.iter().rev().find_map(|volume| {
         rows += volume.rows;
         (rows > SEARCHED_ROWS).then_some(volume.first_hour)

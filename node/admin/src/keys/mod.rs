@@ -97,8 +97,9 @@ pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) ->
             )),
         });
     }
-    let (generated, used_names, added) =
-        (request.generate_key(), request.used_names(&admin, &principal)?, Mutex::new(None));
+    let generated = request.generate_key();
+    let used_names = request.used_names(&admin, &principal)?;
+    let added = Mutex::new(None);
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
         let (sources, key) = edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
@@ -129,11 +130,10 @@ pub(super) async fn delete(
     revision: u64,
     by: &str,
 ) -> JsonResult<ChangeResult> {
-    let (consumer, name) = (record.consumer.full_name.clone(), short_name(record).to_owned());
-    let (request, principal) = (
-        KeyChange { consumer, remove: Some(name), ..KeyChange::default() },
-        Principal::admin(Credential::None),
-    );
+    let consumer = record.consumer.full_name.clone();
+    let name = short_name(record).to_owned();
+    let request = KeyChange { consumer, remove: Some(name), ..KeyChange::default() };
+    let principal = Principal::admin(Credential::None);
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         edit::apply(&request, &principal, &BTreeSet::new(), Current { resources, snapshot })
             .map(|(sources, _)| sources)

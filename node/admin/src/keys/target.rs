@@ -34,8 +34,8 @@ impl Target {
         principal: &Principal,
         snapshot: &Snapshot,
     ) -> Result<Self, ApiError> {
-        let (requested, Grant { role, organization, team, user, read_content: _ }) =
-            (request.consumer.trim(), principal.grant.clone());
+        let requested = request.consumer.trim();
+        let Grant { role, organization, team, user, read_content: _ } = principal.grant.clone();
         let is_own = requested.is_empty()
             || principal.is_user(Some(requested))
             || principal.is_user(Some(&requested.to_lowercase()));
@@ -133,7 +133,8 @@ pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option
 
 /// The Consumer whose `jwt` names the caller. A token that an admin has created has no subject, so its user decides.
 fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&'s Arc<Consumer>> {
-    let (consumers, issuer) = (&snapshot.quota.consumers, &snapshot.sign_in.as_ref()?.issuer);
+    let consumers = &snapshot.quota.consumers;
+    let issuer = &snapshot.sign_in.as_ref()?.issuer;
     let bound = match principal.person() {
         Some(person) => consumers.by_subject(issuer, &person.subject),
         None => consumers.of_issuer(issuer).find(|one| principal.is_user(one.user.as_deref())),

@@ -90,7 +90,8 @@ pub(super) async fn exchange(member: &Member, config: &Config) {
 /// Adds a peer's revocations to this node's. Returns the peer's list, or `None` if it did not respond with one.
 async fn pull(member: &Member, config: &Config, peer: &Peer) -> Option<Vec<Revocation>> {
     let theirs: Vec<Revocation> = ask(member, peer, RevocationRequest::List).await.ok()?;
-    let (own, mut missing) = (config.revocations.all(), theirs.clone());
+    let own = config.revocations.all();
+    let mut missing = theirs.clone();
     missing.retain(|revocation| own.iter().all(|known| known.hash != revocation.hash));
     if let Err(error) = revoke(config, &missing) {
         tracing::warn!(from = %peer.member.name, "cannot apply the key revocations of another node: {error}");
@@ -100,7 +101,8 @@ async fn pull(member: &Member, config: &Config, peer: &Peer) -> Option<Vec<Revoc
 
 /// Stores revocations, and blocks until this node rejects the keys.
 pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), ConfirmError> {
-    let (active, mut needed) = (config.latest(), revocations.to_vec());
+    let active = config.latest();
+    let mut needed = revocations.to_vec();
     needed.retain(|revocation| !is_obsolete(&active, revocation));
     if needed.is_empty() {
         return Ok(());
@@ -149,7 +151,8 @@ pub(crate) async fn query<T: DeserializeOwned>(
     peer: &Peer,
     request: &PeerRequest,
 ) -> Result<T, ConfirmError> {
-    let (inquiry, target) = (member.node.inquiry().clone(), (peer.id, peer.member.address.clone()));
+    let inquiry = member.node.inquiry().clone();
+    let target = (peer.id, peer.member.address.clone());
     let query = request.encode();
     let within = CALL_TIMEOUT.0 + CALL_TIMEOUT.1 * member.node.round_trip();
     decode(&on_cluster_runtime(member, async move { inquiry.query(target, query, within).await }).await?)
@@ -196,7 +199,8 @@ mod tests {
 
     #[test]
     fn a_node_that_lags_keeps_the_revocation_of_an_unknown_key() {
-        let (hash, active) = (format!("sha256:{:064}", 0), ActiveConfig::default());
+        let hash = format!("sha256:{:064}", 0);
+        let active = ActiveConfig::default();
         let newer = Revocation { hash, revision: 1, by: String::new(), node: String::new(), at_ms: 0 };
         assert!(!is_obsolete(&active, &newer));
         assert!(is_obsolete(&active, &Revocation { revision: 0, ..newer }));

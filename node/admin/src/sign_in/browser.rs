@@ -67,7 +67,8 @@ pub(crate) async fn callback(call: Call) -> Page {
 }
 
 async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<Page, ApiError> {
-    let (sign_in, query) = (settings(&admin)?, uri.query());
+    let sign_in = settings(&admin)?;
+    let query = uri.query();
     let state = read_state(&admin, &sign_in, &parameter(query, "state").unwrap_or_default())?;
     let code = parameter(query, "code").ok_or_else(|| {
         let reason = ["error", "error_description"].map(|name| parameter(query, name).unwrap_or_default());

@@ -112,7 +112,8 @@ fn issue(
     refresh: Option<(Refresh, u64)>,
 ) -> Result<Tokens, ApiError> {
     let may_call_models = sign_in.authorize(person).map_err(ApiError::forbidden)?.may_call_models;
-    let (cipher, expires_ms) = (TokenCipher::new(&admin.gateway.member, sign_in), expiry_ms(sign_in));
+    let cipher = TokenCipher::new(&admin.gateway.member, sign_in);
+    let expires_ms = expiry_ms(sign_in);
     Ok(Tokens {
         session_token: cipher.encrypt(TokenKind::Session, person, expires_ms),
         model_token: may_call_models.then(|| cipher.encrypt(TokenKind::Model, person, expires_ms)),

@@ -140,7 +140,8 @@ impl<'a> Provider<'a> {
         scopes.retain(|scope| !["openid", OFFLINE_SCOPE].contains(&scope.as_str()));
         let is_offline = request.is_offline && self.sign_in.offline_access;
         scopes.extend((is_offline && supports(OFFLINE_SCOPE)).then(|| OFFLINE_SCOPE.to_owned()));
-        let (state, nonce) = (CsrfToken::new(request.state.to_owned()), Nonce::new(request.nonce.to_owned()));
+        let state = CsrfToken::new(request.state.to_owned());
+        let nonce = Nonce::new(request.nonce.to_owned());
         let mut url = self
             .client
             .authorize_url(CoreAuthenticationFlow::AuthorizationCode, || state, || nonce)

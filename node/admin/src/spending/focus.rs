@@ -30,7 +30,8 @@ type Cells = Vec<(&'static str, String)>;
 pub(super) fn prepare(query: &mut Query) {
     query.group_by = GROUPS.map(Field::Column).into();
     query.period = Some(query.period.unwrap_or(Period::Day).min(Period::Day));
-    (query.zone, query.top) = (TimeZone::UTC, None);
+    query.zone = TimeZone::UTC;
+    query.top = None;
 }
 
 pub(super) fn header() -> String {
@@ -52,12 +53,11 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
         values;
     let model = [billed, sent, requested].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
     let account = [account, backend].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
-    let (provider, row) = (account.split(':').next().unwrap_or_default(), counters.row());
+    let provider = account.split(':').next().unwrap_or_default();
+    let row = counters.row();
     let instant = |hour| time::local(hour, &TimeZone::UTC).timestamp().to_string();
-    let (month, cost) = (
-        Period::Month.bounds(first, &TimeZone::UTC),
-        format_dollars(row.cost_nano_usd.try_into().unwrap_or(i64::MAX)),
-    );
+    let month = Period::Month.bounds(first, &TimeZone::UTC);
+    let cost = format_dollars(row.cost_nano_usd.try_into().unwrap_or(i64::MAX));
     let (quantity, unit, what) = match row.usage.total {
         _ if model == SEARCH => (1, "Units", "fees"),
         0 => (row.requests, "Requests", "requests"),

@@ -88,7 +88,8 @@ fn group(query: &Query, line: &Line) -> BTreeMap<String, String> {
         let format_hour = |hour, form: &str| {
             time::local(hour, &query.zone).strftime(form).to_string().replace("+00:00", "Z")
         };
-        let (day, hour) = ("%Y-%m-%d", "%Y-%m-%dT%H:%M%:z");
+        let day = "%Y-%m-%d";
+        let hour = "%Y-%m-%dT%H:%M%:z";
         let is_hour = end - first == 1;
         fields.insert("day".to_owned(), format_hour(first, day));
         fields.insert("until".to_owned(), format_hour(end, if is_hour { hour } else { day }));

@@ -69,7 +69,8 @@ pub(crate) fn parameters() -> Vec<Parameter> {
 
 pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> {
     let pairs = pairs(query);
-    let (now, mut request) = (params::now(&pairs)?, LedgerRequest::default());
+    let now = params::now(&pairs)?;
+    let mut request = LedgerRequest::default();
     let query = &mut request.query;
     group(query, DEFAULT_GROUP_BY)?;
     for (name, value) in &pairs {
@@ -118,7 +119,8 @@ fn field(name: &str, others: &str) -> Result<Field, ParamError> {
 }
 
 fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
-    let (mut fields, mut periods) = (Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut periods = Vec::new();
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         match name {
             "hour" => periods.push(Period::Hour),
@@ -136,7 +138,8 @@ fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
     fields
         .sort_by_key(|field| (!matches!(field.column(), Column::Organization | Column::Team), field.clone()));
     fields.dedup();
-    (query.group_by, query.period) = (fields, periods.into_iter().min());
+    query.group_by = fields;
+    query.period = periods.into_iter().min();
     Ok(())
 }
 

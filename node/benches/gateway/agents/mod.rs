@@ -132,7 +132,8 @@ async fn measure(launcher: &Launcher, path: Path, load: Load) -> Result<Measured
     for (ms, percent) in first_token_ms.iter_mut().zip([50, 99]) {
         *ms = percentile(&mut outcome.first_token_us, percent).ok_or("no stream started")? / 1000.0;
     }
-    let (requests, memory) = (to_f64(outcome.finished), Memory::total(&target.pids())?);
+    let requests = to_f64(outcome.finished);
+    let memory = Memory::total(&target.pids())?;
     let usage = outcome.cpu.zip(memory);
     Ok(Measured {
         per_second: requests / outcome.window.as_secs_f64(),

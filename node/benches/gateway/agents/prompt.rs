@@ -52,14 +52,16 @@ impl Dialect {
             messages.extend(turn);
         }
         // The provider finds the model only near the start or the end of the body.
-        let (fields, model) = (body.as_object_mut().expect("an object"), Model::Agent.name());
+        let fields = body.as_object_mut().expect("an object");
+        let model = Model::Agent.name();
         fields.remove("model");
         fields.insert("messages".to_owned(), messages.into());
         format!("{{\"model\":\"{model}\",{}", &body.to_string()[1..]).into_bytes()
     }
 
     fn tool(self, number: usize) -> Value {
-        let (name, description) = (format!("read_{number}"), "Reads a file of the project. ".repeat(10));
+        let name = format!("read_{number}");
+        let description = "Reads a file of the project. ".repeat(10);
         let schema =
             json!({"type": "object", "properties": {"path": {"type": "string"}}, "required": ["path"]});
         match self {

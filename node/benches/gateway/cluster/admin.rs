@@ -41,7 +41,8 @@ impl LatencyHistogram {
 
 /// Reads and aggregates the metrics of all nodes.
 pub(crate) async fn read(nodes: &Nodes) -> Result<ClusterMetrics, String> {
-    let (mut entries, mut buckets): (f64, Vec<(f64, f64)>) = (0.0, Vec::new());
+    let mut entries: f64 = 0.0;
+    let mut buckets: Vec<(f64, f64)> = Vec::new();
     for admin in &nodes.admins {
         let text = get(*admin, "/metrics").await?;
         entries = entries.max(number(&text, "tollgate_raft_last_entry ").unwrap_or(0.0));

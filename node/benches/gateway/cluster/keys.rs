@@ -76,7 +76,8 @@ fn resources(size: usize) -> String {
             .expect("a string grows");
     };
     for number in 0..size {
-        let (team, key) = (number / KEYS_PER_TEAM, manifest::key(number));
+        let team = number / KEYS_PER_TEAM;
+        let key = manifest::key(number);
         add(
             "Consumer",
             format!("c{number}"),
@@ -103,7 +104,8 @@ async fn single_changes(nodes: &Nodes) -> Result<(), String> {
         let before: Vec<Cpu> = nodes.pids().into_iter().map(Cpu::of).collect::<Result<_, _>>()?;
         let mut times = Vec::new();
         for number in 0..CHANGES {
-            let (name, start) = (format!("one-{number}"), Instant::now());
+            let name = format!("one-{number}");
+            let start = Instant::now();
             let removal = json!({"consumer": name, "remove": "k"}).to_string();
             let body = if status == 200 { creation(&name) } else { removal };
             admin::post(nodes.admins[number % 3], "/v1/keys", &body).await?;
@@ -151,8 +153,9 @@ async fn requests(nodes: &Nodes, window: Duration) -> Result<(), String> {
 
 /// Returns the rate that was reached.
 async fn create_steadily(address: SocketAddr, window: Duration) -> Result<f64, String> {
-    let (start, mut ticks, mut calls) =
-        (Instant::now(), interval(CREATION_INTERVAL), tokio::task::JoinSet::new());
+    let start = Instant::now();
+    let mut ticks = interval(CREATION_INTERVAL);
+    let mut calls = tokio::task::JoinSet::new();
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     while start.elapsed() < window {
         ticks.tick().await;

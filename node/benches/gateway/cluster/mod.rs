@@ -67,8 +67,9 @@ pub(crate) async fn compare(options: &Options, launcher: &Launcher) -> Result<()
             let mut plan = plan(&budgeted, users.clone(), order.clone());
             let all = u32::try_from(CONNECTIONS).expect("a few connections");
             let interval = Duration::from_secs_f64(f64::from(all * STEADY_LOAD_DIVISOR) / full.per_second);
-            (plan.window, plan.interval, plan.spread) =
-                (options.durations.cluster / 2, Some(interval), interval);
+            plan.window = options.durations.cluster / 2;
+            plan.interval = Some(interval);
+            plan.spread = interval;
             rows[3].push(measure(&budgeted, plan).await?);
         }
     }
@@ -135,7 +136,8 @@ async fn measure(nodes: &Nodes, plan: Plan) -> Result<RoundResult, String> {
     let after = admin::read(nodes).await?;
     let requests = to_f64(outcome.finished);
     // The two metric reads span more than the window, so only ratios of their counts are used.
-    let (admitted, entries) = (after.admitted() - before.admitted(), after.entries - before.entries);
+    let admitted = after.admitted() - before.admitted();
+    let entries = after.entries - before.entries;
     Ok(RoundResult {
         per_second: requests / outcome.window.as_secs_f64(),
         cpu_us: outcome.cpu.map_or(0.0, micros) / requests,

@@ -47,7 +47,8 @@ impl Nodes {
         let first = free_address()?;
         for number in 0..3 {
             let mut command = Command::new(binary);
-            let (clients, admin) = (free_address()?, free_address()?);
+            let clients = free_address()?;
+            let admin = free_address()?;
             let cluster = if number == 0 { first } else { free_address()? };
             command.args(["run", "--listen", &clients.to_string(), "--admin", &admin.to_string()]);
             command.args(["--cluster", &cluster.to_string(), "--node", &format!("{name}-{number}")]);

@@ -27,7 +27,8 @@ fn resource() -> ResourceKey {
 
 /// A state with a gossip key, an encrypted resource and a volume that is being closed.
 fn original() -> Backup {
-    let (cluster, secret) = (ClusterId::random(), ClusterSecret::random());
+    let cluster = ClusterId::random();
+    let secret = ClusterSecret::random();
     let secrets = Secrets { gossip_keys: vec![Ciphertext(vec![1; 48])], ..Secrets::default() };
     let bootstrap =
         Bootstrap { cluster: cluster.bytes(), format: FORMAT, first: member(), voters: 1, secrets };
@@ -70,8 +71,10 @@ fn a_backup_needs_its_key_and_has_no_cluster_credentials() {
 
 #[test]
 fn a_restored_state_belongs_to_a_new_cluster() {
-    let (data, original) = (tempfile::tempdir().unwrap(), original());
-    let (old_cluster, old_secret) = (original.cluster, original.secret.clone());
+    let data = tempfile::tempdir().unwrap();
+    let original = original();
+    let old_cluster = original.cluster;
+    let old_secret = original.secret.clone();
     let old_key = object_key(&original.state, old_cluster, &old_secret);
     let backup = Backup::decrypt(&original.encrypt(&KEY).unwrap(), &KEY).unwrap();
     let cluster = RestoreFolder::begin(data.path()).unwrap().finish(backup, &entry()).unwrap();

@@ -139,7 +139,8 @@ impl Backup {
         })?;
         let object_key = object_key(&self.state, self.cluster, &self.secret);
         self.state.set_object_key(Ciphertext(secret.encrypt(cluster, Purpose::Resources, &object_key)));
-        (self.cluster, self.secret) = (cluster, secret);
+        self.cluster = cluster;
+        self.secret = secret;
         Ok(())
     }
 

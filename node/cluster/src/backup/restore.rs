@@ -48,8 +48,8 @@ impl RestoreFolder {
     pub fn finish(self, mut backup: Backup, entry: &AuditEntry) -> Result<ClusterId, String> {
         let identity = NodeIdentity::bootstrap(self.0, FIRST_NODE, SystemTime::now())
             .map_err(|error| error.to_string())?;
-        let (cluster, secrets) =
-            (identity.name().cluster, identity.initial_secrets().map_err(|error| error.to_string())?);
+        let cluster = identity.name().cluster;
+        let secrets = identity.initial_secrets().map_err(|error| error.to_string())?;
         backup.reencrypt(cluster, identity.secret().clone())?;
         backup.state.move_to_cluster(cluster.bytes(), secrets, entry);
         identity.folder().replace(RESTORED, &backup.snapshot()?).map_err(|error| error.to_string())?;
@@ -59,7 +59,8 @@ impl RestoreFolder {
 
 /// If the folder was just restored, creates its Raft log and first snapshot. Can be repeated after a crash.
 pub(crate) fn prepare_first_start(folder: &Folder, member: &Member) -> Result<(), String> {
-    let (data, path) = (folder.path(), folder.path().join(RESTORED));
+    let data = folder.path();
+    let path = folder.path().join(RESTORED);
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let file = match File::open(&path) {
         Ok(file) => file,

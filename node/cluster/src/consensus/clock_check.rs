@@ -37,7 +37,8 @@ pub(crate) fn response() -> Bytes {
 /// Compares clocks once. Waits only until one peer with a verified clock has responded.
 pub(super) async fn before_start(peers: &Peers, members: &Membership<u64, Member>) {
     let targets = targets(peers, members);
-    let (mut responses, mut all) = (pin!(ask(peers, &targets)), Vec::new());
+    let mut responses = pin!(ask(peers, &targets));
+    let mut all = Vec::new();
     while let Some(response @ (_, Reading { is_verified, .. })) = responses.next().await {
         all.push(response);
         if is_verified {
@@ -94,7 +95,9 @@ async fn ask_one(peers: &Peers, target: &Target) -> Option<(NodeTime, Reading)> 
 }
 
 fn decide(responses: &[(NodeTime, Reading)], asked: usize) {
-    let (own, now, was_corrected) = (clock::reading(), clock::now(), clock::correction_ms() != 0);
+    let own = clock::reading();
+    let now = clock::now();
+    let was_corrected = clock::correction_ms() != 0;
     let current = responses.iter().map(|(at, reading)| {
         let age_ms = now.since(*at);
         Reading { wall: reading.wall.plus(age_ms), cluster: reading.cluster.plus(age_ms), ..*reading }

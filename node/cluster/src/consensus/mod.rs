@@ -173,7 +173,9 @@ impl Consensus {
         identity: Arc<Mutex<NodeIdentity>>,
         folder: &Path,
     ) -> impl Future<Output = io::Result<NodeWallet>> + use<> {
-        let (forward, peers, batcher) = (self.forward.clone(), self.peers.clone(), self.batcher.clone());
+        let forward = self.forward.clone();
+        let peers = self.peers.clone();
+        let batcher = self.batcher.clone();
         let folder = folder.to_owned();
         async move { NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, &folder).await }
     }
@@ -267,7 +269,8 @@ fn open_machine(snapshots: &SnapshotStore, events: &Events) -> Result<StateMachi
     let (machine, damaged) = StateMachine::open(snapshots.clone(), setup)
         .map_err(|error| ConsensusError::Disk("snapshots", error))?;
     for snapshot in damaged {
-        let (index, error) = (snapshot.position.index, snapshot.error);
+        let index = snapshot.position.index;
+        let error = snapshot.error;
         tracing::error!("the snapshot at log index {index} is corrupt ({error}); using an older one");
     }
     Ok(machine)

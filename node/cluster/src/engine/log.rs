@@ -97,7 +97,8 @@ impl Log {
         let (older, newer) = {
             let mut state = self.queue.lock_if_open()?;
             let Some((lowest, highest)) = state.range else { return Ok(Vec::new()) };
-            let (first, end) = (first.max(lowest), end.min(highest.saturating_add(1)));
+            let first = first.max(lowest);
+            let end = end.min(highest.saturating_add(1));
             let newer = state.tail.entries(first, end);
             let tail_start = state.tail.first().map_or(end, |tail| tail.min(end));
             if first >= tail_start {

@@ -80,7 +80,9 @@ impl Writer {
     /// Writes all queued jobs as one batch, and syncs once if any of them has a callback.
     pub fn run_batch(&mut self) {
         let jobs = mem::take(&mut self.queue.state().jobs);
-        let (mut units, mut operations, mut callbacks) = (0, Vec::new(), Vec::new());
+        let mut units = 0;
+        let mut operations = Vec::new();
+        let mut callbacks = Vec::new();
         for Job { operation, done, units: job_units } in jobs {
             units += job_units as usize;
             operations.push(operation);
@@ -107,7 +109,8 @@ impl Writer {
 
     async fn serve(mut self) {
         let mut last_housekeeping = Instant::now();
-        let (mut is_flushed, mut linger) = (true, Duration::ZERO);
+        let mut is_flushed = true;
+        let mut linger = Duration::ZERO;
         loop {
             let timed_out = tokio::time::timeout(IDLE_TIMEOUT, self.queue.wakeup.notified()).await.is_err();
             let (closed, idle) = {

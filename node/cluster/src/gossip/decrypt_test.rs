@@ -129,7 +129,8 @@ fn a_forgotten_session_cannot_be_replayed() {
 #[test]
 #[rustfmt::skip]
 fn key_rotation_loses_no_datagrams() {
-    let (old, new) = (ours(), key(OTHER_SECRET, "cluster-a"));
+    let old = ours();
+let new = key(OTHER_SECRET, "cluster-a");
     let rings = [
         Keyring::single(old.clone()),
         Keyring { send: old.clone(), also: Some(new.clone()) },

@@ -105,7 +105,8 @@ impl Runner {
         let mut live = chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         let mut round = interval(self.config.interval);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut urgent, mut heartbeats) = (MAX_URGENT_PER_ROUND, HeartbeatTracker::default());
+        let mut urgent = MAX_URGENT_PER_ROUND;
+        let mut heartbeats = HeartbeatTracker::default();
         let ended = chitchat.termination_watcher();
         tokio::pin!(ended);
         loop {
@@ -188,7 +189,8 @@ impl Runner {
     /// Gossips with live nodes now instead of in the next round. Nodes in this region come first, because they may be
     /// waiting for a group leader.
     fn broadcast(&self, chitchat: &ChitchatHandle) {
-        let (peers, region) = (self.peers.borrow(), &self.config.info.member.region);
+        let peers = self.peers.borrow();
+        let region = &self.config.info.member.region;
         let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
         others.sort_by_cached_key(|peer| (peer.info.member.region != *region, rand::random::<u32>()));
         let leads = self.status.borrow().groups.values().any(|term| *term > 0);

@@ -60,8 +60,8 @@ impl HeartbeatTracker {
             let heartbeat = state.heartbeat();
             match self.0.get_mut(id) {
                 Some((last, rounds)) => {
-                    (*rounds, *last) =
-                        (if *last == heartbeat { rounds.saturating_add(1) } else { 0 }, heartbeat);
+                    *rounds = if *last == heartbeat { rounds.saturating_add(1) } else { 0 };
+                    *last = heartbeat;
                 }
                 // Peers also gossip about dead nodes, so a new node is not live until its heartbeat changes.
                 None => _ = self.0.insert(id.clone(), (heartbeat, u32::MAX)),

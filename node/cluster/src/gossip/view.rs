@@ -138,7 +138,8 @@ fn encode_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
     let mut remaining = MAX_HEALTH_BYTES;
     let mut entries = Vec::new();
     for (backend, until_ms) in by_end {
-        let (key, value) = (format!("{HEALTH}{backend}"), until_ms.to_string());
+        let key = format!("{HEALTH}{backend}");
+        let value = until_ms.to_string();
         if let Some(rest) = remaining.checked_sub(key.len() + value.len()) {
             remaining = rest;
             entries.push((key, value));
@@ -173,7 +174,8 @@ fn decode_peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
         wants_no_group: state.get(NO_GROUP).is_some(),
     };
     let serving_state = ServingState::from_name(state.get(SERVING_STATE)?)?;
-    let (unhealthy, groups) = (decode_numbers(state, HEALTH), decode_numbers(state, GROUP));
+    let unhealthy = decode_numbers(state, HEALTH);
+    let groups = decode_numbers(state, GROUP);
     let status = NodeStatus { serving_state, unhealthy, groups };
     let applied = state.get(APPLIED)?.parse().ok()?;
     let peer = Peer { info, status, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr };

@@ -68,7 +68,8 @@ impl Folder {
 
     /// Replaces a file atomically. The new content is durable when this returns.
     pub(crate) fn replace(&self, name: &str, content: &[u8]) -> Result<(), FolderError> {
-        let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.new")));
+        let path = self.path.join(name);
+        let temporary = self.path.join(format!("{name}.new"));
         let write = || {
             let mut file =
                 OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;

@@ -75,7 +75,8 @@ impl NodeIdentity {
 
     /// Creates a new cluster's first node, with the ID `node`, and writes the join token to the folder.
     pub fn bootstrap(folder: Folder, node: u64, now: SystemTime) -> Result<Self, FolderError> {
-        let (cluster, secret) = (ClusterId::random(), ClusterSecret::random());
+        let cluster = ClusterId::random();
+        let secret = ClusterSecret::random();
         let authority = Authority::create(cluster, now);
         let key = new_key();
         let certificate = issue_certificate(&authority, node, &key, now);
@@ -102,7 +103,9 @@ impl NodeIdentity {
     ) -> Result<Self, FolderError> {
         let Admitted { cluster, grant: JoinGrant { node, certificate, authority, secret }, key } = admitted;
         let key = key.serialize_der();
-        let (incarnation, boot, issued_s) = (1, read_boot_id(), unix_seconds(now));
+        let incarnation = 1;
+        let boot = read_boot_id();
+        let issued_s = unix_seconds(now);
         let stored = StoredIdentity {
             cluster,
             node,

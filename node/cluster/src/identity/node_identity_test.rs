@@ -30,7 +30,9 @@ fn reopened(path: &Path) -> NodeIdentity {
 fn restart_keeps_the_identity_and_increments_the_incarnation() {
     let data = tempfile::tempdir().unwrap();
     let first = bootstrapped(data.path());
-    let (name, leaf, secret) = (first.name(), first.leaf(), first.secret().clone());
+    let name = first.name();
+    let leaf = first.leaf();
+    let secret = first.secret().clone();
     assert_eq!(first.incarnation(), 1);
     drop(first);
     for incarnation in 2..5 {
@@ -76,7 +78,8 @@ fn corrupt_or_newer_folder_is_rejected_unchanged() {
 
 #[test]
 fn joining_node_reuses_its_key_until_admitted() {
-    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let first = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
     let founder = bootstrapped(first.path());
     let token = founder.token().unwrap().unwrap();
     let authority = Authority::open(
@@ -88,11 +91,12 @@ fn joining_node_reuses_its_key_until_admitted() {
     .unwrap();
 
     let folder = Folder::open(second.path()).unwrap();
-    let (initial, again) =
-        (JoiningNode::load_or_create(&folder).unwrap(), JoiningNode::load_or_create(&folder).unwrap());
+    let initial = JoiningNode::load_or_create(&folder).unwrap();
+    let again = JoiningNode::load_or_create(&folder).unwrap();
     assert_eq!((initial.request, initial.public_key()), (again.request, again.public_key()));
 
-    let (key, stranger) = (again.public_key().to_vec(), KeyPair::generate().unwrap());
+    let key = again.public_key().to_vec();
+    let stranger = KeyPair::generate().unwrap();
     let admission = |named, key: &[u8], authority: &Authority| JoinGrant {
         node: 7,
         certificate: authority.issue(named, key, now()).unwrap().to_vec(),
@@ -144,7 +148,8 @@ fn a_certificate_is_renewed_before_two_thirds_of_its_life() {
 fn a_token_is_replaced() {
     let data = tempfile::tempdir().unwrap();
     let identity = bootstrapped(data.path());
-    let (old, new) = (identity.token().unwrap().unwrap(), identity.new_token(None));
+    let old = identity.token().unwrap().unwrap();
+    let new = identity.new_token(None);
     identity.save_token(&new).unwrap();
     assert_eq!(identity.token().unwrap().unwrap(), new);
     assert_eq!((old.cluster, old.fingerprint), (new.cluster, new.fingerprint));
@@ -153,8 +158,10 @@ fn a_token_is_replaced() {
 
 #[test]
 fn authority_requires_its_own_key() {
-    let (cluster, secret) = (ClusterId::random(), ClusterSecret::random());
-    let (one, other) = (Authority::create(cluster, now()), Authority::create(cluster, now()));
+    let cluster = ClusterId::random();
+    let secret = ClusterSecret::random();
+    let one = Authority::create(cluster, now());
+    let other = Authority::create(cluster, now());
     let opened = Authority::open(cluster, one.certificate(), &one.encrypted_key(&secret), &secret).unwrap();
     assert_eq!(opened.fingerprint(), one.fingerprint());
     let mixed = Authority::open(cluster, one.certificate(), &other.encrypted_key(&secret), &secret);

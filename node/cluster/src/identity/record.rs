@@ -28,7 +28,8 @@ impl FileFormat {
             return Err(corrupt(format!("expected the magic bytes {:?}, got {magic:?}", self.magic)));
         }
         let read_u32 = |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("four bytes"));
-        let (format, checksum) = (read_u32(4), read_u32(8));
+        let format = read_u32(4);
+        let checksum = read_u32(8);
         if format > self.format {
             let path = folder.path().join(self.name);
             return Err(FolderError::Newer { path, supported: self.format, got: format });

@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn decryption_requires_the_same_key() {
-        let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
+        let secret = ClusterSecret::random();
+        let cluster = ClusterId::random();
         let encrypted = secret.encrypt(cluster, Purpose::Authority, b"key");
         assert_eq!(secret.decrypt(cluster, Purpose::Authority, &encrypted).unwrap(), b"key");
         assert_ne!(encrypted, secret.encrypt(cluster, Purpose::Authority, b"key"), "a nonce was reused");
@@ -210,7 +211,8 @@ mod tests {
 
     #[test]
     fn named_ciphertext_requires_the_same_name() {
-        let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
+        let secret = ClusterSecret::random();
+        let cluster = ClusterId::random();
         let encrypted = secret.encrypt_named(cluster, Purpose::Resources, (b"key", "default/a"));
         let open = |name| secret.decrypt_named(cluster, Purpose::Resources, (&encrypted, name));
         assert_eq!(open("default/a").unwrap(), b"key");

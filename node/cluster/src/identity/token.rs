@@ -134,7 +134,8 @@ pub(super) fn unix_seconds(at: SystemTime) -> u64 {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cluster, fingerprint, secret: JoinSecret { secret, expires_s } } = self;
-        let (fingerprint, secret) = (hex::encode(fingerprint.0), hex::encode(secret));
+        let fingerprint = hex::encode(fingerprint.0);
+        let secret = hex::encode(secret);
         let text = format!("{PREFIX}.{cluster}.{fingerprint}.{expires_s}.{secret}");
         write!(f, "{text}.{:08x}", crc32fast::hash(text.as_bytes()))
     }
@@ -212,7 +213,9 @@ mod tests {
     #[test]
     fn token_loads_from_a_file_or_a_variable() {
         let folder = tempfile::tempdir().unwrap();
-        let (one, other, path) = (token(None), token(None), folder.path().join("token"));
+        let one = token(None);
+        let other = token(None);
+        let path = folder.path().join("token");
         fs::write(&path, format!("{one}\n")).unwrap();
         let variable = other.to_string();
         assert_eq!(JoinToken::load(Some(&variable), Some(&path)), Ok(Some(one)));
@@ -225,7 +228,8 @@ mod tests {
 
     #[test]
     fn only_matching_unexpired_tokens_verify() {
-        let (ours, other) = (token(Some(NOON)), token(None));
+        let ours = token(Some(NOON));
+        let other = token(None);
         let at = |since| UNIX_EPOCH + since;
         let moved = JoinSecret { expires_s: 0, ..ours.secret.clone() };
         let second = Duration::from_secs(1);

@@ -230,7 +230,8 @@ fn preferred_nodes_become_voters_first() {
     const L: Node = (1, Voter, Ready, Stay, "eu");
     let three = [L, (2, Voter, Ready, Stay, "us"), (3, Voter, Ready, Stay, "ap")];
     let with = |more: &[Node]| [&three, more].concat();
-    let (four, five) = ((4, Learner, Ready, Stay, "eu"), (5, Learner, Ready, Stay, "eu"));
+    let four = (4, Learner, Ready, Stay, "eu");
+let five = (5, Learner, Ready, Stay, "eu");
     let cases: [Preference<'_>; 7] = [
         (with(&[four]),                                &[4],    Some(vote(&[1, 2, 4])), "instead of the youngest of the others, wherever it stands"),
         (with(&[four]),                                &[4, 3], Some(vote(&[1, 3, 4])), "not of one that is preferred, too"),

@@ -27,8 +27,10 @@ const QUIET_THRESHOLD: (u64, Duration) = (64 << 10, Duration::from_mins(1));
 
 /// Runs until Raft stops.
 pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: SnapshotStore) {
-    let (mut newest, mut size) = (None, 0);
-    let (mut snapshot_at, mut appended) = (Instant::now(), 0);
+    let mut newest = None;
+    let mut size = 0;
+    let mut snapshot_at = Instant::now();
+    let mut appended = 0;
     loop {
         sleep(POLL_INTERVAL).await;
         let [snapshot, applied] = {
@@ -37,7 +39,9 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: Sn
             [metrics.snapshot, metrics.last_applied].map(|at| at.map(|at| at.index))
         };
         if snapshot != newest {
-            (newest, snapshot_at, appended) = (snapshot, Instant::now(), log.appended_bytes());
+            newest = snapshot;
+            snapshot_at = Instant::now();
+            appended = log.appended_bytes();
             let stored = snapshots.list().unwrap_or_default();
             size = stored.first().and_then(|at| snapshots.snapshot(*at).ok()).map_or(0, |file| file.length());
             if let Some(previous) = stored.get(1) {

@@ -182,7 +182,8 @@ impl Forward {
     fn start_search(&self, retry: RetryMode, within: Duration) -> LeaderSearch {
         let started = Instant::now();
         let attempt_timeout = ATTEMPT_TIMEOUT + ATTEMPT_ROUND_TRIPS * self.peers.round_trips().farthest();
-        let (leader, deadline) = (self.leader(), started + within);
+        let leader = self.leader();
+        let deadline = started + within;
         LeaderSearch { leader, retry, attempt_timeout, started, deadline, failures: 0 }
     }
 

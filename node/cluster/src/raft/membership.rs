@@ -36,7 +36,8 @@ pub enum ChangeError {
 pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)> {
     // Clone immediately: Raft's core blocks while the metrics are borrowed (openraft#1238).
     let metrics = raft.metrics().borrow_watched().clone();
-    let (matched, acked_at) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+    let matched = metrics.replication.as_ref()?;
+    let acked_at = metrics.heartbeat.as_ref()?;
     let last = &metrics.membership_config;
     let committed = last.log_id() == metrics.committed_membership_config.log_id();
     let location = |member: &Member| Location { region: member.region.clone(), zone: member.zone.clone() };

@@ -33,7 +33,8 @@ impl<C: RaftTypes> RaftSnapshotBuilder<C> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<StateSnapshot> {
         loop {
-            let (copy, snapshots) = (Arc::clone(&self.copy), self.snapshots.clone());
+            let copy = Arc::clone(&self.copy);
+            let snapshots = self.snapshots.clone();
             let written = offload::<C, _>(self.offload, move || write(&copy, &snapshots)).await;
             match written {
                 Ok((meta, snapshot)) => {

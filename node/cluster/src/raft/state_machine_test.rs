@@ -41,7 +41,8 @@ fn position(index: u64) -> LogPosition {
 }
 
 fn bootstrap_entry(cluster: u8) -> EntryPayload<Proposal, Membership<u64, Member>> {
-    let (first, secrets) = (member("n1"), Secrets::default());
+    let first = member("n1");
+    let secrets = Secrets::default();
     let founding = Bootstrap { cluster: [cluster; 16], format: FORMAT, first, voters: 1, secrets };
     EntryPayload::Normal(Proposal::Bootstrap(Box::new(founding)))
 }

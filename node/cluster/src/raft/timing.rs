@@ -36,7 +36,8 @@ pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
     round_trip: impl Fn() -> Duration,
 ) {
     let random_jitter = || C::AsyncRuntime::thread_rng().random_range(0..100);
-    let (mut election_at, mut jitter) = (None, random_jitter());
+    let mut election_at = None;
+    let mut jitter = random_jitter();
     while let Ok(role) = raft.with_raft_state(move |state| Role::of(state, local_id)).await {
         let mut pause = HEARTBEAT_INTERVAL;
         match role {
@@ -47,7 +48,8 @@ pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
                 if wait.is_zero() {
                     // Pre-vote keeps a rejoining node from disrupting a healthy cluster.
                     _ = raft.trigger().elect(voter.voters > 1).await;
-                    (election_at, jitter) = (Some(C::now()), random_jitter());
+                    election_at = Some(C::now());
+                    jitter = random_jitter();
                 } else {
                     pause = pause.min(wait);
                 }
@@ -79,7 +81,8 @@ impl Role {
         if state.server_state == ServerState::Leader {
             return Self::Leader;
         }
-        let (effective, committed) = (state.membership_state.effective(), state.membership_state.committed());
+        let effective = state.membership_state.effective();
+        let committed = state.membership_state.committed();
         // A voter that is being removed still counts: it may be the only node with the entry that removes it.
         if !effective.voter_ids().chain(committed.voter_ids()).any(|voter| voter == local_id) {
             return Self::Learner;

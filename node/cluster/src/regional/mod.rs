@@ -158,17 +158,19 @@ impl Groups {
     }
 
     async fn start(&self, id: SessionId) -> Result<(), ConsensusError> {
-        let (setup, folder) = (Arc::clone(&self.setup), self.setup.folder(id));
+        let setup = Arc::clone(&self.setup);
+        let folder = self.setup.folder(id);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
         created
             .and_then(|()| folder.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
-        let (name, mut handlers) = (lock(&setup.identity).name(), Handlers::default());
+        let name = lock(&setup.identity).name();
+        let mut handlers = Handlers::default();
         let peers = setup.peers.for_group(id.0);
         let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut handlers).await?;
         lock(&setup.handlers).insert(id.0, handlers);
-        let (local_group, mut tasks) =
-            (Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() }), JoinSet::new());
+        let local_group = Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() });
+        let mut tasks = JoinSet::new();
         tasks.spawn(voters::run(Arc::clone(&local_group)));
         tasks.spawn(relay::run(Arc::clone(&local_group)));
         tasks.spawn(Arc::clone(&local_group).open_wallet());
@@ -191,7 +193,8 @@ impl Groups {
     /// Publishes this node's leader term in each group (0 if it is not the leader), and learns each group's leader from
     /// gossip.
     fn sync_gossip(&self) {
-        let (view, mut terms) = (self.setup.gossip.peers(), BTreeMap::new());
+        let view = self.setup.gossip.peers();
+        let mut terms = BTreeMap::new();
         for local_group in self.local_groups() {
             let LocalGroup { id, consensus, .. } = &*local_group;
             terms.insert(id.0, consensus.raft.as_leader().map_or(0, |leader| leader.term()));

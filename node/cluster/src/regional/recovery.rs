@@ -69,8 +69,10 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
 }
 
 async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
-    let (name, peers) = (lock(&setup.identity).name(), setup.peers.for_group(group.0));
-    let (folder, mut unused) = (setup.folder(group), Handlers::default());
+    let name = lock(&setup.identity).name();
+    let peers = setup.peers.for_group(group.0);
+    let folder = setup.folder(group);
+    let mut unused = Handlers::default();
     let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut unused)
         .await
         .map_err(io::Error::other)?;
@@ -81,7 +83,8 @@ async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
 /// Submits the rows in this node's journals that the group had not received.
 async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     let Some(EndedGroup { sessions, .. }) = wait_for_list(setup, group).await else { return Ok(()) };
-    let (folder, boot) = (setup.folder(group), BootId(lock(&setup.identity).boot_id()));
+    let folder = setup.folder(group);
+    let boot = BootId(lock(&setup.identity).boot_id());
     let journals = spawn_blocking(move || unreported_rows(&folder, boot, &sessions))
         .await
         .map_err(io::Error::other)??;
@@ -110,7 +113,8 @@ async fn submit(
     parts: Vec<Vec<(RowKey, Row)>>,
 ) -> io::Result<()> {
     for (part, rows) in (0..).zip(parts) {
-        let (count, command) = (rows.len(), RegionCommand::RecoverRows { group, source, part, rows });
+        let count = rows.len();
+        let command = RegionCommand::RecoverRows { group, source, part, rows };
         if let Outcome::Rejected(rejected) = write_until_applied(&setup.global_forward, command.into()).await
         {
             return Err(io::Error::other(rejected));

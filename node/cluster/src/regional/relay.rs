@@ -37,7 +37,8 @@ async fn relay_notices(local_group: &LocalGroup) {
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
         if replica.with_state(|state| state.cluster().is_none()) {
-            let (cluster, first) = (setup.global.with_state(State::cluster_id), setup.member.clone());
+            let cluster = setup.global.with_state(State::cluster_id);
+            let first = setup.member.clone();
             let bootstrap =
                 Bootstrap { cluster, format: REGIONS_FORMAT, first, voters: 3, secrets: Secrets::default() };
             let _retried = forward.write(Proposal::Bootstrap(Box::new(bootstrap)), WRITE_TIMEOUT).await;
@@ -71,7 +72,8 @@ async fn relay_reports(local_group: &LocalGroup) {
         let is_due = sequence > 1 || voters.len() >= VOTERS;
         let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
         let (is_closing, sessions) = consensus.replica.with_state(|state| {
-            let (ledger, borrower) = (state.quota(), state.quota().borrower());
+            let ledger = state.quota();
+            let borrower = state.quota().borrower();
             let is_last = ledger.rules().is_some() && borrower.is_some_and(Borrower::has_closed);
             (borrower.is_some_and(|borrower| borrower.is_closing), is_last.then(|| ledger.last_sequences()))
         });

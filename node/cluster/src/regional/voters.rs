@@ -22,8 +22,10 @@ const LOST_AFTER: Duration = Duration::from_secs(15);
 
 /// Runs for as long as this node takes part in the group.
 pub(super) async fn run(local_group: Arc<LocalGroup>) {
-    let (raft, setup) = (&local_group.consensus.raft, &local_group.setup);
-    let (started, mut history) = (Instant::now(), None);
+    let raft = &local_group.consensus.raft;
+    let setup = &local_group.setup;
+    let started = Instant::now();
+    let mut history = None;
     loop {
         if local_group.is_bootstrap_node() && raft.is_initialized().await == Ok(false) {
             let members = BTreeMap::from([(setup.peers.local_id(), setup.member.clone())]);
@@ -64,7 +66,9 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
         let thresholds = Thresholds { ready: READY_AFTER, lost: LOST_AFTER, ..Thresholds::default() };
         let statuses =
             history.get_or_insert_with(|| History::new(thresholds)).observe(observation, started.elapsed());
-        let (leader, membership, statuses) = (replication.leader, &membership, &statuses);
+        let leader = replication.leader;
+        let membership = &membership;
+        let statuses = &statuses;
         if let Some(change) =
             plan(PlanInput { leader, membership, statuses, voter_count: VOTERS, preferred: &[] })
             && apply_change(raft, &change).await.is_ok()

@@ -143,7 +143,8 @@ impl Inquiry {
             others.map(|(id, known)| (id, known.member.clone())).collect()
         });
         let calls = others.into_iter().map(|(node, member)| {
-            let (peers, query) = (self.peers.clone(), query.clone());
+            let peers = self.peers.clone();
+            let query = query.clone();
             async move {
                 let target = Target { node, address: member.address, lane: Lane::Control };
                 let response = peers.call(&target, Method::Inquire, query, within).await;

@@ -36,7 +36,8 @@ impl Node {
             matching.map(|(id, node)| (id, node.incarnation)).collect()
         });
         let view = self.gossip.peers();
-        let (view, past) = (view.borrow(), lock(&self.past_incarnations));
+        let view = view.borrow();
+        let past = lock(&self.past_incarnations);
         let is_live =
             |(id, incarnation): &(u64, u64)| view.contains_key(id) || past.get(id) != Some(incarnation);
         members.into_iter().filter(is_live).map(|(id, _)| id).collect()

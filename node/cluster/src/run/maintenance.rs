@@ -73,7 +73,8 @@ impl Controller {
                 };
                 history.observe(observation, started.elapsed())
             };
-            let (membership, statuses) = (&membership, &statuses);
+            let membership = &membership;
+            let statuses = &statuses;
             let input =
                 PlanInput { leader, membership, statuses, voter_count: wanted.into(), preferred: &preferred };
             let Some(change) = plan(input) else { continue };

@@ -30,11 +30,13 @@ impl Node {
                     .to_owned(),
             );
         }
-        let (metrics, view) = (self.metrics(), self.gossip.peers().borrow().clone());
+        let metrics = self.metrics();
+        let view = self.gossip.peers().borrow().clone();
         let last = metrics.last_log_index.unwrap_or(0);
         if let Some(ahead) = view.values().filter(|peer| peer.applied > last).max_by_key(|peer| peer.applied)
         {
-            let (name, more) = (&ahead.info.member.name, ahead.applied - last);
+            let name = &ahead.info.member.name;
+            let more = ahead.applied - last;
             return Err(format!(
                 "node {name} is {more} log entries ahead of this node: run the recovery on node {name}"
             ));
@@ -42,7 +44,8 @@ impl Node {
         let members = metrics.membership_config.nodes();
         let unseen = members.filter(|(node, _)| **node != self.id() && !view.contains_key(node));
         let pings = unseen.map(|(node, member)| {
-            let (node, member) = (*node, member.clone());
+            let node = *node;
+            let member = member.clone();
             async move {
                 let target = Target { node, address: member.address.clone(), lane: Lane::Control };
                 ping(&self.global.peers, &target).await.is_none().then_some((node, member))

@@ -48,7 +48,8 @@ impl RecentRefusals {
             self.samples.pop_front();
         }
         let (_, before) = self.samples[0];
-        let (admitted, refused) = (admitted.saturating_sub(before.0), refused - before.1);
+        let admitted = admitted.saturating_sub(before.0);
+        let refused = refused - before.1;
         if has_new_refusal && refused * ONE_IN >= admitted + refused {
             self.considerable_at = Some(now);
         }

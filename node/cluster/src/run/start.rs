@@ -147,7 +147,8 @@ async fn start_services(
         .await
         .map_err(StartError::Consensus)?;
     let Consensus { peers, replica, forward, .. } = &global;
-    let (identity, group_handlers) = (Arc::new(Mutex::new(identity)), handlers.groups().clone());
+    let identity = Arc::new(Mutex::new(identity));
+    let group_handlers = handlers.groups().clone();
     let inquiry = Inquiry::new(peers.clone(), replica.clone());
     inquiry.serve(&mut handlers, settings.max_format());
     detour::serve(&mut handlers, peers);

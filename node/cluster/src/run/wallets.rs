@@ -62,8 +62,10 @@ impl Wallets {
     }
 
     async fn open(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
-        let (global, groups) = (Arc::new(OnceLock::new()), Arc::clone(&node.groups));
-        let (open, opened) = (node.global.open_wallet(Arc::clone(&node.identity), data), Arc::clone(&global));
+        let global = Arc::new(OnceLock::new());
+        let groups = Arc::clone(&node.groups);
+        let open = node.global.open_wallet(Arc::clone(&node.identity), data);
+        let opened = Arc::clone(&global);
         let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
         let started = Instant::now();
         let first = loop {
@@ -201,15 +203,18 @@ impl Wallets {
     }
 
     fn record_global_progress(&self) {
-        let (applied, mut progress) = (self.groups.setup.global.position().0, lock(&self.global_progress));
+        let applied = self.groups.setup.global.position().0;
+        let mut progress = lock(&self.global_progress);
         if progress.0 != applied {
             *progress = (applied, Instant::now());
         }
     }
 
     fn record_refusals(&self) {
-        let (silence, mut refusals) = (self.leader_silence(), lock(&self.refusals));
-        let (changes, (admitted, _)) = (self.changes(), self.current().leases().reservations());
+        let silence = self.leader_silence();
+        let mut refusals = lock(&self.refusals);
+        let changes = self.changes();
+        let (admitted, _) = self.current().leases().reservations();
         refusals.record((admitted, self.unreachable.load(Ordering::Relaxed)), changes, clock::now());
         if silence >= FAILOVER_DELAYS.1 {
             refusals.record_silence(clock::now());

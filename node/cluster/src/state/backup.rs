@@ -36,7 +36,9 @@ impl State {
     /// Moves the state to a new cluster that has no nodes yet.
     pub(crate) fn move_to_cluster(&mut self, id: [u8; 16], secrets: Secrets, entry: &AuditEntry) {
         if let Some(cluster) = &mut self.cluster {
-            (cluster.id, cluster.secrets, cluster.preferred) = (id, secrets, Vec::new());
+            cluster.id = id;
+            cluster.secrets = secrets;
+            cluster.preferred = Vec::new();
         }
         self.nodes = Nodes::default();
         self.quota.release_all();

@@ -113,7 +113,8 @@ impl Cluster {
 
     pub(super) fn change(&mut self, index: u64, change: &Change) -> Result<Applied, Refused> {
         if change.expects != self.revision {
-            let (expected, got) = (change.expects, self.revision);
+            let expected = change.expects;
+            let got = self.revision;
             return Err(Refused::Conflict { what: "the cluster".to_owned(), expected, got });
         }
         let mut secrets = self.secrets.clone();

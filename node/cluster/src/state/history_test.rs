@@ -175,7 +175,9 @@ fn the_cutoff_follows_the_clock_slowly() {
 fn random_histories_expire_only_old_volumes_and_keep_the_numbering() {
     for seed in 0..30 {
         let mut random = StdRng::seed_from_u64(seed);
-        let (mut state, mut now, mut all) = (bootstrapped(4), Timestamp(100 * DAY_MS), Vec::new());
+        let mut state = bootstrapped(4);
+        let mut now = Timestamp(100 * DAY_MS);
+        let mut all = Vec::new();
         for _ in 0..80 {
             now = now.plus(random.random_range(0..2 * DAY_MS));
             apply(&mut state, 3, &tick(now.0));

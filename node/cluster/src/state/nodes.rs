@@ -143,7 +143,8 @@ impl Nodes {
         let node = self.known.get_mut(id).ok_or(Refused::UnknownNode { node: *id })?;
         let same = *incarnation == node.incarnation && *member == node.member;
         if *incarnation <= node.incarnation && !same {
-            let (newest, got) = (node.incarnation, *incarnation);
+            let newest = node.incarnation;
+            let got = *incarnation;
             return Err(Refused::OldIncarnation { node: *id, newest, got });
         }
         node.incarnation = *incarnation;

@@ -156,7 +156,8 @@ impl Resources {
     /// Validates all edits before any is applied.
     fn check(&self, edits: &[Edit], capacity: Capacity) -> Result<(), Refused> {
         let mut seen = BTreeSet::new();
-        let (mut count, mut bytes) = (self.all.len(), self.bytes);
+        let mut count = self.all.len();
+        let mut bytes = self.bytes;
         for Edit { key, expects, manifest } in edits {
             key.check()?;
             if !seen.insert(key) {

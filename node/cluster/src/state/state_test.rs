@@ -114,7 +114,8 @@ fn cluster_is_bootstrapped_once_and_first() {
     let even = bootstrap_with(|founding| founding.voters = 4);
     let nameless = bootstrap_with(|founding| founding.first.name.clear());
     let large = Authority { certificate: vec![0; MAX_SECRET_BYTES + 1], key: Ciphertext(vec![]) };
-    let (bytes, max) = (MAX_SECRET_BYTES as u64 + 1, MAX_SECRET_BYTES as u64);
+    let bytes = MAX_SECRET_BYTES as u64 + 1;
+    let max = MAX_SECRET_BYTES as u64;
     let too_long = refused(Refused::TooLong { what: "the CA certificate".to_owned(), bytes, max });
     let changed = |revision| Applied::ClusterChanged { revision };
     #[rustfmt::skip]
@@ -227,7 +228,8 @@ fn resource_edits_are_atomic() {
     let edited = |revision| Applied::ResourcesEdited { revision };
     let budget = |name: &str| key(name).to_string();
     let long = "x".repeat(MAX_MANIFEST_BYTES + 1);
-    let (bytes, max) = (long.len() as u64, MAX_MANIFEST_BYTES as u64);
+    let bytes = long.len() as u64;
+    let max = MAX_MANIFEST_BYTES as u64;
     let twice = Refused::invalid("edits", "one edit per resource", format!("two for {}", key("a")));
     #[rustfmt::skip]
     let steps = [
@@ -391,7 +393,8 @@ fn a_raised_rolling_limit_keeps_the_spend_from_format_8_on() {
             limit(1),
             limit(300),
         ];
-        let (mut state, mut restarted) = (State::new(1), State::new(2));
+        let mut state = State::new(1);
+        let mut restarted = State::new(2);
         for (index, proposal) in (1..).zip(&log) {
             state.apply(index, proposal).unwrap();
             restarted = State::read(serialized(&restarted).as_slice(), 2).unwrap().state;

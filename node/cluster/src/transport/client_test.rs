@@ -36,7 +36,8 @@ async fn hello(peers: &Peers, target: &Target) -> Result<Bytes, CallError> {
 async fn unary_and_streaming_calls_succeed() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
-    let (peers, one) = (cluster.peers(2), target(1, server.address()));
+    let peers = cluster.peers(2);
+    let one = target(1, server.address());
     assert_eq!(hello(&peers, &one).await.unwrap(), "2");
 
     let messages = stream::iter((0..100_u8).map(|number| Bytes::from(vec![number; 1000])));
@@ -80,7 +81,8 @@ async fn call_header_is_validated() {
 async fn unknown_methods_are_refused() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
-    let (peers, one) = (cluster.peers(2), target(1, server.address()));
+    let peers = cluster.peers(2);
+    let one = target(1, server.address());
     let unhandled = peers.call(&one, Method::Vote, Bytes::new(), TIMEOUT).await.unwrap_err();
     assert_eq!(unhandled, CallError::Refused(Refusal::NoSuchCall { path: "/tollgate.Raft/Vote".to_owned() }));
     for path in ["/tollgate.Join/Join", "/", "/x/y"] {
@@ -109,7 +111,8 @@ async fn claimed_node_id_must_match_the_certificate() {
 #[tokio::test]
 async fn cluster_mismatch_is_reported_and_logged_on_both_sides() {
     let (logged, _listening) = LogRecorder::start();
-    let (ours, theirs) = (Cluster::new(), Cluster::new());
+    let ours = Cluster::new();
+    let theirs = Cluster::new();
     let server = ours.serve(1, handlers()).await;
     let refused = hello(&theirs.peers(2), &target(1, server.address())).await.unwrap_err();
     assert!(refused.is_definite_failure(), "{refused}");
@@ -130,7 +133,8 @@ async fn cluster_mismatch_is_reported_and_logged_on_both_sides() {
 #[tokio::test]
 async fn forged_certificate_is_rejected() {
     let (logged, _listening) = LogRecorder::start();
-    let (ours, rogue) = (Cluster::new(), Cluster::new());
+    let ours = Cluster::new();
+    let rogue = Cluster::new();
     let server = ours.serve(1, handlers()).await;
     // The forger knows the cluster id and the CA certificate, which are public, but not the CA key.
     let key = rcgen::KeyPair::generate().unwrap();
@@ -154,7 +158,8 @@ async fn forged_certificate_is_rejected() {
 #[tokio::test]
 async fn shared_root_does_not_admit_another_cluster() {
     let (logged, _listening) = LogRecorder::start();
-    let (ours, theirs) = (Cluster::new(), Cluster::new());
+    let ours = Cluster::new();
+    let theirs = Cluster::new();
     // The server trusts the other cluster's CA, so only the cluster id in the certificate tells the nodes apart.
     let credentials =
         Credentials { authority: theirs.authority.certificate().clone(), ..ours.credentials(1) };
@@ -198,7 +203,8 @@ async fn invalid_handshakes_are_rejected() {
 #[tokio::test]
 async fn call_to_an_unresponsive_server_times_out() {
     let cluster = Cluster::new();
-    let (peers, within) = (cluster.peers(2), Duration::from_millis(300));
+    let peers = cluster.peers(2);
+    let within = Duration::from_millis(300);
     // Accepts connections and never responds.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
     // Completes the handshake, accepts the call, and never responds.
@@ -221,7 +227,8 @@ async fn silent_partition_ends_streams_and_calls_recover() {
     let server = cluster.serve(1, handlers()).await;
     let (frozen, thaw) = watch::channel(false);
     let between = proxy(server.address(), thaw).await;
-    let (peers, one) = (cluster.peers(2), target(1, between));
+    let peers = cluster.peers(2);
+    let one = target(1, between);
     let messages = stream::once(async { Bytes::from_static(b"x") }).chain(stream::pending());
     let mut responses = peers.stream(&one, Method::Wallet, messages, TIMEOUT).await.unwrap();
     assert_eq!(responses.next().await.unwrap().unwrap(), "x");
@@ -258,8 +265,10 @@ async fn proxy(to: std::net::SocketAddr, frozen: watch::Receiver<bool>) -> std::
 async fn oversized_requests_are_rejected() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
-    let (peers, one) = (cluster.peers(2), target(1, server.address()));
-    let (limit, message) = (Method::ReadIndex.max_request_bytes(), Bytes::from(vec![0; 5000]));
+    let peers = cluster.peers(2);
+    let one = target(1, server.address());
+    let limit = Method::ReadIndex.max_request_bytes();
+    let message = Bytes::from(vec![0; 5000]);
     let error = peers.call(&one, Method::ReadIndex, message.clone(), TIMEOUT).await.unwrap_err();
     assert_eq!(error, CallError::TooLarge { bytes: 5000, max: limit });
     // The server also enforces the limit, for senders that ignore it.
@@ -302,7 +311,8 @@ async fn certificates_are_replaced_without_a_restart() {
 async fn stopping_a_server_closes_its_connections() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
-    let (peers, one) = (cluster.peers(2), target(1, server.address()));
+    let peers = cluster.peers(2);
+    let one = target(1, server.address());
     let mut responses = peers.stream(&one, Method::Wallet, stream::pending(), TIMEOUT).await.unwrap();
     server.stop().await;
     let cut = timeout(TIMEOUT, responses.next()).await.expect("at once").unwrap();

@@ -225,7 +225,8 @@ mod tests {
 
     #[test]
     fn connection_attempts_to_a_missing_node_are_throttled() {
-        let (start, mut attempts) = (Instant::now(), Attempts::default());
+        let start = Instant::now();
+        let mut attempts = Attempts::default();
         for (second, is_missing, is_tried, why) in [
             (0, true, true, "the first"),
             (1, true, true, "it may be starting"),

@@ -23,7 +23,8 @@ fn hello() -> Handlers {
 
 /// A member that knows where the others are.
 async fn member(cluster: &Cluster, node: u64, others: &[(u64, SocketAddr)]) -> Server {
-    let (mut handlers, peers) = (hello(), cluster.peers(node));
+    let mut handlers = hello();
+    let peers = cluster.peers(node);
     peers.set_addresses(others.iter().map(|(node, address)| (*node, address.to_string())).collect());
     serve(&mut handlers, &peers);
     cluster.serve(node, handlers).await

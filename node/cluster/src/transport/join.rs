@@ -54,7 +54,8 @@ pub async fn join(
         public_key: joining_node.public_key().to_vec(),
         member,
     };
-    let (mut tried, mut wrong_clusters) = (Vec::new(), 0);
+    let mut tried = Vec::new();
+    let mut wrong_clusters = 0;
     for address in &resolve_all(addresses, &message.member.address).await {
         let result = timeout(ATTEMPT_TIMEOUT, attempt_join(address, token, &message)).await;
         let timed_out = CallError::TimedOut { within: ATTEMPT_TIMEOUT };
@@ -87,7 +88,8 @@ pub async fn join(
 /// Resolves the names to all their addresses, in order. Excludes this node's own address, because one name may cover
 /// all nodes.
 async fn resolve_all(names: &[String], own: &str) -> Vec<String> {
-    let (mut resolved, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut resolved = Vec::new();
+    let mut seen = BTreeSet::new();
     for name in names {
         let found = match lookup_host(name).await {
             Ok(found) => found.map(|address| address.to_string()).collect(),

@@ -32,7 +32,8 @@ impl JoinableCluster {
     async fn with(expires: Option<SystemTime>) -> (Self, JoinToken) {
         let cluster = Cluster::new();
         let token = JoinToken::new(cluster.id, cluster.authority.fingerprint(), expires);
-        let (hash, registered) = (Arc::new(Mutex::new(token.hash())), Arc::default());
+        let hash = Arc::new(Mutex::new(token.hash()));
+        let registered = Arc::default();
         let secret = ClusterSecret::random();
         let credentials = JoinCredentials {
             token: token.hash(),
@@ -198,7 +199,8 @@ async fn unresponsive_seed_is_skipped() {
     addresses.extend(open.addresses());
     let (_data, folder) = empty();
     let alone = join(&addresses[..1], &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await;
-    let (error, expected) = (alone.unwrap_err(), CallError::TimedOut { within: HANDSHAKE_TIMEOUT });
+    let error = alone.unwrap_err();
+    let expected = CallError::TimedOut { within: HANDSHAKE_TIMEOUT };
     assert!(error.to_string().contains(&expected.to_string()), "not the short timeout: {error}");
     let admitted =
         join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();

@@ -86,8 +86,8 @@ impl PeerService {
         let Some(group) = request.headers().get(GROUP_HEADER) else {
             return Ok(self.handlers.get(method).cloned());
         };
-        let (group, groups) =
-            (group.to_str().ok().and_then(|text| text.parse().ok()), lock(self.handlers.groups()));
+        let group = group.to_str().ok().and_then(|text| text.parse().ok());
+        let groups = lock(self.handlers.groups());
         let unknown_group = || Refusal::busy("this node does not run that regional group");
         Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(unknown_group)?.get(method).cloned())
     }
@@ -134,7 +134,8 @@ impl UnaryService<Bytes> for Unary {
     type Future = Pin<Box<dyn Future<Output = Result<Response<Bytes>, Status>> + Send>>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (response, deadline) = ((self.handler)(self.caller, request.into_inner()), self.deadline);
+        let response = (self.handler)(self.caller, request.into_inner());
+        let deadline = self.deadline;
         let replication = self.replication.clone();
         Box::pin(async move {
             match progress::timeout(replication.as_ref().as_slice(), deadline, response).await {

@@ -192,7 +192,8 @@ impl Batcher {
         let started = Instant::now();
         loop {
             let status = self.0.replica.with_state(|state| {
-                let (ledger, now) = (state.quota(), stamp());
+                let ledger = state.quota();
+let now = stamp();
                 let borrower = ledger.borrower()?;
                 let is_new =
                     |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits_budget(name.budget));
@@ -233,7 +234,8 @@ impl Batcher {
     async fn propose(self, mut queued: mpsc::Receiver<Queued>) {
         let mut tick = interval(TICK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut last_batch_at, mut ticked_at) = (Instant::now(), Instant::now());
+        let mut last_batch_at = Instant::now();
+        let mut ticked_at = Instant::now();
         let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         loop {
             let mut batches = Vec::new();
@@ -271,7 +273,8 @@ impl Batcher {
     async fn commit_batches(&self, queued: Vec<Queued>) {
         let (batches, reply_to): (Vec<_>, Vec<_>) =
             queued.into_iter().map(|entry| (entry.batch, entry.reply_to)).unzip();
-        let (count, started) = (batches.len() as u64, Instant::now());
+        let count = batches.len() as u64;
+        let started = Instant::now();
         let Some(responses) = self.write(vec![Command::Batches(batches)]).await else {
             // The leader may have changed, or the entry may still be applied. The wallets resend their batches.
             lock(&self.0.wallets).clear();

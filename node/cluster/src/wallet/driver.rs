@@ -106,7 +106,9 @@ impl Driver {
             .await
             .map_err(io::Error::other)??;
         let (opened, earlier) = cluster.open_session().await?;
-        let (folder, number, runtime) = (folder.to_owned(), previous_runs.next_number(), Handle::current());
+        let folder = folder.to_owned();
+        let number = previous_runs.next_number();
+        let runtime = Handle::current();
         let create = move || Journal::create(&folder, number, opened, runtime).map(Arc::new);
         let journal = spawn_blocking(create).await.map_err(io::Error::other)??;
         tokio::spawn(recover(cluster.forward.clone(), earlier, previous_runs));
@@ -201,7 +203,8 @@ impl Driver {
     /// Sends the in-flight batch once it is durable in the journal.
     fn send(&mut self) {
         let Some(batch) = &self.in_flight else { return };
-        let (sequence, journal) = (batch.sequence, Arc::clone(&self.shared.journal));
+        let sequence = batch.sequence;
+        let journal = Arc::clone(&self.shared.journal);
         if sequence > self.journaled_sequence {
             let record = Record::Sent { sequence, rows: Cow::Borrowed(batch.rows.as_slice()) };
             if journal.append(&mut journal.lock(), record).is_err() {
@@ -327,8 +330,12 @@ impl Driver {
         let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
         let _panic_is_logged = spawn_blocking(move || shared.journal.resume(opened, last)).await;
-        (self.session, self.in_flight, self.flush) = (opened.session, None, None);
-        (self.send_count, self.journaled_sequence, self.flushed_sequence) = (0, 0, 0);
+        self.session = opened.session;
+        self.in_flight = None;
+        self.flush = None;
+        self.send_count = 0;
+        self.journaled_sequence = 0;
+        self.flushed_sequence = 0;
         self.shared.counters.pending_since.store(0, Ordering::Relaxed);
         self.shared.wallet.resume(opened.session, clock::now());
         for unfinished in earlier {

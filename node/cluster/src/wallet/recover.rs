@@ -83,7 +83,8 @@ pub(crate) fn unreported_rows(
 }
 
 async fn report_batch(forward: &Forward, batch: Batch) {
-    let (session, sequence) = (batch.session, batch.sequence);
+    let session = batch.session;
+    let sequence = batch.sequence;
     let outcome = write_until_applied(forward, Command::Batches(vec![batch])).await;
     let verdict = if let Outcome::Answers(responses) = &outcome {
         responses.first().map(|first| first.verdict)

@@ -57,7 +57,8 @@ impl Reservation {
         let record =
             Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Borrowed(intent) };
         let write = shared.journal.append_and_write(log, record)?;
-        let (shared, allotments) = (Arc::clone(shared), Arc::clone(allotments));
+        let shared = Arc::clone(shared);
+        let allotments = Arc::clone(allotments);
         Ok((
             Self {
                 shared,
@@ -171,7 +172,8 @@ impl Reservation {
     /// Until the result is written, a restart would count the whole reservation as spent.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
-        let (hold, journal) = (self.hold.take()?, &self.shared.journal);
+        let hold = self.hold.take()?;
+        let journal = &self.shared.journal;
         // Spending frees the unused amount. The lock puts the settlement before the record of any request or batch that
         // takes it. Otherwise a restart could charge that amount twice, beyond the lease.
         let log = journal.lock();
@@ -279,7 +281,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_unused_amount_stays_reserved_until_the_settlement_is_in_the_journal() {
-        let (folder, opened) = (tempfile::tempdir().unwrap(), Opened::default());
+        let folder = tempfile::tempdir().unwrap();
+        let opened = Opened::default();
         let shared = Arc::new(Shared {
             wallet: Wallet::new(opened.session, Settings::default()),
             journal: Arc::new(Journal::create(folder.path(), 1, opened, Handle::current()).unwrap()),

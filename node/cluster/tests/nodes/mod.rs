@@ -99,7 +99,8 @@ fn member(listener: &TcpListener) -> Member {
 }
 
 async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpListener) -> Node {
-    let (id, member) = (identity.name().node, member(&listener));
+    let id = identity.name().node;
+    let member = member(&listener);
     let keys = Keys::new(&Credentials::from_identity(&identity)).unwrap();
     let peers = Peers::new(keys.clone());
     let snapshots =
@@ -126,7 +127,8 @@ async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpLis
     let identity = Arc::new(Mutex::new(identity));
 
     let mut handlers = Handlers::default();
-    let (region, abstention) = (String::new(), Abstention::default());
+    let region = String::new();
+    let abstention = Abstention::default();
     let context = HandlerContext { raft: raft.clone(), snapshots, peers: peers.clone(), region, abstention };
     network::serve(&mut handlers, &context);
     forward::serve(&mut handlers, &raft);

@@ -81,7 +81,8 @@ fn object(api_version: &str, kind: &str, name: &str, spec: Value) -> Value {
 /// Returns a server's objects and its entry in the route's `backendRefs`.
 fn convert(Server { name, transport, include_tools, exclude_tools, .. }: &Server) -> (Vec<Value>, Value) {
     let mut reference = json!({"name": name, "group": "gateway.envoyproxy.io", "kind": "Backend"});
-    let (mut objects, mut annotations) = (Vec::new(), BTreeMap::new());
+    let mut objects = Vec::new();
+    let mut annotations = BTreeMap::new();
     let endpoint = match transport {
         Transport::Stdio(program) => {
             annotations.insert(MCP_TRANSPORT_ANNOTATION, "stdio".to_owned());

@@ -71,7 +71,8 @@ impl<'a> Variables<'a> {
 
     /// Expands every `${…}`. `$${` is a literal `${`.
     pub(super) fn expand(&self, text: &str) -> Result<String, VariableError> {
-        let (mut out, mut rest) = (String::new(), text);
+        let mut out = String::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             out.push_str(before);
             if before.ends_with('$') {
@@ -126,15 +127,16 @@ pub(super) fn add_braces(value: &str) -> Option<String> {
 /// Parses a `.env` file, or returns the number of the first invalid line. Unlike the `dotenvy` crate, it expands no
 /// variables: editors do not, and a password may contain `$`.
 pub(super) fn parse_env(text: &str) -> Result<BTreeMap<String, String>, usize> {
-    let (mut variables, mut lines) =
-        (BTreeMap::new(), (1..).zip(text.trim_start_matches('\u{feff}').lines()));
+    let mut variables = BTreeMap::new();
+    let mut lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
     while let Some((number, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=').ok_or(number)?;
-        let (name, value) = (name.trim(), value.trim_start());
+        let name = name.trim();
+        let value = value.trim_start();
         if name.is_empty() || name.contains(char::is_whitespace) {
             return Err(number);
         }

@@ -47,16 +47,19 @@ impl Fetcher {
     }
 
     pub(super) const fn rescan(&mut self) {
-        (self.is_lazy, self.scanned) = (false, 0);
+        self.is_lazy = false;
+        self.scanned = 0;
     }
 
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
-        let (archive, folder) = (setup.archive(), &setup.folder);
+        let archive = setup.archive();
+        let folder = &setup.folder;
         let deleted = self.delete_obsolete(folder, &archive);
         if self.is_lazy {
             return deleted;
         }
-        let (volumes, started) = (&archive.volumes, Instant::now());
+        let volumes = &archive.volumes;
+        let started = Instant::now();
         let mut outcome = archive.offered().map_or(Ok(()), |volume| fetch(setup, &volume)).and(deleted);
         for replacement in &archive.replacing {
             if started.elapsed() < MAX_TICK_DURATION {
@@ -64,7 +67,8 @@ impl Fetcher {
             }
         }
         if self.last_check.1.elapsed() >= CHECK_INTERVAL && !volumes.is_empty() {
-            (self.last_check, self.scanned) = (((self.last_check.0 + 1) % volumes.len(), started), 0);
+            self.last_check = ((self.last_check.0 + 1) % volumes.len(), started);
+            self.scanned = 0;
             let digest = volumes[self.last_check.0].digest;
             if folder.find(digest).is_some()
                 && let Err(error) = folder.verify(digest)
@@ -75,7 +79,8 @@ impl Fetcher {
         }
         let damaged_count = folder.damaged_count();
         if damaged_count != self.damaged_count {
-            (self.damaged_count, self.scanned) = (damaged_count, 0);
+            self.damaged_count = damaged_count;
+            self.scanned = 0;
         }
         // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.missing.is_empty() {
@@ -90,7 +95,8 @@ impl Fetcher {
         {
             let Some(volume) = volumes.get(index) else { continue };
             if let Err(error) = fetch(setup, volume).and_then(|()| commit(folder, volume.digest)) {
-                (outcome, self.scanned) = (Err(error), 0);
+                outcome = Err(error);
+                self.scanned = 0;
             }
         }
         if has_work {
@@ -106,7 +112,8 @@ impl Fetcher {
             archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced segment"));
         for (digest, reason) in expired.chain(replaced) {
             // The list of volumes has changed.
-            (self.missing, self.scanned) = (BTreeSet::new(), 0);
+            self.missing = BTreeSet::new();
+            self.scanned = 0;
             folder
                 .delete(digest, reason)
                 .map_err(|error| format!("{reason}: cannot delete {digest}: {error}"))?;

@@ -54,7 +54,8 @@ pub struct Archiver {
 impl Archiver {
     /// Starts the volume and rollup threads.
     pub fn start(setup: ArchiverSetup) -> Result<Arc<Self>, String> {
-        let (mut closer, mut fetcher) = (close::Closer::default(), fetch::Fetcher::new(&setup));
+        let mut closer = close::Closer::default();
+        let mut fetcher = fetch::Fetcher::new(&setup);
         let archiver =
             Arc::new(Self { setup, needs_rescan: AtomicBool::new(false), writing: Mutex::default() });
         let shared = Arc::clone(&archiver);
@@ -150,7 +151,8 @@ impl Archiver {
 
     /// Waits up to `FETCH_TIMEOUT` for `volumes` to be fetched and returns those that are still missing.
     pub(crate) fn wait_for_volumes(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
-        let (folder, deadline) = (&self.setup.folder, Instant::now() + FETCH_TIMEOUT);
+        let folder = &self.setup.folder;
+        let deadline = Instant::now() + FETCH_TIMEOUT;
         let has_peers = self.setup.cluster.with_state(|state| state.nodes().all().nth(1).is_some());
         loop {
             volumes.retain(|volume| !folder.volume(volume.digest).exists());

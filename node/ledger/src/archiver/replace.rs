@@ -36,8 +36,10 @@ impl Archiver {
     pub fn find_person(&self, names: &mut Pseudonymizer) -> Result<Findings, String> {
         let cluster = &self.setup.cluster;
         cluster.catch_up()?;
-        let (archive, mut findings) = (self.archive(), Findings::default());
-        let (mut open, mut closing) = (Cursor::default(), Cursor::default());
+        let archive = self.archive();
+        let mut findings = Findings::default();
+        let mut open = Cursor::default();
+        let mut closing = Cursor::default();
         loop {
             let mut page = cluster.with_state(|state| state.quota().rows().entries(&mut open, PAGE_ROWS));
             page.extend(archive.closing.iter().flat_map(|one| one.rows.entries(&mut closing, PAGE_ROWS)));
@@ -56,8 +58,10 @@ impl Archiver {
     /// Moves the rows in memory to a volume, and then replaces every volume that names the person.
     pub fn pseudonymize(&self, names: &mut Pseudonymizer) -> Result<Findings, String> {
         self.close()?;
-        let (archive, mut findings) = (self.archive(), Findings::default());
-        let (mut copies, mut bytes) = (Vec::new(), 0);
+        let archive = self.archive();
+        let mut findings = Findings::default();
+        let mut copies = Vec::new();
+        let mut bytes = 0;
         for old in self.scan(&archive.volumes, names, &mut findings) {
             let sizes: Vec<u64> =
                 archive.predecessors(old.digest).iter().chain([&old]).map(|one| one.bytes).collect();
@@ -82,7 +86,8 @@ impl Archiver {
     /// Waits until this node has deleted the files of all replaced volumes.
     pub fn wait_for_deletion(&self) -> Result<(), String> {
         self.setup.cluster.catch_up()?;
-        let (replaced, deadline) = (self.archive().replaced, Instant::now() + DELETE_TIMEOUT);
+        let replaced = self.archive().replaced;
+        let deadline = Instant::now() + DELETE_TIMEOUT;
         let folder = &self.setup.folder;
         while replaced
             .iter()
@@ -117,8 +122,8 @@ impl Archiver {
     }
 
     fn replace(&self, copies: &[(Replacement, Vec<u8>)]) -> Result<(), String> {
-        let (cluster, offered) =
-            (&self.setup.cluster, copies.iter().map(|(one, _)| *one).collect::<Vec<_>>());
+        let cluster = &self.setup.cluster;
+        let offered = copies.iter().map(|(one, _)| *one).collect::<Vec<_>>();
         {
             // Until the replica has the offer, the background thread would take the files for leftovers.
             let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);

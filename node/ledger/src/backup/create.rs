@@ -91,7 +91,8 @@ fn is_stored(store: &Store, volume: &Volume, options: &BackupOptions<'_>) -> io:
 
 /// Streams a volume to the store. The last part is written only if the digest matches.
 fn copy(source: &BackupSource<'_>, store: &Store, volume: &Volume) -> io::Result<()> {
-    let (name, mut context) = (volume.digest, Context::new(&SHA256));
+    let name = volume.digest;
+    let mut context = Context::new(&SHA256);
     store.write(&volume_name(name), volume.bytes, |index| {
         let part = (source.part)(name, index).map_err(io::Error::other)?;
         let part = part.ok_or_else(|| damage(format!("no reachable node has segment {name}")))?;
@@ -113,7 +114,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(folder.path().to_str().unwrap()).unwrap();
         let bytes = Bytes::from(vec![7; PART_BYTES + 3]);
-        let (name, size) = (digest(&bytes), bytes.len() as u64);
+        let name = digest(&bytes);
+        let size = bytes.len() as u64;
         let volume = Volume { digest: name, bytes: size, rows: 1, first_hour: 0, end_hour: 1 };
         #[rustfmt::skip]
         let rows = [

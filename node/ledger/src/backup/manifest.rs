@@ -30,7 +30,8 @@ impl Manifest {
     }
 
     pub(super) fn read(store: &Store, id: &str) -> Result<Self, String> {
-        let (name, mut json) = (file_name(id), Vec::new());
+        let name = file_name(id);
+        let mut json = Vec::new();
         let size = store.size(&name).map_err(|error| error.to_string())?;
         let size = size.ok_or_else(|| format!("{name} does not exist"))?;
         store.read(&name, size.min(MAX_BYTES), &mut json).map_err(|error| error.to_string())?;

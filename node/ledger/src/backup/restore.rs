@@ -36,14 +36,16 @@ pub fn restore(target: RestoreFolder, options: &RestoreOptions<'_>) -> Result<Re
     };
     let backup =
         read_state(&store, &id, options.passphrase).map_err(|error| format!("backup {id}: {error}"))?;
-    let (cluster, volumes) = (backup.cluster(), backup.volumes());
+    let cluster = backup.cluster();
+    let volumes = backup.volumes();
     let mut report = Report { id, cluster, volumes: volumes.len(), copied: 0, skipped: Vec::new() };
 
     let folder = Folder::within(target.path());
     // An unfinished restore may have left volumes of another backup.
     folder.clear().map_err(|error| format!("{}: {error}", target.path().display()))?;
     for volume in volumes {
-        let (name, expected) = (volume_name(volume.digest), (volume.bytes, volume.digest));
+        let name = volume_name(volume.digest);
+        let expected = (volume.bytes, volume.digest);
         let copied = folder.import(volume.digest, |file| read_verified(&store, &name, expected, file));
         report.add(copied, options.on_missing)?;
     }
@@ -60,7 +62,8 @@ pub fn restore(target: RestoreFolder, options: &RestoreOptions<'_>) -> Result<Re
 
 fn read_state(store: &Store, id: &str, passphrase: &str) -> Result<Backup, String> {
     let Manifest { salt, state_bytes, state_sha256, .. } = Manifest::read(store, id)?;
-    let (expected, mut state) = ((state_bytes, state_sha256.parse::<Digest>()?), Vec::new());
+    let expected = (state_bytes, state_sha256.parse::<Digest>()?);
+    let mut state = Vec::new();
     read_verified(store, &state_name(id), expected, &mut state).map_err(|error| error.to_string())?;
     Backup::decrypt(&state, &BackupKey::derive(passphrase, &salt))
 }

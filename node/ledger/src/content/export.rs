@@ -59,8 +59,9 @@ impl ContentExport {
 
 /// The file that starts with the entry `first`, and the number of entries that it covers.
 fn lines(segment: &Segment, first: usize, cipher: &Cipher) -> io::Result<(usize, Vec<u8>)> {
-    let (entries, mut file, mut count) =
-        (segment.open()?, GzEncoder::new(Vec::new(), Compression::fast()), 0);
+    let entries = segment.open()?;
+    let mut file = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut count = 0;
     for slot in segment.slots(first)? {
         let entry = slot.read(&entries, usize::MAX)?;
         if let Some((header, body)) = cipher.header(&entry).zip(cipher.body(&entry)) {

@@ -103,7 +103,8 @@ impl ContentStore {
     /// Starts the threads that write and export.
     pub fn start(self) -> Result<Arc<Self>, threads::SpawnError> {
         let store = Arc::new(self);
-        let (writing, exporting) = (Arc::clone(&store), Arc::clone(&store));
+        let writing = Arc::clone(&store);
+        let exporting = Arc::clone(&store);
         let text = |error: io::Error| error.to_string();
         threads::spawn_periodic("content log", WRITE_INTERVAL, move || {
             writing.write(clock::unix_ms()).map_err(text)
@@ -125,7 +126,8 @@ impl ContentStore {
             self.dropped.fetch_add(1, Ordering::Relaxed);
             return false;
         } else if body.len() > policy.max_bytes {
-            (header.extent, body) = (Extent::Truncated, Bytes::copy_from_slice(&body[..policy.max_bytes]));
+            header.extent = Extent::Truncated;
+            body = Bytes::copy_from_slice(&body[..policy.max_bytes]);
         }
         let memory = self.memory.take(ENTRY_BYTES + body.len());
         lock(&self.queue).push_back(Queued { policy: Arc::clone(policy), header, body, _memory: memory });
@@ -144,9 +146,10 @@ impl ContentStore {
 
     /// Writes the queue, and applies the limits.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
-        let (mut writer, mut waiting) = (lock(&self.writer), VecDeque::new());
-        let (all, mut result) =
-            (std::mem::take(&mut *lock(&self.queue)), writer.maintain(&self.setup, now_ms));
+        let mut writer = lock(&self.writer);
+        let mut waiting = VecDeque::new();
+        let all = std::mem::take(&mut *lock(&self.queue));
+        let mut result = writer.maintain(&self.setup, now_ms);
         let mut failure = None;
         for queued in all {
             if failure.is_none() {
@@ -194,9 +197,11 @@ impl ContentStore {
         now_ms: u64,
     ) -> io::Result<Vec<u8>> {
         let _reported_by_the_writer = self.write(now_ms);
-        let (hash, mut segments) = (Slot::hash_of(request_id), Segment::list(&self.setup.folder));
+        let hash = Slot::hash_of(request_id);
+        let mut segments = Segment::list(&self.setup.folder);
         segments.sort_by_cached_key(|(segment, _)| std::cmp::Reverse(self.setup.retention_ms(segment)));
-        let (mut policy, mut found) = (None, Vec::new());
+        let mut policy = None;
+        let mut found = Vec::new();
         for (segment, _) in &segments {
             for slot in segment.slots(0)?.filter(|slot| slot.hash == hash) {
                 if found.len() == max_bytes || *policy.get_or_insert(&segment.policy) != &segment.policy {
@@ -222,7 +227,8 @@ impl ContentStore {
             names.roles([consumer, key, user, end_user]).contains(&true)
         };
         let mut count = {
-            let (_nothing_is_written, mut queue) = (lock(&self.writer), lock(&self.queue));
+            let _nothing_is_written = lock(&self.writer);
+            let mut queue = lock(&self.queue);
             let before = queue.len();
             queue.retain(|queued| !is_named(&queued.header));
             (before - queue.len()) as u64

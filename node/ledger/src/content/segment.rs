@@ -69,9 +69,11 @@ impl Segment {
             let folder = root.join(&policy);
             disk::entries(&folder).filter_map(move |(file, bytes)| {
                 let mut parts = file.strip_suffix(ENTRIES)?.strip_suffix('.')?.split('-');
-                let (start_ms, retention_ms, flags) =
-                    (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?);
-                let (is_required, is_exported) = (flags.contains('r'), flags.contains('e'));
+                let start_ms = parts.next()?.parse().ok()?;
+                let retention_ms = parts.next()?.parse().ok()?;
+                let flags = parts.next()?;
+                let is_required = flags.contains('r');
+                let is_exported = flags.contains('e');
                 Some((
                     Self {
                         start_ms,

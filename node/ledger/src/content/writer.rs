@@ -34,7 +34,8 @@ impl Writer {
         Queued { policy, header, .. }: &Queued,
         entry: &[u8],
     ) -> io::Result<()> {
-        let (bytes, now_ms) = (entry.len() as u64, header.time_ms);
+        let bytes = entry.len() as u64;
+        let now_ms = header.time_ms;
         if self.room < bytes {
             self.prune(setup, bytes, now_ms)?;
         }
@@ -92,7 +93,8 @@ impl Writer {
                 used -= bytes;
             }
         }
-        (self.room, self.is_full) = (allowed.saturating_sub(used), used > allowed);
+        self.room = allowed.saturating_sub(used);
+        self.is_full = used > allowed;
         Ok(())
     }
 }

@@ -137,7 +137,9 @@ pub(super) fn add(invoice: &mut Invoice, day: Day, values: Values<'_>, (quantity
     let [_, _, model_id, service, description, meter, unit, key] = values;
     let parts: Vec<&str> =
         [service, description, meter].into_iter().filter(|part| !part.is_empty()).collect();
-    let (text, unit, item) = (words(&format!("{description} {meter}")), words(unit), item(values));
+    let text = words(&format!("{description} {meter}"));
+    let unit = words(unit);
+    let item = item(values);
     let is_named = item != Item::Fee && !model_id.is_empty();
     let is_in_tokens = !unit.iter().any(|word| OTHER_UNITS.contains(&&**word));
     // Google's projects and Azure's resources are in the ledger by name, and AWS's roles by their account.

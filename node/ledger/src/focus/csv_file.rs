@@ -15,7 +15,9 @@ const MAX_ROW_BYTES: u64 = 1 << 20;
 
 pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
     let decoded = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
-    let (mut input, mut first, mut skipped) = (BufReader::new(decoded).take(MAX_ROW_BYTES), Vec::new(), 0);
+    let mut input = BufReader::new(decoded).take(MAX_ROW_BYTES);
+    let mut first = Vec::new();
+    let mut skipped = 0;
     // Excel reads, and some programs write, a first line such as `sep=;`.
     while first.trim_ascii().is_empty() || first.starts_with(b"sep=") {
         skipped += u64::from(!first.is_empty());
@@ -32,8 +34,8 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
     let mut reader = ReaderBuilder::new().delimiter(separator).flexible(true).from_reader(first.chain(input));
     let header = reader.byte_headers().map_err(|error| error.to_string())?.clone();
     let names: Vec<_> = header.iter().map(String::from_utf8_lossy).collect();
-    let (positions, mut row) =
-        (sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?, ByteRecord::new());
+    let positions = sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?;
+    let mut row = ByteRecord::new();
     // Rows are numbered as in a spreadsheet.
     for number in skipped + 2.. {
         reader.get_mut().get_mut().1.set_limit(MAX_ROW_BYTES);

@@ -53,7 +53,8 @@ fn one_row(changes: &[(&str, &str)]) -> Result<Vec<Export>, String> {
 }
 
 fn save(rng: &mut StdRng, rows: &[(Day, u32)]) -> Vec<u8> {
-    let (separator, spelling) = ([",", ";", "\t", "|"][rng.random_range(0..4)], rng.random_range(0..7));
+    let separator = [",", ";", "\t", "|"][rng.random_range(0..4)];
+    let spelling = rng.random_range(0..7);
     let date = |day: Day| match spelling {
         0 => format!("2026-11-{day:02}T00:00:00.000Z"),
         1 => format!("2026-11-{day:02} 00:00:00 UTC"),
@@ -66,8 +67,8 @@ fn save(rng: &mut StdRng, rows: &[(Day, u32)]) -> Vec<u8> {
     let point = if separator != "," && rng.random() { "," } else { "." };
     let mut lines = vec![HEADER.join(separator)];
     for (day, cents) in rows {
-        let (cost, description) =
-            (format!("{}{point}{:02}", cents / 100, cents % 100), "\"GPT 5, \"\"é\"\";\nOutp\"");
+        let cost = format!("{}{point}{:02}", cents / 100, cents % 100);
+        let description = "\"GPT 5, \"\"é\"\";\nOutp\"";
         lines.push(
             [&date(1), &date(*day), "Microsoft", "Azure OpenAI", description, "3", "1M", &cost, "USD"]
                 .join(separator),

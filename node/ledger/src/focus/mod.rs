@@ -129,10 +129,12 @@ struct Coverage {
 
 /// Reads files, and the files in directories. Each is read once, however often it is named.
 pub fn read(paths: &[PathBuf]) -> Result<Vec<Export>, String> {
-    let (mut sums, mut seen) = (Sums::default(), BTreeSet::new());
+    let mut sums = Sums::default();
+    let mut seen = BTreeSet::new();
     for entry in paths.iter().flat_map(|path| WalkDir::new(path).follow_links(true).sort_by_file_name()) {
         let entry = entry.map_err(|error| error.to_string())?;
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().to_lowercase());
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().to_lowercase();
         let is_export =
             !name.starts_with('.') && EXTENSIONS.contains(&name.rsplit('.').next().unwrap_or_default());
         if !entry.file_type().is_dir()
@@ -151,7 +153,8 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<Export>, String> {
 }
 
 fn read_file(path: &Path, sums: &mut Sums) -> Result<(), String> {
-    let (mut file, mut start) = (File::open(path).map_err(|error| error.to_string())?, Vec::new());
+    let mut file = File::open(path).map_err(|error| error.to_string())?;
+    let mut start = Vec::new();
     (&mut file).take(4).read_to_end(&mut start).map_err(|error| error.to_string())?;
     match start[..] {
         [b'P', b'A', b'R', b'1'] => parquet_file::read(file, sums),
@@ -223,7 +226,8 @@ impl Sums {
             .providers
             .get_mut(provider)
             .ok_or_else(|| invalid(Column::Provider, "one of a few providers"))?;
-        (coverage.first_day, coverage.last_day) = (coverage.first_day.min(day), coverage.last_day.max(day));
+        coverage.first_day = coverage.first_day.min(day);
+        coverage.last_day = coverage.last_day.max(day);
         coverage.period_end = coverage.period_end.max(period_end);
         self.rows += 1;
         let is_consistent =

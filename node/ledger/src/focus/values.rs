@@ -37,7 +37,8 @@ impl Decimals {
             .or(self.known)
             .or_else(|| last.map(|last| *self.assumed.get_or_insert(last)))
             .unwrap_or('.');
-        let ((whole, fraction), group) = (text.split_once(point).unwrap_or((&text, "")), other(point));
+        let (whole, fraction) = text.split_once(point).unwrap_or((&text, ""));
+        let group = other(point);
         let number = if point == '.' && !whole.contains(group) {
             text.parse::<f64>()
         } else if whole.contains(group) && !are_thousands(whole, group) {

@@ -45,7 +45,9 @@ impl IncidentFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
             read => read?,
         };
-        let (mut new, mut changed, mut has_dropped) = (Vec::with_capacity(old.len()), 0, false);
+        let mut new = Vec::with_capacity(old.len());
+        let mut changed = 0;
+        let mut has_dropped = false;
         for line in old.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             let Ok(mut incident) = serde_json::from_slice(line) else {
                 has_dropped = true;
@@ -106,7 +108,8 @@ impl IncidentFiles {
             (search.since_ms / HOUR_MS..=search.until_ms.unwrap_or(u64::MAX) / HOUR_MS).contains(hour)
         });
         hours.sort_by_key(|(hour, _)| best_rank(*hour));
-        let (started, mut incomplete) = (Instant::now(), None);
+        let started = Instant::now();
+        let mut incomplete = None;
         keep_best(search, &mut found);
         for (hour, bytes) in hours {
             if found.get(MAX_RESULTS - 1).is_some_and(|last| search.rank(last.time_ms) < best_rank(hour)) {

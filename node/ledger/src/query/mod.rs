@@ -102,7 +102,8 @@ impl Default for Query {
 impl Query {
     /// Runs the query on this node's replica and files.
     pub fn run(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        let (started, mut attempts) = (Instant::now(), 1);
+        let started = Instant::now();
+        let mut attempts = 1;
         loop {
             let result = self.attempt(archiver);
             let may_retry = attempts < MAX_ATTEMPTS && started.elapsed() < MAX_QUERY_DURATION;
@@ -136,8 +137,8 @@ impl Query {
     /// Finds the top groups over the whole range, then queries the periods of each group. Grouping all users by day at
     /// once would produce too many lines.
     fn run_per_group(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        let (started, mut result) =
-            (Instant::now(), Self { period: None, ..self.clone() }.run_single_pass(archiver)?);
+        let started = Instant::now();
+        let mut result = Self { period: None, ..self.clone() }.run_single_pass(archiver)?;
         for group in std::mem::take(&mut result.lines) {
             if started.elapsed() > MAX_QUERY_DURATION {
                 return Err(LedgerQueryError::TooLarge(TOO_LARGE.to_owned()));
@@ -238,7 +239,8 @@ impl Query {
     fn sum_live_table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
         let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().rolled_up_on());
         let (first, archive) = cluster.with_state(|state| (version(state), state.history().archive.clone()));
-        let (mut sums, mut cursor) = (Sums::new(self), Cursor::default());
+        let mut sums = Sums::new(self);
+        let mut cursor = Cursor::default();
         let mut next = || {
             cluster.with_state(|state| {
                 (version(state) == first).then(|| state.quota().rows().entries(&mut cursor, CHUNK_ROWS))

@@ -37,14 +37,16 @@ fn sample_counters() -> (Row, Change) {
 }
 
 fn table() -> Rows {
-    let (mut rows, (row, change)) = (Rows::default(), sample_counters());
+    let mut rows = Rows::default();
+    let (row, change) = sample_counters();
     let old = RowKey { consumer: "anonymous".into(), model: "m".into(), backend: "a/b".into(), hour: 5 };
     rows.add(&old, &row);
     rows.change(&old, &change);
     rows.roll_up(30, Retention::default());
     rows.archive();
     for at in 0..ROWS {
-        let (user, team) = (format!("u{at}"), format!("t{}", at % 3));
+        let user = format!("u{at}");
+        let team = format!("t{}", at % 3);
         let consumer = format!("{}/{user}", if at < 17_000 { "a" } else { "b" });
         let tags = match at % 6 {
             0 | 2 | 4 => r#"{"app":"env","env":"prod"}"#,
@@ -83,7 +85,9 @@ fn counters_round_trip() {
 
 #[test]
 fn volume_queries_match_table_queries() {
-    let (rows, no_consumers, data) = (table(), Consumers::default(), tempfile::tempdir().unwrap());
+    let rows = table();
+    let no_consumers = Consumers::default();
+    let data = tempfile::tempdir().unwrap();
     let (volume, bytes) = volume::write(&rows, 0, &no_consumers).unwrap();
     let folder = Folder::within(data.path());
     folder.offer(volume.digest, &bytes).unwrap();
@@ -111,7 +115,8 @@ fn volume_queries_match_table_queries() {
             period,
             ..Query::default()
         };
-        let (mut of_table, mut of_volume) = (Sums::new(&query), Sums::new(&query));
+        let mut of_table = Sums::new(&query);
+        let mut of_volume = Sums::new(&query);
         of_table.add(&entries, &no_consumers);
         query.add_volume(&folder, &volume, &mut of_volume).unwrap();
         let lines: Vec<Line> = of_volume.lines().collect();
@@ -135,7 +140,8 @@ fn rollup_queries_match_volume_queries() {
         let mut rows = Rows::default();
         rows.archive();
         for at in hour..hour + 4_000 {
-            let (user, model) = (format!("u{}", at / 4), format!("m{}", at % 3));
+            let user = format!("u{}", at / 4);
+            let model = format!("m{}", at % 3);
             let (consumer, end_user) = if at % 2 == 0 { (&*user, "") } else { ("u5", &*user) };
             let tags = if at % 7 == 0 { PROVISIONAL_TAGS } else { "" };
             let texts = [

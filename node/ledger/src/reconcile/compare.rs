@@ -49,7 +49,8 @@ pub(super) fn compare(
         recorded.usage.iter().map(|((day, model), ours)| ((model.clone(), *day), pair(ours))).collect();
     let families: BTreeSet<&str> =
         recorded.usage.keys().map(|(_, model)| &**model).filter(|model| *model != SEARCH).collect();
-    let (finder, is_foreign) = (Finder::new(families.into_iter()), foreign_keys(recorded, invoice));
+    let finder = Finder::new(families.into_iter());
+    let is_foreign = foreign_keys(recorded, invoice);
     let mut names: BTreeMap<&str, String> = BTreeMap::new();
     for line @ InvoiceLine { day, model, key, item, nano_usd, .. } in &invoice.lines {
         let find = || {
@@ -75,7 +76,8 @@ pub(super) fn compare(
     }
     let mut excesses = BTreeMap::new();
     for ((model, day), pair) in &mut pairs {
-        (pair.line.day, pair.line.model) = (date_of(*day).to_string(), model.clone());
+        pair.line.day = date_of(*day).to_string();
+        pair.line.model = model.clone();
         pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
         if invoice.is_skewed && *day >= invoice.open_from {
             (pair.theirs.tokens, pair.theirs.requests) = Default::default();
@@ -127,8 +129,10 @@ fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
             let Causes { unexplained, open, timing, .. } = &mut earlier.line.amounts.difference_nano_usd;
             for missing in [unexplained, open] {
                 let moved = (-*missing).clamp(0, excess);
-                (*missing, *timing, excess, delayed) =
-                    (*missing + moved, *timing - moved, excess - moved, delayed + moved);
+                *missing = *missing + moved;
+                *timing = *timing - moved;
+                excess = excess - moved;
+                delayed = delayed + moved;
             }
         }
         if let Some(Pair { theirs, line, .. }) = pairs.get_mut(&key) {
@@ -177,7 +181,8 @@ pub(super) const MAX_NANO_USD: i64 = 1_000_000_000_000_000_000;
 
 /// Multiplies by a fraction, and rounds.
 pub(super) fn scale(amount: i64, numerator: u64, denominator: u64) -> i64 {
-    let (product, denominator) = (i128::from(amount) * i128::from(numerator), i128::from(denominator.max(1)));
+    let product = i128::from(amount) * i128::from(numerator);
+    let denominator = i128::from(denominator.max(1));
     i64::try_from((product + denominator / 2).div_euclid(denominator)).unwrap_or(i64::MAX)
 }
 
@@ -185,10 +190,8 @@ impl Pair {
     /// Assigns the difference to its causes. Returns what the provider has billed for usage that the ledger lacks.
     fn split(&mut self, list: &PerType<PerMillion>, is_open: bool) -> i64 {
         let Self { ours, theirs, line } = self;
-        let (billed, causes) = (
-            theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd,
-            &mut line.amounts.difference_nano_usd,
-        );
+        let billed = theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd;
+        let causes = &mut line.amounts.difference_nano_usd;
         let has_estimates = ours.estimated_tokens != [0; _];
         let (worth, estimated) = if theirs.has_prices() {
             (theirs.value(ours.tokens, list), theirs.value(ours.estimated_tokens, list))
@@ -210,8 +213,8 @@ impl Pair {
             causes.estimates = quantity.max(-estimated.max(0));
             causes.unexplained = quantity - causes.estimates;
         } else if has_estimates {
-            let (others, own) =
-                (theirs.requests.saturating_sub(ours.requests), ours.estimated_requests.max(1));
+            let others = theirs.requests.saturating_sub(ours.requests);
+            let own = ours.estimated_requests.max(1);
             // Without request counts, an estimate is assumed to be at least half of the truth.
             causes.estimates = if theirs.requests == 0 {
                 quantity.min(estimated.max(0))

@@ -40,7 +40,8 @@ impl Books {
 
     fn record(&mut self, (model, day): (&str, Day), tokens: PerType<u64>) -> &mut Metered {
         let usage = self.recorded.usage.entry((day, model.to_owned())).or_default();
-        (usage.requests, usage.nano_usd) = (usage.requests + 1, usage.nano_usd + cost(tokens, PRICES));
+        usage.requests = usage.requests + 1;
+        usage.nano_usd = usage.nano_usd + cost(tokens, PRICES);
         usage.tokens = std::array::from_fn(|index| usage.tokens[index] + tokens[index]);
         usage
     }
@@ -68,7 +69,9 @@ impl Books {
 
     /// One day of a model. Each kind of difference has a chance of `share`.
     fn run_day(&mut self, at @ (model, day): (&str, Day), share: f64) {
-        let (mut causes, mut prices, usual) = (Causes::default(), PRICES, self.tokens());
+        let mut causes = Causes::default();
+        let mut prices = PRICES;
+        let usual = self.tokens();
         if self.rng.random_bool(share) {
             prices = PRICES.map(|_| self.rng.random_range(1..20_000));
         }
@@ -83,7 +86,8 @@ impl Books {
             Some(0) => causes.bypass += self.bill(at, "ours", own, prices),
             Some(1) => {
                 let usage = self.record(at, own);
-                (usage.estimated_requests, usage.estimated_tokens) = (1, own);
+                usage.estimated_requests = 1;
+                usage.estimated_tokens = own;
                 causes.estimates = self.bill(at, "ours", billed, prices) - cost(own, prices);
                 causes.price += cost(own, prices) - cost(own, PRICES);
             }
@@ -97,8 +101,8 @@ impl Books {
         }
         self.expected.insert((model.to_owned(), day), causes);
         if self.rng.random_bool(share) {
-            let (name, nano_usd) =
-                (format!("storage of {model}"), self.rng.random_range(1..1_000_000_000_000));
+            let name = format!("storage of {model}");
+            let nano_usd = self.rng.random_range(1..1_000_000_000_000);
             self.invoice.lines.push(InvoiceLine {
                 day,
                 model: name.clone(),
@@ -147,8 +151,8 @@ fn usage_that_is_billed_the_next_day_is_no_bypass() {
     let mut books = Books::new(0);
     let [batch, extra] = [books.tokens(), books.tokens()];
     books.record(("m", 1), batch);
-    let (late, bypass) =
-        (books.bill(("m", 2), "ours", batch, PRICES), books.bill(("m", 2), "ours", extra, PRICES));
+    let late = books.bill(("m", 2), "ours", batch, PRICES);
+    let bypass = books.bill(("m", 2), "ours", extra, PRICES);
     let causes: Vec<_> =
         books.compare().into_values().map(|pair| pair.line.amounts.difference_nano_usd).collect();
     assert_eq!(

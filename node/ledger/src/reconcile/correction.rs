@@ -58,7 +58,8 @@ pub(super) fn price_list(
 ) -> Option<String> {
     let mut samples: BTreeMap<&str, Sample> = BTreeMap::new();
     for ((model, day), pair) in pairs {
-        let (cost, difference) = (pair.ours.nano_usd, pair.line.amounts.difference_nano_usd.price);
+        let cost = pair.ours.nano_usd;
+        let difference = pair.line.amounts.difference_nano_usd.price;
         // The ledger rounds each request.
         if pair.theirs.has_prices()
             && difference.unsigned_abs() > (cost.unsigned_abs() / TOLERANCE).max(pair.ours.requests)
@@ -78,7 +79,8 @@ pub(super) fn price_list(
         match sample.change(price.as_deref()) {
             Some(Value::Null) => notes.push(format!("{model}: today's base price is already the provider's")),
             Some(mut entry) if !backends.is_empty() && !models.is_empty() => {
-                (entry["backends"], entry["models"]) = (json!(backends), json!(models));
+                entry["backends"] = json!(backends);
+                entry["models"] = json!(models);
                 entry["notBefore"] = json!(sample.first_day.map(|day| date_of(day).to_string()));
                 entries.push(format!("  - {entry}\n"));
             }

@@ -95,15 +95,17 @@ impl Checker {
             || snapshot.billing_accounts.iter().filter(|account| is_leader && account.daily.is_some());
         self.checks.lock().retain(|_, check| accounts().any(|account| *account == check.account));
         for account in accounts() {
-            let (name, day, at_ms) = (account.name.to_string(), today(), clock::unix_ms());
+            let name = account.name.to_string();
+            let day = today();
+            let at_ms = clock::unix_ms();
             let is_current = |check: &Arc<Check>| {
                 check.day == day && (check.report.error.is_none() || at_ms < check.at_ms + RETRY_MS)
             };
             if self.checks.lock().get(&name).is_some_and(is_current) {
                 continue;
             }
-            let (reconciler, end) =
-                (Reconciler { archiver: &self.archiver, snapshot }, fetch::open_from(account.provider));
+            let reconciler = Reconciler { archiver: &self.archiver, snapshot };
+            let end = fetch::open_from(account.provider);
             let report = outbound::runtime()?
                 .block_on(reconciler.check_account(account, end.saturating_sub(CHECKED_DAYS)..end));
             if let Some(error) = &report.error {
@@ -146,7 +148,8 @@ impl Check {
         };
         let days = comparison.lines.chunk_by(|one, other| one.day == other.day);
         let alerts = days.filter(|lines| is_past(threshold, lines)).map(|lines| {
-            let (day, amounts) = (&lines[0].day, Amounts::sum(lines.iter().map(|line| line.amounts)));
+            let day = &lines[0].day;
+            let amounts = Amounts::sum(lines.iter().map(|line| line.amounts));
             let causes = amounts.difference_nano_usd.named().into_iter().filter(|(_, amount)| *amount != 0);
             let causes: Vec<_> =
                 causes.map(|(cause, amount)| format!("{cause} {}", format_dollars(amount))).collect();

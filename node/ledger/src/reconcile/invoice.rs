@@ -126,7 +126,8 @@ pub(crate) fn whole(quantity: f64) -> u64 {
 
 /// Formats an amount in dollars, with at least two decimal places.
 pub fn format_dollars(nano_usd: i64) -> String {
-    let (sign, amount) = (if nano_usd < 0 { "-" } else { "" }, nano_usd.unsigned_abs());
+    let sign = if nano_usd < 0 { "-" } else { "" };
+    let amount = nano_usd.unsigned_abs();
     let fraction = format!("{:09}", amount % 1_000_000_000);
     format!("{sign}{}.{:0<2}", amount / 1_000_000_000, fraction.trim_end_matches('0'))
 }

@@ -68,10 +68,12 @@ impl Reconciler<'_> {
         if volume > compare::MAX_NANO_USD.unsigned_abs() {
             return Err("the charges add up to more than a billion dollars".to_owned());
         }
-        let (recorded, today) = (Recorded::read(archiver, snapshot, scope, days)?, today());
+        let recorded = Recorded::read(archiver, snapshot, scope, days)?;
+        let today = today();
         let list_prices =
             |usage: &_| correction::base_prices(correction::current_price(snapshot, usage, today).as_deref());
-        let (pairs, mut notes) = (compare::compare(&recorded, &invoice, list_prices), invoice.notes);
+        let pairs = compare::compare(&recorded, &invoice, list_prices);
+        let mut notes = invoice.notes;
         if recorded.usage.is_empty() && !snapshot.backends.iter().any(|backend| scope.covers(backend)) {
             notes.push(
                 "no backend belongs to this account: name them with `backends` or --backend".to_owned(),

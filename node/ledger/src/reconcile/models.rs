@@ -45,7 +45,8 @@ pub(super) fn family(model: &str) -> String {
 
 /// The words and numbers of a text, in lower case: `NovaPro-4o` has `nova`, `pro`, `4` and `o`.
 pub(crate) fn words(text: &str) -> Vec<String> {
-    let (mut words, mut last) = (Vec::<String>::new(), ' ');
+    let mut words = Vec::<String>::new();
+    let mut last = ' ';
     for next in text.chars() {
         if next.is_alphanumeric() {
             let continues = last.is_alphanumeric()

@@ -76,7 +76,9 @@ impl Recorded {
                 COLUMNS.map(|_| values.next().unwrap_or_default());
             let (prefix, identity) =
                 account.split_once(':').map_or((account, None), |(name, rest)| (name, Some(rest)));
-            let (known, row, day) = (backends.get(backend), line.counters.row(), line.hours.0 / 24);
+            let known = backends.get(backend);
+            let row = line.counters.row();
+            let day = line.hours.0 / 24;
             let vendor =
                 known.and_then(|backend| backend.vendor()).filter(|_| prefix.is_empty()).unwrap_or(prefix);
             if !scope.covers_name(backend, vendor) || identity == Some(CLIENT_IDENTITY) {

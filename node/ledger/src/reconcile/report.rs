@@ -130,7 +130,8 @@ impl Amounts {
     /// Adds up some amounts.
     pub fn sum(all: impl IntoIterator<Item = Self>) -> Self {
         all.into_iter().fold(Self::default(), |sum, next| {
-            let (one, other) = (sum.difference_nano_usd, next.difference_nano_usd);
+            let one = sum.difference_nano_usd;
+            let other = next.difference_nano_usd;
             Self {
                 provider_nano_usd: sum.provider_nano_usd.saturating_add(next.provider_nano_usd),
                 ledger_nano_usd: sum.ledger_nano_usd.saturating_add(next.ledger_nano_usd),

@@ -91,7 +91,8 @@ impl RequestLog {
 
     /// Writes the buffered records, and applies the limits.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
-        let ((files, spare), mut result) = (&mut *lock(&self.files), Ok(()));
+        let (files, spare) = &mut *lock(&self.files);
+        let mut result = Ok(());
         for shard in &self.shards {
             std::mem::swap(&mut *lock(shard), spare);
             if let Some(Err(error)) = (!spare.is_empty()).then(|| files.append(spare, now_ms)) {
@@ -108,7 +109,8 @@ impl RequestLog {
     pub fn search(&self, search: &Search, now_ms: u64) -> Found {
         let since_ms = search.since_ms.max(now_ms.saturating_sub(self.limits.retention_ms));
         let search = Search { since_ms, limit: search.limit.min(MAX_RESULTS), ..search.clone() };
-        let (mut page, started) = (Page::new(&search), Instant::now());
+        let mut page = Page::new(&search);
+        let started = Instant::now();
         let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
         let (open, segments): (Vec<_>, _) = {
             let _nothing_is_sealed = lock(&self.files);
@@ -156,14 +158,16 @@ impl RequestLog {
     }
 
     fn rewrite(&self, name: Name, names: &Pseudonymizer) -> io::Result<u64> {
-        let (segment, mut is_named) = (Segment::open(&name.within(&self.folder))?, false);
+        let segment = Segment::open(&name.within(&self.folder))?;
+        let mut is_named = false;
         for column in ["consumer", "key", "user", "end_user"] {
             is_named = is_named || segment.has(column, |value| names.may_be_named_by(value))?;
         }
         if !is_named {
             return Ok(0);
         }
-        let (mut rows, mut changed) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut changed = 0;
         for row in record::split(&segment.rows()?) {
             let mut request = Request::read(row)?;
             changed += u64::from(names.request(&mut request));

@@ -143,7 +143,8 @@ pub(super) struct Keys<'a> {
 impl Request<'_> {
     /// Appends its row, after the row's length.
     pub(super) fn write(&self, rows: &mut Vec<u8>) {
-        let (start, status) = (rows.len(), http::StatusCode::from_u16(self.status).unwrap_or_default());
+        let start = rows.len();
+        let status = http::StatusCode::from_u16(self.status).unwrap_or_default();
         rows.extend([0; size_of::<u32>()]);
         *rows =
             postcard::to_extend(&(status.as_str(), self), std::mem::take(rows)).expect("a row is plain data");

@@ -45,7 +45,9 @@ fn all(log: &RequestLog, mut search: Search, now_ms: u64) -> Vec<Request<'static
 
 #[test]
 fn searches_find_what_a_list_would_across_segments_and_restarts() {
-    let (data, mut rng, mut list) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(1), Vec::new());
+    let data = tempfile::tempdir().unwrap();
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut list = Vec::new();
     for round in 0..4 {
         let log = RequestLog::new(data.path(), LIMITS);
         for number in 700 * round..700 * (round + 1) {
@@ -86,7 +88,8 @@ fn searches_find_what_a_list_would_across_segments_and_restarts() {
 
 #[test]
 fn the_oldest_records_go_when_the_log_is_too_large_or_too_old() {
-    let (data, max_bytes) = (tempfile::tempdir().unwrap(), 200 << 10);
+    let data = tempfile::tempdir().unwrap();
+    let max_bytes = 200 << 10;
     let log = RequestLog::new(data.path(), Limits { max_bytes, ..LIMITS });
     let size = || disk::entries(&log.folder).map(|(_, bytes)| bytes).sum::<u64>();
     for number in 0..20_000 {
@@ -107,7 +110,8 @@ fn the_oldest_records_go_when_the_log_is_too_large_or_too_old() {
 fn damage_loses_only_its_part_and_never_changes_a_record() {
     let list: Vec<_> = (0..600).rev().map(|number| request(number, number)).collect();
     for seed in 0..60 {
-        let (data, mut rng) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed));
+        let data = tempfile::tempdir().unwrap();
+        let mut rng = StdRng::seed_from_u64(seed);
         let log = RequestLog::new(data.path(), LIMITS);
         for (half, now_ms) in list.rchunks(300).zip([HOUR_MS, 0]) {
             for one in half {
@@ -132,7 +136,8 @@ fn damage_loses_only_its_part_and_never_changes_a_record() {
 
 #[test]
 fn a_person_is_replaced_and_the_others_stay() {
-    let (data, now_ms) = (tempfile::tempdir().unwrap(), clock::unix_ms());
+    let data = tempfile::tempdir().unwrap();
+    let now_ms = clock::unix_ms();
     let log = RequestLog::new(data.path(), LIMITS);
     for number in 0..14 {
         let message = format!("the API key default/c{}/laptop has expired", number % 7).into();

@@ -99,7 +99,8 @@ impl<'s> Page<'s> {
     }
 
     pub(super) fn finish(self, incomplete: Option<String>) -> Found {
-        let (count, mut bytes) = (self.requests.len(), 0);
+        let count = self.requests.len();
+        let mut bytes = 0;
         let fits = |request: &Request<'_>| {
             bytes += serde_json::to_vec(request).map_or(0, |json| json.len());
             bytes <= MAX_JSON_BYTES

@@ -71,12 +71,14 @@ pub(super) fn write<'r>(folder: &Path, number: u64, rows: impl Iterator<Item = &
     rows.sort_by(|(one, _), (other, _)| one.position().cmp(&other.position()));
     let Some(((first, _), (last, _))) = rows.first().zip(rows.last()) else { return Ok(()) };
     let ids = rows.iter().flat_map(|(keys, _)| [keys.request_id, keys.upstream_request_id]);
-    let (mut bytes, mut compressor) = (ids.flat_map(hash).collect::<Vec<u8>>(), Compressor::new(1)?);
+    let mut bytes = ids.flat_map(hash).collect::<Vec<u8>>();
+    let mut compressor = Compressor::new(1)?;
     compressor.include_checksum(true)?;
     let mut footer =
         Footer { rows: rows.len(), ids: (0, bytes.len()), columns: Vec::new(), blocks: Vec::new() };
     let mut add = |plain: &[u8]| {
-        let (offset, compressed) = (bytes.len() as u64, compressor.compress(plain)?);
+        let offset = bytes.len() as u64;
+        let compressed = compressor.compress(plain)?;
         bytes.extend_from_slice(&compressed);
         io::Result::Ok((offset, compressed.len()))
     };
@@ -126,9 +128,11 @@ impl Segment {
 
     /// Offers the rows that may match, newest first.
     pub(super) fn search(&self, page: &mut Page<'_>) -> io::Result<()> {
-        let (search, mut candidates) = (page.search, vec![true; self.footer.rows]);
+        let search = page.search;
+        let mut candidates = vec![true; self.footer.rows];
         if let Some(id) = &search.id {
-            let (ids, wanted) = (read(&self.file, self.footer.ids)?, hash(id));
+            let ids = read(&self.file, self.footer.ids)?;
+            let wanted = hash(id);
             for (is_candidate, pair) in candidates.iter_mut().zip(ids.as_chunks::<4>().0.as_chunks::<2>().0) {
                 *is_candidate = pair.contains(&wanted);
             }

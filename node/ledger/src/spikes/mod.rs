@@ -71,7 +71,8 @@ pub fn start(
     webhook: Arc<Webhook>,
     rule: SpikeRule,
 ) -> Result<Arc<SessionSpend>, String> {
-    let (sessions, usual) = (Arc::default(), BTreeMap::new());
+    let sessions = Arc::default();
+    let usual = BTreeMap::new();
     let mut watcher =
         Watcher { cluster, archiver, webhook, rule, sessions: Arc::clone(&sessions), hour: 0, usual };
     threads::spawn_periodic("spend alerts", INTERVAL, move || watcher.check())?;
@@ -100,7 +101,8 @@ impl Watcher {
         if !self.cluster.node().is_leader() {
             return Ok(());
         }
-        let (hour, started) = (clock::unix_hour(clock::unix_ms()), Instant::now());
+        let hour = clock::unix_hour(clock::unix_ms());
+        let started = Instant::now();
         if std::mem::replace(&mut self.hour, hour) != hour {
             self.usual.clear();
         }

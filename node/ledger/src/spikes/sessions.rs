@@ -59,8 +59,8 @@ impl SessionSpend {
     }
 
     fn current(&self) -> MutexGuard<'_, (u32, Sessions, BTreeSet<Subject>)> {
-        let (mut current, hour) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), clock::unix_hour(clock::unix_ms()));
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let hour = clock::unix_hour(clock::unix_ms());
         if current.0 != hour {
             *current = (hour, Sessions::new(), BTreeSet::new());
         }

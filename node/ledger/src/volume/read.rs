@@ -61,7 +61,8 @@ pub(crate) fn scan_callers(
 
 /// Samples the caller of every `step`-th row.
 pub(crate) fn sample_callers(file: &VerifiedFile, step: usize) -> Result<Vec<Caller>> {
-    let (reader, mut samples) = (SerializedFileReader::new(file.clone())?, Vec::new());
+    let reader = SerializedFileReader::new(file.clone())?;
+    let mut samples = Vec::new();
     // Copy the values, so that their Parquet pages can be freed.
     let copy = |value: ByteArray| ByteArray::from(value.data().to_vec());
     for index in 0..reader.num_row_groups() {
@@ -106,8 +107,8 @@ fn add_row_group(
     let columns =
         query.group_by.iter().map(|field| Ok((field.column() as usize, read_text(group, field.column())?)));
     let columns = columns.collect::<Result<Vec<_>>>()?;
-    let (start, until) =
-        (read_column::<Int64Type>(group, START_COLUMN)?, read_column::<Int64Type>(group, UNTIL_COLUMN)?);
+    let start = read_column::<Int64Type>(group, START_COLUMN)?;
+    let until = read_column::<Int64Type>(group, UNTIL_COLUMN)?;
     let hour = |ms: i64| u32::try_from(ms / HOUR_MS).unwrap_or_default();
     let mut texts = ColumnValues::default();
     let mut lines: Vec<(usize, usize)> = Vec::with_capacity(rows.len());
@@ -169,7 +170,8 @@ pub(super) fn read_text(group: &dyn RowGroupReader, column: Column) -> Result<Ve
 /// Reads a column of a row group, one value per row.
 pub(super) fn read_column<T: DataType>(group: &dyn RowGroupReader, index: usize) -> Result<Vec<T::T>> {
     let schema_error = || ParquetError::General(format!("column {index} does not match the segment schema"));
-    let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
+    let rows = usize::try_from(group.metadata().num_rows())?;
+    let mut values = Vec::new();
     let mut reader = T::get_column_reader(group.get_column_reader(index)?).ok_or_else(schema_error)?;
     reader.read_records(rows, None, None, &mut values)?;
     if values.len() == rows { Ok(values) } else { Err(schema_error()) }

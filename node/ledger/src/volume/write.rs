@@ -75,7 +75,8 @@ pub(crate) fn rollup(volumes: &[VerifiedFile], part_rows: usize, output: &File) 
     let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_PER_PART).skip(1).map(Some).chain([None]).collect();
     ends.dedup();
     let query = Query { group_by: Column::ALL.map(Field::Column).to_vec(), ..Query::default() };
-    let (mut file, mut from) = (new_writer(output, None)?, None);
+    let mut file = new_writer(output, None)?;
+    let mut from = None;
     for until in ends {
         let mut sums = Sums::new(&query);
         for volume in volumes {
@@ -118,7 +119,8 @@ pub(super) fn new_writer<W: Write + Send>(
     label: Option<(&str, String)>,
 ) -> Result<SerializedFileWriter<W>> {
     let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name()));
-    let (texts, later) = (texts[..START_COLUMN].concat(), texts[START_COLUMN..].concat());
+    let later = texts[START_COLUMN..].concat();
+    let texts = texts[..START_COLUMN].concat();
     let times =
         ["start", "until"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));")).concat();
     let counters = COUNTER_NAMES.map(|name| format!("required int64 {name};")).concat();

@@ -52,7 +52,8 @@ pub(super) struct Exchange {
 impl Exchange {
     /// Runs the request until its response is sent or it is cancelled.
     pub(super) async fn run(&mut self, connection: &Arc<Connection>) -> Result<(), Failure> {
-        let (mut outgoing, mut has_listed) = (self.request.clone(), false);
+        let mut outgoing = self.request.clone();
+        let mut has_listed = false;
         match (self.client.is_stateless, connection.is_stateless()) {
             (false, true) => add_stateless_meta(&mut outgoing, &self.client.capabilities),
             (true, false) => remove_stateless_meta(&mut outgoing),
@@ -175,14 +176,16 @@ impl Exchange {
             }
             let waiter =
                 gateway.mcp.waiters.register(gateway, call_owner(&self.client.principal, &self.request));
-            let (mut requests, mut result) = (Fields::default(), Fields::default());
+            let mut requests = Fields::default();
+            let mut result = Fields::default();
             requests.set(INPUT_KEY, &request);
             result.set("resultType", "input_required");
             result.set("inputRequests", &requests);
             result.set("requestState", &waiter.id.to_request_state(gateway));
             self.send(Message::result(self.request.id_or_null(), &result)).await;
             let Reply { message, events } = timeout(INPUT_TIMEOUT, waiter.reply()).await.ok()??;
-            (self.request, self.events) = (message, events?);
+            self.events = events?;
+            self.request = message;
             let _client_may_be_gone = self.events.send(Event::Ready(gateway.member.node.id())).await;
             if let Some(answer) =
                 self.request.params().object("inputResponses").and_then(|all| all.object(INPUT_KEY))
@@ -202,7 +205,8 @@ impl Exchange {
         let requests = required.object("inputRequests").unwrap_or_default();
         let ask = |(name, request): (String, Fields)| async move {
             let waiter = gateway.mcp.waiters.register(gateway, self.client.principal.clone());
-            let (method, params) = (request.text("method"), request.object("params").unwrap_or_default());
+            let method = request.text("method");
+            let params = request.object("params").unwrap_or_default();
             self.send(Message::request(&waiter.id.to_string(), &method.unwrap_or_default(), &params)).await;
             let result = waiter.reply().await.and_then(|reply| reply.message.result_fields());
             let declined = || Failure::NotSent("the client did not provide the requested input".to_owned());

@@ -65,7 +65,9 @@ impl Mux {
             // A server without sessions cannot tell the IDs of different connections apart.
             Transport::Sse(_) | Transport::Http(_) => (request_id(), false),
         };
-        let (calls, listeners, questions) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let calls = BTreeMap::new();
+        let listeners = BTreeMap::new();
+        let questions = BTreeMap::new();
         Self {
             next_id,
             calls,
@@ -259,7 +261,8 @@ impl Listener {
             }
             (_, None) => true,
             ("notifications/tasks" | "notifications/tasks/status", Some(filter)) => {
-                let (ids, params) = (filter.list("taskIds").unwrap_or_default(), message.params());
+                let ids = filter.list("taskIds").unwrap_or_default();
+                let params = message.params();
                 params.get("taskId").is_some_and(|id| ids.iter().any(|wanted| wanted.get() == id.get()))
             }
             (method, Some(filter)) => super::subscriptions::selects_list_change(filter, method),

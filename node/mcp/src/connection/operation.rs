@@ -88,16 +88,16 @@ impl Operation {
         match self {
             Self::Use(spec, action) => drop(tokio::spawn(run(Arc::clone(gateway), spec, action, events))),
             Self::Respond { principals, response } => {
-                let (id, reply) =
-                    (QuestionId::of_message(&response), Reply { message: response, events: None });
+                let id = QuestionId::of_message(&response);
+                let reply = Reply { message: response, events: None };
                 if id.is_some_and(|id| waiters.deliver(id, |owner| principals.contains(owner), reply)) {
                     return stream::iter([Event::Ready(gateway.member.node.id())]).boxed();
                 }
             }
             Self::Resume { principal, request } => {
                 let state = request.params().text("requestState").unwrap_or_default();
-                let (id, owner) =
-                    (QuestionId::of_request_state(gateway, &state), call_owner(&principal, &request));
+                let id = QuestionId::of_request_state(gateway, &state);
+                let owner = call_owner(&principal, &request);
                 let expired = Message::failure(request.id_or_null(), -32_602, EXPIRED);
                 let reply = Reply { message: request, events: Some(events) };
                 if !id.is_some_and(|id| waiters.deliver(id, |other| *other == owner, reply)) {
@@ -126,7 +126,8 @@ async fn run(gateway: Arc<McpGateway>, spec: Box<Spec>, action: Action, mut even
         },
         Action::Request(request) => {
             let running = gateway.mcp.waiters.track(&gateway, &spec.client.id, request.id_or_null());
-            let (client, cancelled) = (Arc::new(spec.client.clone()), Arc::clone(&running.cancelled));
+            let client = Arc::new(spec.client.clone());
+            let cancelled = Arc::clone(&running.cancelled);
             let mut exchange = Exchange { client, request, events, cancelled };
             let mut result = serve(&gateway, &spec, &mut exchange).await;
             if matches!(result, Err(Failure::SessionLost)) {
@@ -167,7 +168,8 @@ async fn serve(gateway: &Arc<McpGateway>, spec: &Spec, exchange: &mut Exchange) 
     {
         let _client_may_be_gone = exchange.events.send(Event::Sessionless).await;
     }
-    let (client, is_stateless) = (&spec.client.id, connection.is_stateless());
+    let client = &spec.client.id;
+    let is_stateless = connection.is_stateless();
     let uri = || exchange.request.params().text("uri").unwrap_or_default();
     let is_done = match exchange.request.method() {
         _ if spec.client.is_stateless => false,
@@ -206,7 +208,8 @@ async fn listen(
     filter: Option<Fields>,
     events: &mpsc::Sender<Event>,
 ) -> Result<(), Failure> {
-    let (slot, client) = (gateway.mcp.pool.slot(spec)?, Arc::new(spec.client.clone()));
+    let slot = gateway.mcp.pool.slot(spec)?;
+    let client = Arc::new(spec.client.clone());
     let uris = filter
         .as_ref()
         .and_then(|filter| serde_json::from_str(filter.get("resourceSubscriptions")?.get()).ok());

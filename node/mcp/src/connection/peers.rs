@@ -142,7 +142,8 @@ pub fn apply_notice(gateway: &McpGateway, notice: McpNotice) -> bool {
 /// Delivers a client's response that a released node has received. That node does not say whose it is.
 pub fn deliver_response(gateway: &McpGateway, response: &RawValue) -> bool {
     Message::read(response.get().as_bytes()).is_ok_and(|message| {
-        let (id, reply) = (QuestionId::of_message(&message), Reply { message, events: None });
+        let id = QuestionId::of_message(&message);
+        let reply = Reply { message, events: None };
         id.is_some_and(|id| gateway.mcp.waiters.deliver(id, |_| true, reply))
     })
 }

@@ -84,11 +84,13 @@ impl Pool {
         if spec.target.transport == McpTransport::Stdio
             && self.programs.require(&spec.target.server)?.program.is_shared
         {
-            (key.principal, key.capabilities) = (String::new(), String::new());
+            key.principal = String::new();
+            key.capabilities = String::new();
         }
         let mut slots = lock(&self.slots);
         let slot = slots.entry(key).or_insert_with_key(|key| {
-            let (phase, subscriptions) = (watch::Sender::new(Phase::New), Subscriptions::default());
+            let phase = watch::Sender::new(Phase::New);
+            let subscriptions = Subscriptions::default();
             Arc::new(Slot { key: key.clone(), phase, subscriptions })
         });
         Ok(Arc::clone(slot))
@@ -216,9 +218,11 @@ impl Slot {
         gateway: &Arc<McpGateway>,
         spec: &Spec,
     ) -> Result<Arc<Connection>, Failure> {
-        let (mut current, mut is_new) = (None, false);
+        let mut current = None;
+        let mut is_new = false;
         let must_open = self.phase.send_if_modified(|phase| {
-            (current, is_new) = (phase.usable(), matches!(phase, Phase::New));
+            current = phase.usable();
+            is_new = matches!(phase, Phase::New);
             let must_open = current.is_none() && !matches!(phase, Phase::Opening);
             if must_open {
                 *phase = Phase::Opening;
@@ -232,7 +236,9 @@ impl Slot {
         if must_open {
             // After a failure, the server may use another protocol.
             let negotiated = spec.negotiated.clone().filter(|_| is_new);
-            let (slot, gateway, target) = (Arc::clone(self), Arc::clone(gateway), spec.target.clone());
+            let slot = Arc::clone(self);
+            let gateway = Arc::clone(gateway);
+            let target = spec.target.clone();
             tokio::spawn(async move {
                 let server = target.server.clone();
                 let opened = open::open(&gateway, &slot, target, negotiated).await;

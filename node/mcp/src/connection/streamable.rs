@@ -111,7 +111,8 @@ async fn read(
 
 /// Keeps the session's event stream open, if the server offers one. Returns when it is first open.
 pub(super) async fn start_receiving(connection: &Arc<Connection>, session: &BackendSession) {
-    let (connection, session) = (Arc::clone(connection), session.clone());
+    let connection = Arc::clone(connection);
+    let session = session.clone();
     let (opening, opened) = oneshot::channel::<()>();
     tokio::spawn(async move {
         tokio::select! {
@@ -127,7 +128,8 @@ async fn receive(
     session: &BackendSession,
     mut opening: Option<oneshot::Sender<()>>,
 ) {
-    let (mut position, mut backoff) = (Position::default(), Backoff::new());
+    let mut position = Position::default();
+    let mut backoff = Backoff::new();
     loop {
         let started = Instant::now();
         let response =
@@ -148,7 +150,8 @@ async fn receive(
 pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<()>) {
     connection.closed().await;
     let Transport::Http(session) = &connection.transport else { return };
-    let (target, outgoing) = (connection.target(), Outgoing::delete(session));
+    let target = connection.target();
+    let outgoing = Outgoing::delete(session);
     if let Err(failure) = target.send(&connection.gateway, &session.address, &outgoing, DELETE_TIMEOUT).await
     {
         tracing::debug!(?failure, "cannot end the session on an MCP server");
@@ -178,8 +181,8 @@ pub(super) fn learn_param_headers(connection: &Connection, method: &str, respons
     let tools = response.result_fields().and_then(|result| result.list("tools")).unwrap_or_default();
     let mut known = lock(&connection.param_headers);
     for tool in tools.iter().filter_map(|tool| serde_json::from_str::<Value>(tool.get()).ok()) {
-        let (name, headers) =
-            (tool["name"].as_str().unwrap_or_default(), ParamHeaders::read(&tool["inputSchema"]));
+        let name = tool["name"].as_str().unwrap_or_default();
+        let headers = ParamHeaders::read(&tool["inputSchema"]);
         known.remove(name);
         if !headers.is_empty() && known.len() < MAX_TOOLS.1 {
             known.insert(name.to_owned(), headers);

@@ -94,7 +94,8 @@ pub(super) async fn subscribe(connection: &Arc<Connection>, uris: Vec<String>) {
 /// Keeps a subscription open on a stateless server, and renews it when the resources change. Returns if the server
 /// rejects it.
 pub(super) async fn listen(connection: &Arc<Connection>) {
-    let (mut changes, mut backoff) = (connection.subscriptions.0.subscribe(), Backoff::new());
+    let mut changes = connection.subscriptions.0.subscribe();
+    let mut backoff = Backoff::new();
     loop {
         changes.mark_unchanged();
         let filter = json!({
@@ -103,8 +104,8 @@ pub(super) async fn listen(connection: &Arc<Connection>) {
             "resourcesListChanged": true,
             "resourceSubscriptions": connection.subscriptions.uris(),
         });
-        let (request, started) =
-            (Message::request(&0, LISTEN, &json!({"notifications": filter})), Instant::now());
+        let request = Message::request(&0, LISTEN, &json!({"notifications": filter}));
+        let started = Instant::now();
         tokio::select! {
             response = connection.request(request, CALL_TIMEOUT) => {
                 if response.is_ok_and(|response| response.error().is_some()) {

@@ -57,8 +57,8 @@ pub(super) struct Running {
 impl Waiters {
     /// Registers a question that only `owner` may answer.
     pub(super) fn register(&self, gateway: &Arc<McpGateway>, owner: String) -> Waiter {
-        let (id, (sender, reply)) =
-            (QuestionId { token: rand::random(), node: Some(gateway.member.node.id()) }, oneshot::channel());
+        let id = QuestionId { token: rand::random(), node: Some(gateway.member.node.id()) };
+        let (sender, reply) = oneshot::channel();
         lock(&self.questions).insert(id.token, (owner, sender));
         Waiter { id, gateway: Arc::clone(gateway), reply }
     }
@@ -76,7 +76,8 @@ impl Waiters {
     }
 
     pub(super) fn track(&self, gateway: &Arc<McpGateway>, session: &str, request: &RawValue) -> Running {
-        let (key, cancelled) = ((session.to_owned(), request.get().to_owned()), Arc::new(Notify::new()));
+        let key = (session.to_owned(), request.get().to_owned());
+        let cancelled = Arc::new(Notify::new());
         lock(&self.running).insert(key.clone(), Arc::clone(&cancelled));
         Running { cancelled, gateway: Arc::clone(gateway), key }
     }

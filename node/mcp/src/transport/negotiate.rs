@@ -25,8 +25,8 @@ pub(crate) async fn initialize(
     let attempt = async {
         let (response, address) =
             target.send(gateway, "", &Outgoing::post(request, &session), SHORT_TIMEOUT).await?;
-        (session.id, session.address) =
-            (header_str(response.headers(), SESSION_HEADER).map(str::to_owned), address);
+        session.id = header_str(response.headers(), SESSION_HEADER).map(str::to_owned);
+        session.address = address;
         let response = read_response(response, request.id_or_null()).await?;
         response.result_fields().ok_or(Failure::Rejected(response))
     };

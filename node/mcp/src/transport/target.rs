@@ -71,7 +71,8 @@ impl Target {
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
         let send = |token| self.send_with(gateway, (address, token), outgoing, timeout);
-        let (bearer, known) = (self.bare_token_as_bearer(), &gateway.mcp.needs_bearer);
+        let bearer = self.bare_token_as_bearer();
+        let known = &gateway.mcp.needs_bearer;
         let starts_with_bearer = bearer.is_some() && known.get(&self.key).is_some();
         let result = send(bearer.as_ref().filter(|_| starts_with_bearer)).await;
         if bearer.is_none() || !matches!(result, Err(Failure::CredentialRejected)) {
@@ -105,7 +106,8 @@ impl Target {
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
-        let (mut headers, mut address) = (self.headers.clone(), address.to_owned());
+        let mut headers = self.headers.clone();
+        let mut address = address.to_owned();
         headers.extend(outgoing.headers.clone());
         if let Some(value) = authorization {
             headers.insert(header::AUTHORIZATION, value.clone());
@@ -118,7 +120,8 @@ impl Target {
                 Some(query) => format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }),
                 None => path,
             };
-            let (method, body) = (&outgoing.method, &outgoing.body);
+            let method = &outgoing.method;
+            let body = &outgoing.body;
             let request =
                 ToolRequest { address: &address, method, path: &full_path, headers: &headers, body, timeout };
             let response;

@@ -45,7 +45,8 @@ pub(super) async fn gunzip(
     let invalid =
         |error: std::io::Error| Refusal::UnreadableBody { reason: format!("invalid gzip data: {error}") };
     let decompress = move || {
-        let (mut decoder, mut decompressed) = (MultiGzDecoder::new(&body[..]), Vec::new());
+        let mut decoder = MultiGzDecoder::new(&body[..]);
+        let mut decompressed = Vec::new();
         loop {
             match decoder.by_ref().take(STEP_BYTES).read_to_end(&mut decompressed).map_err(invalid)? {
                 0 => return Ok((decompressed.into(), permit)),

@@ -271,7 +271,8 @@ impl Budgets<'_> {
 /// Binary search for the longest affordable length, excluding the end of the range. Returns the start if no length is
 /// affordable.
 pub(super) fn longest_affordable(lengths: RangeInclusive<u64>, can_afford: impl Fn(u64) -> bool) -> u64 {
-    let (mut low, mut high) = (*lengths.start(), *lengths.end());
+    let mut low = *lengths.start();
+    let mut high = *lengths.end();
     while low + 1 < high {
         let middle = u64::midpoint(low, high);
         if can_afford(middle) { low = middle } else { high = middle }
@@ -302,7 +303,8 @@ mod tests {
 
     #[test]
     fn input_is_counted_only_when_a_budget_is_scarce() {
-        let (whole, count) = (&[(1_000, Full)][..], &[][..]);
+        let whole = &[(1_000, Full)][..];
+        let count = &[][..];
         #[rustfmt::skip]
         let rows = [
             // limits           input      left             expected  why
@@ -342,10 +344,8 @@ mod tests {
 
     #[test]
     fn a_scarce_budget_gets_descending_sizes() {
-        let (usual, unknown) = (
-            &[(410, Growing), (110, Growing), (109, Capped)][..],
-            &[(74, Growing), (42, Growing), (41, Capped)][..],
-        );
+        let usual = &[(410, Growing), (110, Growing), (109, Capped)][..];
+        let unknown = &[(74, Growing), (42, Growing), (41, Capped)][..];
         #[rustfmt::skip]
         let rows: [Case<'_>; 13] = [
             (64_000, true,  50_000,  false, usual,   &[(25_000, Capped), (8_192, Capped)], "alone it gets half"),

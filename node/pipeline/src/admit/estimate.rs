@@ -176,7 +176,8 @@ impl<'a> CostEstimate<'a> {
 
     fn max_response_length(&self) -> u64 {
         let Some(endpoint) = self.generating_endpoint() else { return 0 };
-        let (peek, facts) = (&self.routed.call.peek, self.account.facts);
+        let peek = &self.routed.call.peek;
+        let facts = self.account.facts;
         if !self.limits_output() {
             let typical = || self.account.usage_stats.length(QUANTILES[0]).unwrap_or(0);
             return peek.output_cap.unwrap_or_else(typical);
@@ -267,7 +268,8 @@ impl<'a> CostEstimate<'a> {
 
     /// Returns the reservation sizes to try, in order, by collecting the inputs of [`decision::decide`].
     pub(super) fn decide(&self, stage: Stage) -> ReservationSizes {
-        let (member, shares) = (&self.routed.gateway.member, &self.account.shares);
+        let member = &self.routed.gateway.member;
+        let shares = &self.account.shares;
         let demand = Demand {
             max_length: self.max_length,
             is_streamed: self.routed.call.peek.stream,
@@ -374,7 +376,8 @@ impl<'a> CostEstimate<'a> {
 
     /// What the journal records for a request with a response of `length`, in case this node crashes.
     pub(crate) fn intent(&self, length: u64) -> Intent {
-        let (bill, output) = (self.bill(), length.saturating_mul(self.bound.outputs));
+        let bill = self.bill();
+        let output = length.saturating_mul(self.bound.outputs);
         Intent {
             key: Arc::clone(&self.account.key),
             usage: self.bound.total_usage(output),
@@ -384,7 +387,8 @@ impl<'a> CostEstimate<'a> {
     }
 
     pub(crate) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
-        let (bill, output) = (self.bill(), length.saturating_mul(self.bound.outputs));
+        let bill = self.bill();
+        let output = length.saturating_mul(self.bound.outputs);
         let amount = |Share { budget, .. }: &Share| match bill.max_charge(budget, &self.bound, output) {
             Ok(amount) => Ok(amount),
             Err(AmountError::NoPrice) => Err(self.no_price(budget, &self.model).into()),
@@ -446,7 +450,8 @@ impl<'a> CostEstimate<'a> {
         reservation: Reservation,
         ReservationSize { length, control, .. }: ReservationSize,
     ) -> ActiveReservation {
-        let (account, bound) = (Arc::clone(&self.account), self.bound);
+        let account = Arc::clone(&self.account);
+        let bound = self.bound;
         let cap = match control {
             OutputControl::Capped => Some(length),
             OutputControl::Growing => self.cap_if_rate_unknown(length),
@@ -470,7 +475,8 @@ impl<'a> CostEstimate<'a> {
             }
             OutputControl::Capped | OutputControl::Full => None,
         };
-        let (request, facts) = (&self.prompt.request, account.facts);
+        let request = &self.prompt.request;
+        let facts = account.facts;
         let unlimited = self.routed.call.peek.output_cap.unwrap_or(facts.max_output());
         let may_reason = facts.may_hide_reasoning() && self.generating_endpoint().is_some();
         ActiveReservation {

@@ -38,7 +38,8 @@ pub(crate) async fn reserve(
     counter: InputCounter,
     context: &mut RequestContext,
 ) -> Result<Admission, Refusal> {
-    let (Routed { gateway, plan, call }, started) = (routed, Instant::now());
+    let Routed { gateway, plan, call } = routed;
+    let started = Instant::now();
     plan.pinned.map_or(Ok(()), |pinned| plan.caller.authorize_backend(&plan.rule.candidates[pinned]))?;
     let slot = call.kind.passes(Step::Slot).then(|| gateway.slots.take(call.memory.principal()));
     let mut admission = Admission::new(routed, slot.transpose()?);
@@ -58,7 +59,9 @@ pub(crate) async fn reserve(
         None => reserve_any(routed, &mut skipped, counter, context).await?,
     };
     skipped[candidate] = false;
-    (admission.candidate, admission.active, admission.skipped) = (candidate, Some(active), skipped);
+    admission.candidate = candidate;
+    admission.active = Some(active);
+    admission.skipped = skipped;
     context.admission_duration = Some(started.elapsed());
     Ok(admission)
 }

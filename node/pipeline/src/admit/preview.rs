@@ -20,7 +20,8 @@ pub(crate) type Unpaid = (Refusal, OnExhausted);
 /// Checks that the budgets could pay for the request at `candidate`, once running requests have released their
 /// reservations.
 pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCounter) -> Result<(), Unpaid> {
-    let (member, refuse) = (&routed.gateway.member, |refusal| (refusal, OnExhausted::Refuse));
+    let member = &routed.gateway.member;
+    let refuse = |refusal| (refusal, OnExhausted::Refuse);
     let allowed = routed.plan.caller.authorize_backend(&routed.plan.rule.candidates[candidate]);
     allowed.map_err(|refusal| (refusal, OnExhausted::NextPriority))?;
     let mut estimate = estimate(routed, candidate).await.map_err(refuse)?;
@@ -28,7 +29,8 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     estimate.update_bound();
     let smallest =
         estimate.decide(Stage::Counted { max_length: u64::MAX }).last().map_or(0, |size| size.length);
-    let (amounts, shares) = (estimate.amounts(smallest).map_err(refuse)?, &estimate.account.shares);
+    let amounts = estimate.amounts(smallest).map_err(refuse)?;
+    let shares = &estimate.account.shares;
     let can_pay = |&(share, amount): &(&Share, u64)| {
         let unspent = quota::unspent(member, share).min(shares.standing(member, share).left());
         // A bounded budget also pays from this node's allowance. At least one unit is reserved.

@@ -80,7 +80,9 @@ impl Prompt {
         model: &str,
         account: &Account,
     ) -> Result<(), Refusal> {
-        let (body, model, images) = (call.body.clone(), model.to_owned(), account.facts.images());
+        let body = call.body.clone();
+        let model = model.to_owned();
+        let images = account.facts.images();
         let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES && !self.request.attachments.has_documents;
         let row = Arc::clone(&account.key);
         let count = move || {

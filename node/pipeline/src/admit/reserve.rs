@@ -114,7 +114,8 @@ pub(crate) async fn reserve_for(
     others: OtherCandidates,
     counter: InputCounter,
 ) -> Result<Box<ActiveReservation>, Denial> {
-    let (gateway, estimate) = (routed.gateway, estimate(routed, candidate).await?);
+    let gateway = routed.gateway;
+    let estimate = estimate(routed, candidate).await?;
     let wait = gateway.admission_wait();
     let started = Instant::now();
     let mut deadline = started + wait;
@@ -149,7 +150,8 @@ pub(crate) async fn reserve_for(
 /// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it, as long as
 /// for a lease.
 pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
-    let (gateway, mut wait) = (routed.gateway, None);
+    let gateway = routed.gateway;
+    let mut wait = None;
     loop {
         let estimate = CostEstimate::new(routed, candidate);
         let is_new = matches!(
@@ -200,14 +202,17 @@ impl PendingReservation<'_> {
         if may_start_small && self.wait_for_stream_lease(&mut sizes).await == StreamLease::Arrived {
             deadline = Instant::now() + self.routed.gateway.admission_wait();
         }
-        let (mut last_denial, mut outdated_reads): (Option<Denial>, _) = (None, 0..MAX_OUTDATED_READS);
+        let mut last_denial: Option<Denial> = None;
+        let mut outdated_reads = 0..MAX_OUTDATED_READS;
         while !sizes.is_empty() {
-            let (size, now) = (sizes.remove(0), Instant::now());
+            let size = sizes.remove(0);
+            let now = Instant::now();
             // Keep half of the time for the next size.
             let mut until =
                 if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
             if self.keeps_own_cap(size, &sizes) {
-                (until, deadline) = (until + RECALL_WAIT, deadline + RECALL_WAIT);
+                until = until + RECALL_WAIT;
+                deadline = deadline + RECALL_WAIT;
             }
             let mut result = self.reserve(size, until).await?;
             if until < deadline && self.would_cap_in_vain(result.as_ref().err(), &sizes) {
@@ -223,8 +228,8 @@ impl PendingReservation<'_> {
                     if may_start_small && active.is_growing() && self.estimate.has_large_competitors() =>
                 {
                     drop(active);
-                    (may_start_small, sizes) =
-                        (false, self.estimate.decide(Stage::Counted { max_length: u64::MAX }));
+                    may_start_small = false;
+                    sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
                     deadline = Instant::now() + self.routed.gateway.admission_wait();
                     continue;
                 }
@@ -325,7 +330,8 @@ impl PendingReservation<'_> {
         let permit = self.routed.gateway.long_waiters.take(self.routed.call.memory.principal());
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
-        let (wait, mut attempt_started) = (Wait::start(), self.started);
+        let wait = Wait::start();
+        let mut attempt_started = self.started;
         // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
         let time_left = self.final_deadline.saturating_duration_since(Instant::now());
         let contention_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
@@ -373,7 +379,8 @@ impl PendingReservation<'_> {
     ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
         let mut refreshed = false;
         loop {
-            let (amounts, intent) = (self.estimate.amounts(size.length)?, self.estimate.intent(size.length));
+            let amounts = self.estimate.amounts(size.length)?;
+            let intent = self.estimate.intent(size.length);
             let shares = &self.estimate.account.shares;
             let timeout = until.min(self.final_deadline).saturating_duration_since(Instant::now());
             let requested = (shares.allotments(), &amounts[..]);
@@ -390,7 +397,8 @@ impl PendingReservation<'_> {
             } else if !refreshed && quota::has_switched(&self.routed.gateway.member, &self.estimate.account) {
                 // The node has switched to another ledger.
                 self.estimate.reload_account()?;
-                (refreshed, until) = (true, Instant::now() + self.routed.gateway.admission_wait());
+                refreshed = true;
+                until = Instant::now() + self.routed.gateway.admission_wait();
             } else if self.has_alternative(index) {
                 self.estimate.account = Arc::new(self.estimate.account.without(index));
             } else {
@@ -404,7 +412,8 @@ impl PendingReservation<'_> {
     /// The wallet names the first budget that cannot pay. If a budget that refuses with 402 is spent too, the client
     /// must learn of that one, or it would retry in vain.
     fn most_final(&self, refused: Refused, amounts: &[Amount]) -> Refused {
-        let (member, shares) = (&self.routed.gateway.member, &self.estimate.account.shares);
+        let member = &self.routed.gateway.member;
+        let shares = &self.estimate.account.shares;
         let is_final = |Share { budget, .. }: &Share| {
             budget.refusal_status == StatusCode::PAYMENT_REQUIRED
                 && budget.alternative_group.is_none()

@@ -41,7 +41,8 @@ pub(super) async fn authenticate_jwt(
                     auth.sources.push(source.clone());
                     let of_key = auth.identity.take();
                     auth.identity = Some(identity(Realm { config, scope }, issuer, &token, of_key)?);
-                    (auth.issuer, auth.claims) = (Some(Arc::clone(issuer)), token.into_claims());
+                    auth.issuer = Some(Arc::clone(issuer));
+                    auth.claims = token.into_claims();
                     auth.token = text.into_owned();
                     return Ok(());
                 }
@@ -150,7 +151,8 @@ fn person_identity(
 
 /// Creates an identity for a JWT subject that matches no Consumer.
 fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> KeyRecord {
-    let (namespace, is_tenant) = (issuer.namespace(), config.snapshot.tenants.has_issuer(issuer));
+    let namespace = issuer.namespace();
+    let is_tenant = config.snapshot.tenants.has_issuer(issuer);
     keyless_identity(Arc::new(tollgate_crds::Consumer {
         name: ResourceName::new(namespace, subject),
         full_name: format!("{}/{subject}", issuer.name),

@@ -58,7 +58,8 @@ impl Authentication {
 
     pub(crate) fn into_caller(self) -> Caller {
         let mut caller = Caller::new(self.identity);
-        (caller.claims, caller.token) = (self.claims, self.token);
+        caller.claims = self.claims;
+        caller.token = self.token;
         caller
     }
 }
@@ -116,7 +117,8 @@ pub(crate) async fn verify(
     scope: RequestScope<'_>,
     call @ Call { headers, uri, .. }: &Call,
 ) -> Result<Authentication, Refusal> {
-    let (config, mut auth) = (&**config, Authentication::default());
+    let config = &**config;
+    let mut auth = Authentication::default();
     let certificate = network::check_certificate(ingress, call)?;
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
@@ -213,7 +215,8 @@ async fn authenticate_consumer(
             return Ok((authenticate_person(gateway, config, &token)?, source.clone()));
         }
     }
-    let (name, prefix) = (header::AUTHORIZATION, "Bearer ");
+    let name = header::AUTHORIZATION;
+    let prefix = "Bearer ";
     let text = finder.header(&name, prefix);
     let Some((text, token)) = text.and_then(|text| Some((text, Token::parse(text).ok()?))) else {
         return Err(refusal);

@@ -90,8 +90,8 @@ pub(crate) fn check_rules(access: &Access, call: &Call, auth: &Authentication) -
 
 /// Applies `limitedTo.addresses` of a consumer and of its key.
 pub(super) fn check_address(identity: &KeyRecord, call: &Call) -> Result<(), Refusal> {
-    let (KeyRecord { consumer, key, allowlist, .. }, address) =
-        (identity, call.remote.address.to_canonical());
+    let KeyRecord { consumer, key, allowlist, .. } = identity;
+    let address = call.remote.address.to_canonical();
     if [&consumer.allowlist].into_iter().chain(allowlist.as_deref()).all(|list| list.allows_address(address))
     {
         return Ok(());

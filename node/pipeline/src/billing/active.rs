@@ -140,7 +140,8 @@ impl ActiveReservation {
 
     /// Adds a finished response to the usage statistics that size later reservations.
     pub(crate) fn record_stats(&self, counted: &MeteredUsage, stats: &ResponseStats, request_bytes: usize) {
-        let (usage_stats, MeteredUsage { usage, certainty, .. }) = (&self.account.usage_stats, counted);
+        let usage_stats = &self.account.usage_stats;
+        let MeteredUsage { usage, certainty, .. } = counted;
         // The output rate is valid even for a truncated response.
         if let Some(ms) = self.growing.as_ref().and_then(ReservationGrowth::output_duration_ms) {
             usage_stats

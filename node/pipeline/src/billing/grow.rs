@@ -84,7 +84,8 @@ impl ReservationGrowth {
     }
 
     fn with_growth(member: &Arc<Member>, growth: Growth) -> Self {
-        let (progress, member) = (StreamProgress::default(), Arc::clone(member));
+        let progress = StreamProgress::default();
+        let member = Arc::clone(member);
         Self {
             growth,
             progress,

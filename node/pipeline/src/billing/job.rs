@@ -96,7 +96,9 @@ impl JobCost {
         Intent { key, usage, cost_nano_usd, prices }: &Intent,
     ) {
         let at = self.models.iter().position(|model| model.requested == requested).unwrap_or_else(|| {
-            let (requested, upstream, key) = (requested.to_owned(), upstream.to_owned(), RowKey::clone(key));
+            let requested = requested.to_owned();
+            let upstream = upstream.to_owned();
+            let key = RowKey::clone(key);
             self.models.push(ModelCharge {
                 requested,
                 upstream,
@@ -108,7 +110,10 @@ impl JobCost {
             });
             self.models.len() - 1
         });
-        let (model, usage, cost_nano_usd, prices) = (&mut self.models[at], *usage, *cost_nano_usd, *prices);
+        let model = &mut self.models[at];
+        let usage = *usage;
+        let cost_nano_usd = *cost_nano_usd;
+        let prices = *prices;
         let unknown = Row { unknown_requests: 1, unknown_usage: usage, ..Row::default() };
         model.max.merge(&Row { requests: 1, usage, cost_nano_usd, prices, ..unknown });
         for (share, amount) in parts.filter(|(share, _)| !limits_rate(&share.budget)) {
@@ -300,8 +305,8 @@ impl JobMeter<'_> {
         let named = stats.response_model.as_deref().unwrap_or_default();
         let index = self.charges.model_of(named);
         let Some(model) = self.charges.models.get(index) else { return };
-        let (backend, quota) =
-            (&self.served_by.rule.candidates[self.served_by.candidate].backend, &self.config.snapshot.quota);
+        let backend = &self.served_by.rule.candidates[self.served_by.candidate].backend;
+        let quota = &self.config.snapshot.quota;
         let pricing = Pricing { prices: &quota.prices, usage_stats: &self.member.usage_stats };
         let account = Account::for_pricing(model.key.clone(), pricing, backend, &model.upstream);
         let tier = TermValue::new(model.window.as_deref().unwrap_or_default());

@@ -59,7 +59,9 @@ pub(crate) fn settle(
     if shortfall.is_empty() {
         return reservation.settle(&actual, key, row);
     }
-    let (member, account, slot) = (Arc::clone(member), Arc::clone(account), slot.map(Permit::duplicate));
+    let member = Arc::clone(member);
+    let account = Arc::clone(account);
+    let slot = slot.map(Permit::duplicate);
     tokio::spawn(async move {
         for (index, extra) in shortfall {
             reserve_available(&member, &mut reservation, AccountBudget { account: &account, index }, extra)

@@ -30,7 +30,9 @@ impl BudgetReport {
     /// The dialect's headers describe the budget of each unit that is closest to exhaustion, and Tollgate's own the
     /// closest of all.
     pub(crate) fn write(&self, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
-        let (member, now_ms, mut closest) = (&*self.member, clock::unix_ms(), None);
+        let member = &*self.member;
+        let now_ms = clock::unix_ms();
+        let mut closest = None;
         for (index, mut standing) in quota::reported_budgets(member, &self.shares) {
             let budget @ Budget { unit, limit, .. } = &self.shares[index].budget.budget;
             // A running request is certain to count. The standing of a fast bucket already lacks its reservation.

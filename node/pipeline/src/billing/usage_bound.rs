@@ -62,7 +62,8 @@ impl UsageBound {
             audio_ms: request.audio.max_ms,
             ..Self::default()
         };
-        let (mut turns, mut results) = (1_u64, 0_u64);
+        let mut turns = 1_u64;
+        let mut results = 0_u64;
         for tool in &request.hosted {
             let count = tool.max_uses.unwrap_or(assumed);
             let mut call = |model, output| {

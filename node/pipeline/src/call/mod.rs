@@ -173,7 +173,8 @@ impl Call {
     pub fn set_content(&mut self, CallContent { body, peek }: CallContent) -> Result<(), Refusal> {
         self.memory.shrink_to(0);
         self.memory.grow(body.len())?;
-        (self.body, self.unread_body) = (body, None);
+        self.body = body;
+        self.unread_body = None;
         self.set_peek(peek)
     }
 

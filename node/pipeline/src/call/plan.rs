@@ -40,7 +40,8 @@ impl Plan {
 
     /// A plan without billing terms, affinity or stored objects.
     pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
-        let (terms, affinity) = (BillingTerms::default(), Affinity::default());
+        let terms = BillingTerms::default();
+        let affinity = Affinity::default();
         Self { config, rule, caller, terms, pinned: None, is_dry_run: false, affinity, objects: None }
     }
 }

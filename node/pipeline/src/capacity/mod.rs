@@ -47,13 +47,14 @@ impl Queues {
         candidate: &Candidate,
         model: &str,
     ) -> Arc<SharedQueue> {
-        let (mut id, mut by_id) = (queue_id(&self.member, claim, candidate, model), self.lock());
+        let mut id = queue_id(&self.member, claim, candidate, model);
+        let mut by_id = self.lock();
         if by_id.len() >= MAX_QUEUES && !by_id.contains_key(&id) {
             id = queue_id(&self.member, claim, candidate, "");
         }
         let subject = || {
-            let ((per_backend, per_model), backend) =
-                (claim.capacity.per, candidate.backend.name.to_string());
+            let (per_backend, per_model) = claim.capacity.per;
+            let backend = candidate.backend.name.to_string();
             [(per_backend, &*backend), (per_model, model)]
                 .map(|(is_own, name)| if is_own { name.to_owned() } else { String::new() })
         };
@@ -84,7 +85,8 @@ fn queue_id(
     candidate: &Candidate,
     model: &str,
 ) -> QueueId {
-    let ((per_backend, per_model), backend) = (capacity.per, &candidate.backend);
+    let (per_backend, per_model) = capacity.per;
+    let backend = &candidate.backend;
     // Each region has its own pods for a pool, and all models of a pool saturate together.
     let is_local = tollgate_crds::is_pool(backend) && capacity.settings.is_learned();
     let parts: [&str; 5] = [

@@ -53,7 +53,8 @@ pub fn respond(all: &Queues, ids: &[QueueId]) -> Vec<u8> {
 }
 
 async fn fetch(all: Arc<Queues>, peer: (u64, String), queues: Vec<(QueueId, Arc<SharedQueue>)>) {
-    let (node, started) = (peer.0, Instant::now());
+    let node = peer.0;
+    let started = Instant::now();
     let request = PeerRequest::Capacity(queues.iter().map(|(id, _)| *id).collect()).encode();
     let response = all.member.node.inquiry().query(peer, request, TIMEOUT).await;
     let reports: Option<Vec<Option<Report>>> =

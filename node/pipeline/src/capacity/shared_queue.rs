@@ -70,7 +70,8 @@ impl SharedQueue {
             is_drawing_slot: false,
             used_at: Instant::now(),
         };
-        let (member, config) = (Arc::clone(&queues.member), queues.config.clone());
+        let member = Arc::clone(&queues.member);
+        let config = queues.config.clone();
         let queue =
             Arc::new(Self { id, subject, member, config, state: Mutex::new(state), is_busy: Notify::new() });
         tokio::spawn(Arc::clone(&queue).run(Arc::clone(queues)));
@@ -79,8 +80,10 @@ impl SharedQueue {
 
     /// Adds a request. If there is capacity for it, its turn is ready at once.
     pub(crate) fn enqueue(self: &Arc<Self>, pool: Option<PoolGauge>, request: Request) -> Waiting {
-        let ((sender, turn), mut state) = (oneshot::channel(), self.lock());
-        (state.pool, state.used_at) = (pool, Instant::now());
+        let (sender, turn) = oneshot::channel();
+        let mut state = self.lock();
+        state.pool = pool;
+        state.used_at = Instant::now();
         self.reconfigure(&mut state);
         let ticket = state.queue.enqueue(request, clock::now());
         state.waiting.insert(ticket, sender);
@@ -155,7 +158,8 @@ impl SharedQueue {
 
     fn poll(self: &Arc<Self>, mut state: MutexGuard<'_, State>, mut slot: Option<WalletReservation>) {
         let wallet = self.member.wallet.global();
-        let (latency_ms, mut admitted) = (wallet.map_or(0, |wallet| millis(wallet.latency())), Vec::new());
+        let latency_ms = wallet.map_or(0, |wallet| millis(wallet.latency()));
+        let mut admitted = Vec::new();
         loop {
             let headroom = state.pool.as_ref().and_then(PoolGauge::headroom);
             for event in

@@ -31,7 +31,8 @@ impl State {
         let all = plan.config.snapshot.quota.content_logs.iter().filter(|_| self.has_content_logs());
         let policies =
             Some(all.filter(applies).cloned().collect::<Vec<_>>()).filter(|policies| !policies.is_empty())?;
-        let (consumer, known) = (plan.caller.consumer.name(), plan.caller.consumer.authenticated());
+        let consumer = plan.caller.consumer.name();
+        let known = plan.caller.consumer.authenticated();
         let endpoint = call.kind.endpoint().filter(|_| call.kind != Kind::Realtime);
         let header = Header {
             request_id: request_id.to_owned(),

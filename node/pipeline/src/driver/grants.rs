@@ -48,7 +48,8 @@ impl Ingress<'_> {
     ) -> Result<Vec<Authorized>, Refusal> {
         let mut rules = rules_with(self, &call.host, wanted.is_suitable);
         remove_other_tenants(self, call, wanted.stored_at, &mut rules).await;
-        let (mut grants, mut refusal) = (Vec::new(), None);
+        let mut grants = Vec::new();
+        let mut refusal = None;
         while let Some(first) = rules.first().cloned() {
             let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
             let group = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
@@ -107,7 +108,8 @@ impl Ingress<'_> {
         }
         granted.retain(|rule| authorize::may_use(&self.config.snapshot, &caller, rule, &call));
         let Some(rule) = granted.first().cloned() else { return Ok(None) };
-        let (gateway, plan) = (Arc::clone(self.gateway), Plan::new(Arc::clone(self.config), rule, caller));
+        let gateway = Arc::clone(self.gateway);
+        let plan = Plan::new(Arc::clone(self.config), rule, caller);
         Ok(Some(Authorized(Box::new(State {
             gateway,
             call,
@@ -127,7 +129,8 @@ impl Ingress<'_> {
         id: &str,
         context: &RequestContext,
     ) -> Result<(Authorized, Origin, String), Refusal> {
-        let (cipher, unknown) = (self.gateway.cipher(), || Refusal::unknown_object(id, None));
+        let cipher = self.gateway.cipher();
+        let unknown = || Refusal::unknown_object(id, None);
         let (origin, query) =
             cipher.decrypt(id).filter(|(_, query)| query.contains("upload_id=")).ok_or_else(unknown)?;
         let has_upload =
@@ -158,7 +161,8 @@ impl Ingress<'_> {
         let pinned = objects::candidate_of(cipher, &rule, origin.account);
         let plan = Plan { pinned, ..Plan::new(Arc::clone(self.config), rule, Caller::new(None)) };
         let call = Call { kind: Kind::UploadPart, headers, ..call.without_body() };
-        let (gateway, guarding) = (Arc::clone(self.gateway), Guarding::Unselected);
+        let gateway = Arc::clone(self.gateway);
+        let guarding = Guarding::Unselected;
         let mut state =
             State { gateway, call, plan, http: None, granted: Vec::new(), guarding, recorder: None };
         let (query, named) = query.split_once(UPLOAD_PARAMETER).unwrap_or((&query, ""));
@@ -183,14 +187,16 @@ impl Authorized {
     /// Sends the call to a candidate of the granted rule with the index `rule`.
     pub fn select(&mut self, rule: usize, candidate: usize) {
         let State { plan, granted, .. } = &mut *self.0;
-        (plan.rule, plan.pinned) = (Arc::clone(&granted[rule]), Some(candidate));
+        plan.rule = Arc::clone(&granted[rule]);
+        plan.pinned = Some(candidate);
     }
 }
 
 impl Admitted {
     /// The account of the selected candidate that has the key with this number.
     pub fn account(&self, key: u32, context: &mut RequestContext) -> AccountClient {
-        let (State { gateway, call, plan, .. }, candidate) = (&*self.state, self.admission.candidate);
+        let State { gateway, call, plan, .. } = &*self.state;
+        let candidate = self.admission.candidate;
         context.set_rule(&plan.rule);
         context.begin_attempt(&plan.rule, candidate, "");
         AccountClient::new(gateway, plan, call, candidate, key)
@@ -198,7 +204,8 @@ impl Admitted {
 
     /// Every account of the granted rules that can have the caller's objects of this dialect.
     pub fn accounts(&self, dialect: Dialect) -> Vec<AccountClient> {
-        let (State { gateway, call, plan, granted, .. }, mut accounts) = (&*self.state, Vec::new());
+        let State { gateway, call, plan, granted, .. } = &*self.state;
+        let mut accounts = Vec::new();
         let mut seen = hashbrown::HashSet::new();
         for rule in granted.iter().filter(|rule| rule.objects.ids != ObjectIds::Provider) {
             for (index, candidate) in rule.candidates.iter().enumerate() {

@@ -103,8 +103,8 @@ impl State {
         if self.call.kind == Kind::Http && !self.open_http_body(context).await? || !reads_request {
             return Ok(());
         }
-        let (body, content_type) =
-            (self.call.body.clone(), guardrails::content_type(&self.call.headers).to_owned());
+        let body = self.call.body.clone();
+        let content_type = guardrails::content_type(&self.call.headers).to_owned();
         let is_form = self.call.peek.form.is_some() || self.call.kind == Kind::Http;
         let format = if self.call.kind == Kind::Http { Format::Foreign } else { Format::API };
         let format = if is_form { format.unless_form(&content_type) } else { format };
@@ -198,7 +198,8 @@ impl Authorized {
 impl Admitted {
     /// What a response that the protocol builds itself has to pass.
     pub fn response_steps(&self, context: &mut RequestContext) -> ResponseSteps {
-        let (state, call) = (&self.state, &self.state.call);
+        let state = &self.state;
+        let call = &self.state.call;
         if state.guard().is_none() && !state.has_content_logs() {
             return ResponseSteps::default();
         }

@@ -51,7 +51,8 @@ pub(super) async fn caller(
     auth.remove_credentials(config, call);
     changes.inspect(|changes| changes.apply(&mut call.headers));
     if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
-        let (before, after) = (matched.take(), route::find(config, call));
+        let before = matched.take();
+        let after = route::find(config, call);
         let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
         if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
             tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
@@ -63,8 +64,8 @@ pub(super) async fn caller(
     let mut caller = auth.into_caller();
 
     context.api_key.clone_from(&caller.api_key);
-    (caller.consumer, caller.original) =
-        (authenticate::with_end_user(config, call, caller.consumer), original);
+    caller.consumer = authenticate::with_end_user(config, call, caller.consumer);
+    caller.original = original;
     find_session(ingress, &mut caller, call).await;
     context.session.clone_from(&caller.session);
     context.end_user = caller.consumer.authenticated().and_then(|known| known.end_user.clone());
@@ -135,7 +136,8 @@ impl Ingress<'_> {
         let Self { config, listener, .. } = self;
         let requirements =
             listener.map_or(&[][..], |listener| config.snapshot.routes.auth_requirements(listener));
-        let (mut refusal, scope) = (None, RequestScope { listener, route: None });
+        let mut refusal = None;
+        let scope = RequestScope { listener, route: None };
         for access in requirements {
             let mut result = authenticate::verify(self, access.as_ref(), scope, call).await;
             let external = access.as_ref().and_then(|access| access.external.as_ref());

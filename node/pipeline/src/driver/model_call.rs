@@ -68,9 +68,11 @@ impl Admitted {
         let stream = (peek.stream && endpoint.has_output()).then(|| ClientStream::new(endpoint, peek));
         // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
         let has_default_timeouts = state.plan.rule.retry_policy.headers_timeout.is_some();
-        let (client, was_sent) = (Arc::new(ClientLink::default()), Arc::clone(&admission.was_sent));
+        let client = Arc::new(ClientLink::default());
+        let was_sent = Arc::clone(&admission.was_sent);
         let future = Box::pin({
-            let (client, mut context) = (Arc::clone(&client), context.take());
+            let client = Arc::clone(&client);
+            let mut context = context.take();
             async move {
                 let routed = state.routed();
                 routed.gateway.retries.earn();
@@ -112,8 +114,10 @@ impl Admitted {
         let Some(objects) = state.plan.objects.take() else {
             return Ok(respond::when_done(output?, admission, None, context));
         };
-        let (State { gateway, call, plan, .. }, (scope, involvement)) = (&*state, *objects);
-        let (output, candidate) = (output.map_err(|refusal| scope.explain(refusal))?, admission.candidate);
+        let State { gateway, call, plan, .. } = &*state;
+        let (scope, involvement) = *objects;
+        let output = output.map_err(|refusal| scope.explain(refusal))?;
+        let candidate = admission.candidate;
         let has_own_items = call.kind == Kind::Model(Endpoint::Responses) && output.key.is_none();
         let owner = scope.owner_with(plan.rule.objects.sharing);
         let recorder = has_own_items.then(|| Recorder::new(&gateway.items, owner, &call.body)).flatten();
@@ -143,7 +147,8 @@ impl<'a> ModelCall<'a> {
         &mut self,
         failover: &Failover<'_>,
     ) -> Result<(ModelRequest<'a>, Tracking), Refusal> {
-        let (Routed { plan, call, .. }, index) = (self.routed, failover.index);
+        let Routed { plan, call, .. } = self.routed;
+        let index = failover.index;
         admit::switch_candidate(self.admission, self.routed, index, token_count::count_input).await?;
         let mut picker_headers = None;
         if !plan.config.snapshot.quota.capacities.is_empty() {

@@ -32,7 +32,9 @@ impl Attempt<'_> {
         let mut in_flight: FuturesUnordered<_> =
             unsent.by_ref().take(MAX_CONCURRENT_PARTS).map(send).collect();
         let mut responses = Vec::with_capacity(parts.len());
-        let (mut first, mut failure, mut length) = (None, None, 0);
+        let mut first = None;
+        let mut failure = None;
+        let mut length = 0;
         while let Some((index, result)) = in_flight.next().await {
             match result {
                 Ok((response, body)) => {

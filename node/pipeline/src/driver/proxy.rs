@@ -55,8 +55,8 @@ impl Admitted {
         let upgrade = self.state.call.upgrade.take();
         upgrade.as_ref().inspect(|upgrade| upgrade.write_headers(&mut headers));
         let (mut response, in_flight) = self.send_to_endpoint(path, headers).await?;
-        let (status, mut headers) =
-            (response.status(), HeaderMap::with_capacity(response.headers().len() + 2));
+        let status = response.status();
+        let mut headers = HeaderMap::with_capacity(response.headers().len() + 2);
         headers
             .extend(hop::end_to_end(response.headers()).map(|(name, value)| (name.clone(), value.clone())));
         // Only a response of unknown length can last for ever, and an anonymous client has no key to lose.
@@ -80,7 +80,8 @@ impl Admitted {
             Unmetered::Stream(Source::Http(Box::new(stream)))
         };
         let mut response = Response::new(body);
-        (*response.status_mut(), *response.headers_mut()) = (status, headers);
+        *response.status_mut() = status;
+        *response.headers_mut() = headers;
         Ok(response)
     }
 
@@ -89,7 +90,8 @@ impl Admitted {
         path: &str,
         mut headers: HeaderMap,
     ) -> Result<(Response<PermitBody>, InFlightGuard), Refusal> {
-        let (config, rule) = (Arc::clone(&self.state.plan.config), Arc::clone(&self.state.plan.rule));
+        let config = Arc::clone(&self.state.plan.config);
+        let rule = Arc::clone(&self.state.plan.rule);
         let candidate @ Candidate { backend, .. } = &rule.candidates[self.admission.candidate];
         let no_endpoint = || Refusal::NoEndpoint { backend: backend.name.to_string() };
         let unreachable = |reason| Refusal::Unreachable { backend: backend.name.to_string(), reason };
@@ -103,7 +105,8 @@ impl Admitted {
             self.state.read_body().await?;
         }
         let State { gateway, call, .. } = &mut *self.state;
-        let (mut buffered, method) = (Segments::from(std::mem::take(&mut call.body)), &call.method.clone());
+        let mut buffered = Segments::from(std::mem::take(&mut call.body));
+        let method = &call.method.clone();
         let unread = if let Either::Left(unread) = call.take_body()? { Some(unread) } else { None };
         let outgoing =
             UpstreamRequest { model: "", method, path, headers: &mut headers, body: &mut buffered };

@@ -92,7 +92,8 @@ impl TurnSize {
     pub const SMALLEST: Self = Self { input_tokens: 1, output_tokens: Some(16) };
 
     fn apply(self, call: &mut Call) {
-        (call.session_tokens, call.peek.output_cap) = (Some(self.input_tokens), self.output_tokens);
+        call.session_tokens = Some(self.input_tokens);
+        call.peek.output_cap = self.output_tokens;
     }
 }
 
@@ -111,7 +112,8 @@ impl Authorized {
             return Err(Refusal::Untranslatable(Untranslatable::at("model", message)));
         }
         TurnSize::SMALLEST.apply(&mut self.0.call);
-        let (Admitted { state, mut admission }, client) = (self.admit(context).await?, ClientLink::default());
+        let Admitted { state, mut admission } = self.admit(context).await?;
+        let client = ClientLink::default();
         let failover = Failover::new(state.routed(), &client, admission.candidate, admission.skipped.clone());
         let mut handshake = Handshake { state: &state, protocol, admission: &mut admission, context };
         let socket = attempts::run(&mut handshake, failover).await.map_err(|error| {
@@ -151,8 +153,10 @@ impl Exchange for Handshake<'_> {
     type Output = ProviderSocket;
 
     async fn send(&mut self, failover: &Failover<'_>) -> Result<ProviderSocket, AttemptError> {
-        let (State { gateway, call, plan, .. }, index) = (self.state, failover.index);
-        let (rule, candidate) = (&plan.rule, &plan.rule.candidates[index]);
+        let State { gateway, call, plan, .. } = self.state;
+        let index = failover.index;
+        let rule = &plan.rule;
+        let candidate = &plan.rule.candidates[index];
         let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
         let open = async {
             admit::switch_candidate(self.admission, self.state.routed(), index, token_count::count_input)
@@ -257,7 +261,8 @@ impl RealtimeLink {
         size: TurnSize,
         context: &mut RequestContext,
     ) -> Result<RealtimeTurn, Refusal> {
-        let (index, mut turn) = (self.pin()?, self.latest.fork());
+        let index = self.pin()?;
+        let mut turn = self.latest.fork();
         size.apply(&mut turn.0.call);
         let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
         turn.0.call.peek.output_cap = scarce.map(|_| MAX_CAP).or(size.output_tokens);
@@ -326,7 +331,8 @@ impl RealtimeTurn {
     /// Records that the provider has the request. Returns the max output tokens, if a budget limits them.
     pub fn start(&mut self, size: TurnSize) -> Option<u64> {
         let context = self.0.context();
-        (context.started, context.status) = (Instant::now(), StatusCode::OK);
+        context.started = Instant::now();
+        context.status = StatusCode::OK;
         let admission = self.0.admission.as_mut()?;
         admission.start_attempt();
         let reserved = admission.max_output()?;
@@ -358,7 +364,8 @@ impl RealtimeTurn {
     pub fn reject(mut self) {
         self.0.admission.iter_mut().for_each(|admission| admission.fail_attempt(AttemptState::Rejected));
         let context = self.0.context();
-        (context.status, context.end) = (StatusCode::BAD_REQUEST, EndReason::Refused("upstream_error"));
+        context.status = StatusCode::BAD_REQUEST;
+        context.end = EndReason::Refused("upstream_error");
     }
 
     /// Records that the response is cancelled because it has reached its reservation.

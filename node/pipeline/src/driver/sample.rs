@@ -31,11 +31,14 @@ impl Sample {
         let body = Bytes::from(body.to_string());
         let peek = tollgate_api::peek::peek(Endpoint::ChatCompletions, &body).map_err(Refusal::Malformed)?;
         let (mut parts, ()) = Request::new(()).into_parts();
-        (parts.method, parts.uri) = (Method::POST, Uri::from_static("/v1/chat/completions"));
+        parts.method = Method::POST;
+        parts.uri = Uri::from_static("/v1/chat/completions");
         parts.headers = self.headers.clone();
         let remote = Remote { address: self.source, peer: None, certificate: None, path_prefix: "" };
         let mut call = Call::from_parts(ingress, parts, remote, inbound_port);
-        (call.kind, call.host, call.body) = (Kind::Model(Endpoint::ChatCompletions), self.host.clone(), body);
+        call.kind = Kind::Model(Endpoint::ChatCompletions);
+        call.host = self.host.clone();
+        call.body = body;
         call.set_peek(peek).map(|()| call)
     }
 }

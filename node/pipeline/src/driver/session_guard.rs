@@ -43,7 +43,8 @@ impl SessionGuard {
             if let Some((next, last)) = next.as_mut().zip(self.guard.as_ref()) {
                 next.masks = Arc::clone(&last.masks);
             }
-            (self.revision, self.guard) = (state.plan.config.revision, next.map(Arc::new));
+            self.revision = state.plan.config.revision;
+            self.guard = next.map(Arc::new);
             let request_id = self.request_id.get_or_insert_with(|| context.request_id().to_owned());
             self.recorder = state.select_recorder(request_id).map(Arc::new);
         }
@@ -88,7 +89,8 @@ impl RealtimeLink {
         event: Utf8Bytes,
         context: &mut RequestContext,
     ) -> Result<Utf8Bytes, Refusal> {
-        let (SessionGuard { guard, recorder, .. }, quota) = (&self.guarding, &ingress.config.snapshot.quota);
+        let SessionGuard { guard, recorder, .. } = &self.guarding;
+        let quota = &ingress.config.snapshot.quota;
         let has_any = guard.is_some()
             || recorder.is_some()
             || !quota.guardrails.is_empty()
@@ -114,7 +116,8 @@ impl RealtimeLink {
         if output.as_ref().is_none_or(EventFilter::is_idle) {
             *output = guard.clone().filter(|guard| guard.reads(Phase::Response)).map(EventFilter::new);
         }
-        let (before, mut result) = (ready.len(), Ok(()));
+        let before = ready.len();
+        let mut result = Ok(());
         if let Some(filter) = output {
             result = filter.push(event.clone(), event.into()).await;
             ready.extend(

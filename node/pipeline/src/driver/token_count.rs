@@ -36,10 +36,10 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
         let (endpoint, body) = is_native.then(|| bound::counting_request(endpoint, &routed.call.body))??;
         let mut call = routed.call.without_body().of_kind(Kind::Model(endpoint));
         call.set_content(CallContent { peek: tollgate_api::peek::peek(endpoint, &body).ok()?, body }).ok()?;
-        let (tried, client) =
-            (routed.plan.rule.candidates.iter().map(|_| true).collect(), ClientLink::default());
-        let (failover, tracking) =
-            (Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried), Tracking::default());
+        let tried = routed.plan.rule.candidates.iter().map(|_| true).collect();
+        let client = ClientLink::default();
+        let failover = Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried);
+        let tracking = Tracking::default();
         let attempt = Attempt::new(&failover, endpoint, "", &tracking);
         let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_part(&call.body)).await.ok()?.ok()?;
         let Content::Complete(body) = response.content else { return None };
@@ -70,9 +70,10 @@ impl Attempt<'_> {
     }
 
     async fn estimate_tokens(&self) -> Result<ModelResponse, AttemptError> {
-        let (endpoint, body) = (self.endpoint, self.call.body.clone());
-        let (model, memory) =
-            (self.model.to_string(), self.call.memory_to_parse(&body).map_err(AttemptError::permanent)?);
+        let endpoint = self.endpoint;
+        let body = self.call.body.clone();
+        let model = self.model.to_string();
+        let memory = self.call.memory_to_parse(&body).map_err(AttemptError::permanent)?;
         // The largest bodies take about a second to tokenize, which must not block other requests.
         let task = compute::run(self.plan.caller.consumer.name(), move || {
             (exchange::estimate(endpoint, &body, &model), memory).0
@@ -85,8 +86,10 @@ impl Attempt<'_> {
             (ESTIMATED_HEADER, HeaderValue::from_static("true")),
         ]);
         let content = Content::Complete(vec![body]);
-        let (status, deadline) = (StatusCode::OK, self.tracking.deadline);
-        let (idle_timeout, truncated_by) = (None, None);
+        let status = StatusCode::OK;
+        let deadline = self.tracking.deadline;
+        let idle_timeout = None;
+        let truncated_by = None;
         Ok(ModelResponse {
             status,
             headers,

@@ -19,7 +19,8 @@ impl Authorized {
     /// they match a model's.
     pub fn select_tool(&mut self, servers: &ToolServers, index: usize, tool: &str) {
         let State { call, plan, .. } = &mut *self.0;
-        (plan.rule, call.kind) = (Arc::clone(&servers.0.rules[index]), Kind::ToolCall);
+        plan.rule = Arc::clone(&servers.0.rules[index]);
+        call.kind = Kind::ToolCall;
         tool.clone_into(&mut call.peek.model);
     }
 }

@@ -55,18 +55,21 @@ pub enum Verdict {
 impl Watch {
     /// Watches a caller that the configuration with this revision authenticated.
     pub fn new(caller: &Caller, revision: u64, watched: Watched) -> Self {
-        let (consumer, original) = (caller.consumer.clone(), caller.original.clone());
+        let consumer = caller.consumer.clone();
+        let original = caller.original.clone();
         Self { watched, consumer, original, revision, checked: Instant::now() }
     }
 
     /// Waits a moment, then authenticates the client if the result could differ. External authorization is not repeated.
     pub async fn next(&mut self, gateway: &Arc<Gateway>) -> Verdict {
         sleep(POLL_INTERVAL).await;
-        let (config, is_listener) = (gateway.config.latest(), self.watched == Watched::Listener);
+        let config = gateway.config.latest();
+        let is_listener = self.watched == Watched::Listener;
         if config.revision == self.revision && !(is_listener && self.checked.elapsed() >= EXPIRY_INTERVAL) {
             return Verdict::Unchanged;
         }
-        (self.revision, self.checked) = (config.revision, Instant::now());
+        self.revision = config.revision;
+        self.checked = Instant::now();
         match Box::pin(self.authenticate(gateway, &config)).await {
             Err(Refusal::JwksUnavailable { .. }) => Verdict::Unchanged,
             Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {

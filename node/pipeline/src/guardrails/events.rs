@@ -82,7 +82,9 @@ impl<T> EventFilter<T> {
             self.ping = Some(carrier);
             return Ok(());
         }
-        let (number, is_changed, data) = (self.first + self.held.len(), new.is_some(), new.unwrap_or(data));
+        let number = self.first + self.held.len();
+        let is_changed = new.is_some();
+        let data = new.unwrap_or(data);
         self.bytes += data.len();
         self.held.push_back(Held {
             carrier,
@@ -128,7 +130,8 @@ impl<T> EventFilter<T> {
         }
         let Held { carrier, data, is_changed, fragments, .. } =
             self.held.pop_front_if(|held| held.open == 0)?;
-        (self.first, self.bytes) = (self.first + 1, self.bytes - data.len());
+        self.first = self.first + 1;
+        self.bytes = self.bytes - data.len();
         if fragments.is_empty() {
             return Some((carrier, is_changed.then_some(data)));
         }
@@ -179,7 +182,8 @@ impl OpenText {
         if guard.blocks(findings.iter()) {
             return Ok(usize::MAX);
         } else if length > self.shown && (is_complete || length >= self.shown + WINDOW_BYTES) {
-            let (text, start) = (self.context.clone() + &guard.hide(decided, &findings), self.context.len());
+            let text = self.context.clone() + &guard.hide(decided, &findings);
+            let start = self.context.len();
             let found = guard.ask_services(Phase::Response, &[Text { text: &text, message: None }]).await?;
             for finding in found.into_iter().flatten().filter(|finding| finding.range.end > start) {
                 let range = finding.range.start.saturating_sub(start)..finding.range.end - start;

@@ -71,8 +71,9 @@ impl Guard {
                 Phase::Request => self.rules_of(phase).any(|(_, rule)| rule.restores),
                 Phase::Response => !self.masks().is_empty(),
             };
-        let (mut joined, mut spans, mut findings) =
-            (String::new(), Vec::<(Range<usize>, Span<'_>)>::new(), Vec::new());
+        let mut joined = String::new();
+        let mut spans = Vec::<(Range<usize>, Span<'_>)>::new();
+        let mut findings = Vec::new();
         joined.reserve(if keeps_all { body.len() } else { 0 });
         let visited = spans::visit(body, format, &mut |span| {
             let name = spans.last().filter(|(_, before)| before.is_keyword);

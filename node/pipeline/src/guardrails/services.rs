@@ -65,7 +65,9 @@ impl Guard {
         phase: Phase,
         texts: &[Text<'_>],
     ) -> Result<Vec<Vec<Finding>>, Refusal> {
-        let (mut all, mut asked, mut failure) = (vec![Vec::new(); texts.len()], Vec::new(), None);
+        let mut all = vec![Vec::new(); texts.len()];
+        let mut asked = Vec::new();
+        let mut failure = None;
         for (index, rule) in self.rules_of(phase) {
             let both = self.services.as_ref().zip(rule.service.as_ref());
             asked.extend(both.map(|(services, service)| {
@@ -75,7 +77,8 @@ impl Guard {
         let (rules, checks): (Vec<_>, Vec<_>) =
             asked.into_iter().map(|(index, service, check)| ((index, service), check)).unzip();
         for ((index, service), verdict) in rules.into_iter().zip(join_all(checks).await) {
-            let (rule, monitors) = (&self.rules[index], self.rules[index].action == GuardrailAction::Monitor);
+            let rule = &self.rules[index];
+            let monitors = self.rules[index].action == GuardrailAction::Monitor;
             match verdict {
                 Ok(Verdict { is_rejected: true, .. }) if monitors => self.note(rule, phase, Outcome::Flagged),
                 Ok(Verdict { is_rejected: true, .. }) => return Err(self.block(rule, phase, Cause::Found)),
@@ -121,7 +124,8 @@ impl Services {
         texts: &[Text<'_>],
     ) -> Result<Verdict, ServiceError> {
         let size = service.protocol.piece_bytes();
-        let (mut pieces, mut places) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut places = Vec::new();
         for (index, &Text { text, message }) in texts.iter().enumerate() {
             for start in (0..text.len()).step_by(size) {
                 let end = text.floor_char_boundary(start.saturating_add(size));
@@ -147,8 +151,11 @@ impl Services {
         phase: Phase,
         texts: &[Text<'_>],
     ) -> Result<Verdict, ServiceError> {
-        let (cache, keys) = (&self.gateway.verdicts, self.keys(service, phase, texts));
-        let (mut known, mut new_keys, mut new) = (hashbrown::HashMap::new(), Vec::new(), Vec::new());
+        let cache = &self.gateway.verdicts;
+        let keys = self.keys(service, phase, texts);
+        let mut known = hashbrown::HashMap::new();
+        let mut new_keys = Vec::new();
+        let mut new = Vec::new();
         for (key, text) in keys.iter().zip(texts) {
             known.entry(*key).or_insert_with(|| {
                 cache.get(key).unwrap_or_else(|| {
@@ -224,8 +231,8 @@ impl Services {
         let upstream = self.config.upstreams.get(&service.backend.name).ok_or(ServiceError::Unusable)?;
         let endpoint =
             upstream.sticky_endpoint(None, self.gateway.elapsed_ms()).ok_or(ServiceError::Unusable)?;
-        let (uri, body) =
-            (endpoint.uri(&service.path).map_err(|_| ServiceError::Unusable)?, Segments::from(body.clone()));
+        let uri = endpoint.uri(&service.path).map_err(|_| ServiceError::Unusable)?;
+        let body = Segments::from(body.clone());
         let mut headers =
             HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(key) = service.api_key.as_ref().map(|key| key.expose().trim()) {
@@ -251,7 +258,9 @@ impl Services {
         };
         unsigned.apply(&self.gateway, upstream, &mut headers).await.map_err(|_| ServiceError::Unusable)?;
         let mut request = Request::new(body.into());
-        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (Method::POST, uri, headers);
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = uri;
+        *request.headers_mut() = headers;
         Ok((endpoint, request))
     }
 }

@@ -36,8 +36,8 @@ pub async fn run(
             return Trial { findings: Vec::new(), results: Results::default(), text: Err(invalid) };
         }
     };
-    let (span, mut findings) =
-        (Span { text, message: None, is_signed: false, is_keyword: false }, Vec::new());
+    let span = Span { text, message: None, is_signed: false, is_keyword: false };
+    let mut findings = Vec::new();
     let mut found = vec![guard.scan(phase, span.text, None)];
     let text = guard.complete(phase, &[span], &mut found).await.and_then(|()| {
         findings = found.concat();

@@ -39,7 +39,8 @@ impl Poller {
 
     /// `stats` are those of the unfinished response. The usage is logged as a request of its own.
     pub(crate) fn spawn(mut self, mut admission: Admission, stats: ResponseStats, request: &RequestContext) {
-        let (job, mut context) = (self.job(&admission, &stats, request), request.for_part());
+        let job = self.job(&admission, &stats, request);
+        let mut context = request.for_part();
         context.original_model.clone_from(&request.original_model);
         detach(async move {
             if let Some((job, cost)) = job
@@ -51,7 +52,8 @@ impl Poller {
             context.operation = "responses_background";
             context.begin_attempt(&self.0.rule, self.0.candidate, &context.original_model.clone());
             let stats = self.final_stats(stats.response_id.as_deref()).await.unwrap_or(stats);
-            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
+            context.status = StatusCode::OK;
+            context.end = EndReason::Complete;
             let mut counted = admission.count(&stats);
             context.cost_nano_usd = admission
                 .settle(&mut counted, &stats, OutputTiming::default())
@@ -83,7 +85,8 @@ impl Poller {
 
     /// Returns `None` if the provider does not tell how the response ended.
     async fn final_stats(&mut self, id: Option<&str>) -> Option<ResponseStats> {
-        let (started, path) = (Instant::now(), ["responses", id?]);
+        let started = Instant::now();
+        let path = ["responses", id?];
         while started.elapsed() < MAX_DURATION {
             tokio::time::sleep((started.elapsed() / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
             let latest = self.0.gateway.config.latest();
@@ -138,7 +141,8 @@ pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Re
 }
 
 pub(crate) async fn cancel(account: &AccountClient, id: &str) {
-    let (segments, payload) = (&["responses", id, "cancel"], Payload::Json(Bytes::new()));
+    let segments = &["responses", id, "cancel"];
+    let payload = Payload::Json(Bytes::new());
     let _may_have_ended =
         account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;
 }

@@ -224,7 +224,8 @@ impl Job {
     async fn write(&self, command: JobCommand) -> Option<Result<(), Rejected>> {
         let proposal =
             Proposal::Quota { at: clock::stamp(), commands: vec![Command::Job(Box::new(command))] };
-        let (member, forward) = (&self.gateway.member, self.gateway.member.node.forward().clone());
+        let member = &self.gateway.member;
+        let forward = self.gateway.member.node.forward().clone();
         let write = async move { forward.write_idempotent(proposal, WRITE_TIMEOUT).await };
         let Applied::Quota(mut outcomes) = member.runtime().spawn(write).await.ok()?.ok()?.applied else {
             return None;
@@ -240,7 +241,8 @@ pub(crate) fn are_supported(gateway: &Gateway) -> bool {
 
 /// Waits briefly until this node knows of the jobs that other nodes have just started.
 pub async fn catch_up(gateway: &Gateway) {
-    let (forward, timeout) = (gateway.member.node.forward().clone(), gateway.admission_wait());
+    let forward = gateway.member.node.forward().clone();
+    let timeout = gateway.admission_wait();
     let _may_be_partitioned =
         gateway.member.runtime().spawn(async move { forward.catch_up(timeout).await }).await;
 }
@@ -277,7 +279,8 @@ impl Job {
 
 /// Whether one more of `limit` jobs may contain `mark`. The tasks are searched only when most jobs are in use.
 fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
-    let (used, free) = (tasks.len() + 1, limit.saturating_sub(tasks.len() + 1));
+    let used = tasks.len() + 1;
+    let free = limit.saturating_sub(tasks.len() + 1);
     is_fair_share(used, free)
         || tasks
             .filter(|task| task.contains(mark))

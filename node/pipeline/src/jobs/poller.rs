@@ -29,7 +29,8 @@ const MAX_BATCH_AGE: Duration = Duration::from_hours(7 * 24);
 pub async fn run(gateway: Arc<Gateway>) {
     // When each job is due. `None` while it is being polled.
     let mut schedule: BTreeMap<JobId, Option<Instant>> = BTreeMap::new();
-    let (mut polls, mut ticks) = (FuturesUnordered::new(), tokio::time::interval(MIN_INTERVAL));
+    let mut polls = FuturesUnordered::new();
+    let mut ticks = tokio::time::interval(MIN_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -49,7 +50,8 @@ fn take_due(
     max: usize,
 ) -> Vec<(Job, Duration)> {
     gateway.member.node.replica().with_state(|state| {
-        let (ledger, now) = (state.quota(), Instant::now());
+        let ledger = state.quota();
+        let now = Instant::now();
         let open = &ledger.jobs().open;
         schedule.retain(|id, due| due.is_none() || open.contains_key(id));
         let due = open

@@ -79,13 +79,16 @@ impl Job {
 
     /// The job's account in the latest configuration, and the provider's ID. Another route will do if the job's is gone.
     fn account(&self, id: &str) -> Option<(AccountClient, String)> {
-        let (gateway, config) = (Arc::clone(&self.gateway), self.gateway.config.latest());
+        let gateway = Arc::clone(&self.gateway);
+        let config = self.gateway.config.latest();
         let (origin, provider_id) = gateway.cipher().decrypt(id)?;
         let rules = config.snapshot.routes.rules().iter();
         let places = rules
             .filter_map(|rule| Some((rule, objects::candidate_of(gateway.cipher(), rule, origin.account)?)));
         let (rule, candidate) = places.min_by_key(|(rule, _)| rule.route.to_string() != self.task.route)?;
-        let (rule, key, headers) = (Arc::clone(rule), origin.account.key, HeaderMap::new());
+        let rule = Arc::clone(rule);
+        let key = origin.account.key;
+        let headers = HeaderMap::new();
         Some((
             AccountClient {
                 memory: Arc::new(gateway.body_memory.empty_permit()),
@@ -105,8 +108,9 @@ impl Job {
     }
 
     async fn read(&self, account: &AccountClient, id: &str) -> Result<Reading, Refusal> {
-        let (charges, is_batch, endpoint) =
-            (&self.task.charges, self.task.kind == JobKind::Batch, self.endpoint());
+        let charges = &self.task.charges;
+        let is_batch = self.task.kind == JobKind::Batch;
+        let endpoint = self.endpoint();
         let served_by = RuleCandidate { rule: &account.rule, candidate: account.candidate };
         let meter = JobMeter {
             member: &self.gateway.member,
@@ -116,7 +120,8 @@ impl Job {
             is_batch,
             key: Some(account.key),
         };
-        let (mut usage, dialect) = (charges.nothing(), endpoint.dialect());
+        let mut usage = charges.nothing();
+        let dialect = endpoint.dialect();
         if !is_batch {
             let stats = exchange::stored_response_stats(&account.get(&["responses", id], &[]).await?);
             let stats = stats.ok_or_else(|| account.invalid("it is not a response"))?;
@@ -130,7 +135,8 @@ impl Job {
             let stats = exchange::whole_response_stats(endpoint, &response);
             stats.inspect(|stats| meter.add(stats, &mut usage)).is_some()
         };
-        let (path, payload) = (batches::path(dialect, id), Payload::Json(Bytes::new()));
+        let path = batches::path(dialect, id);
+        let payload = Payload::Json(Bytes::new());
         let request = AccountRequest { method: Method::GET, segments: &as_strs(&path), query: &[], payload };
         let batch = match account.collect_batch(account.send(request).await?.into_body()).await {
             Err(Refusal::InvalidResponse { reason, .. }) if reason == OVERSIZED_BATCH => {
@@ -144,8 +150,8 @@ impl Job {
             Progress::Running => return Ok(Reading::Running),
             Progress::Inline(responses) => responses.into_iter().all(|response| add(batch.slice(response))),
             Progress::Download(path) => {
-                let (mut lines, mut is_readable) =
-                    (Lines::open(account, &as_strs(&path), MAX_RESULT_BYTES).await?, true);
+                let mut lines = Lines::open(account, &as_strs(&path), MAX_RESULT_BYTES).await?;
+                let mut is_readable = true;
                 while is_readable && let Some(line) = lines.next().await? {
                     let response = batches::response_of_line(dialect, &line);
                     is_readable = response
@@ -175,7 +181,8 @@ impl Job {
 
     /// Writes one access log line per model, which also updates the metrics.
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
-        let (config, peer) = (self.gateway.config.latest(), SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
+        let config = self.gateway.config.latest();
+        let peer = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let consumer = config.snapshot.quota.consumers.by_name(&self.task.consumer);
         let used = self.task.charges.models.iter().zip(&usage.totals).filter(|(_, row)| row.requests > 0);
         for (model, row) in used {
@@ -195,7 +202,8 @@ impl Job {
                 context.set_rule(rule);
                 context.begin_attempt(rule, *candidate, &model.requested);
             }
-            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
+            context.status = StatusCode::OK;
+            context.end = EndReason::Complete;
             context.cost_nano_usd = (row.prices != 0).then_some(row.cost_nano_usd);
             let certainty = match (row.unknown_requests, row.estimated_requests) {
                 (0, 0) => Certainty::Reported,

@@ -64,8 +64,8 @@ impl Submission {
 
     /// Returns the new batch and the provider's ID of it.
     async fn send(&self) -> Result<(Bytes, String), Refusal> {
-        let (segments, payload): (Vec<&str>, _) =
-            (self.path.iter().map(String::as_str).collect(), Payload::Json(self.body.clone()));
+        let segments: Vec<&str> = self.path.iter().map(String::as_str).collect();
+        let payload = Payload::Json(self.body.clone());
         let response = self
             .account
             .send(AccountRequest { method: Method::POST, segments: &segments, query: &[], payload })

@@ -56,8 +56,10 @@ impl Payer {
             while matches!(job.reserve(&mut cost, Duration::ZERO).await, Err(ReserveError::Unknown)) {
                 tokio::time::sleep(super::RETRY_INTERVAL).await;
             }
-            let (gateway, charges) = (&job.gateway, &job.task.charges);
-            let (config, mut usage) = (gateway.config.latest(), charges.nothing());
+            let gateway = &job.gateway;
+            let charges = &job.task.charges;
+            let config = gateway.config.latest();
+            let mut usage = charges.nothing();
             let meter = JobMeter {
                 member: &gateway.member,
                 config: &config,

@@ -221,7 +221,8 @@ mod tests {
 
     #[test]
     fn an_id_round_trips_and_any_change_invalidates_it() {
-        let (cipher, other) = (ObjectCipher::new([1; 32]), ObjectCipher::new([2; 32]));
+        let cipher = ObjectCipher::new([1; 32]);
+        let other = ObjectCipher::new([2; 32]);
         for provider_id in ["resp_secret", "gen-secret/ä", "https://g/v1beta/files/secret"] {
             let id = cipher.encrypt(origin(&cipher), provider_id);
             assert!(is_gateway_id(&id) && !id.contains("secret"), "{id}");
@@ -251,7 +252,8 @@ mod tests {
     #[test]
     fn a_name_belongs_only_to_the_owner_of_its_first_prefix() {
         let cipher = ObjectCipher::new([1; 32]);
-        let (ann, bob) = (origin(&cipher), Origin { owner: Owner([7; 8]), ..origin(&cipher) });
+        let ann = origin(&cipher);
+        let bob = Origin { owner: Owner([7; 8]), ..origin(&cipher) };
         let name = cipher.name_prefix(ann) + &cipher.name_prefix(bob) + "a.pdf";
         assert_eq!(cipher.origin_of_name(&name, ann.owner, ann.account.backend), Some(ann));
         assert_eq!(cipher.origin_of_name(&name, bob.owner, bob.account.backend), None);

@@ -74,8 +74,10 @@ mod tests {
 
     #[test]
     fn the_largest_owner_loses_its_oldest_items() {
-        let (small, large) = (Owner([1; 8]), Owner([2; 8]));
-        let (store, item) = (ItemStore::default(), Bytes::from(vec![0; 1024 * 1024]));
+        let small = Owner([1; 8]);
+        let large = Owner([2; 8]);
+        let store = ItemStore::default();
+        let item = Bytes::from(vec![0; 1024 * 1024]);
         store.insert(small, "0".to_owned(), item.clone());
         for id in 0..200 {
             store.insert(large, id.to_string(), item.clone());

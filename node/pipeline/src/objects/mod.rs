@@ -23,7 +23,8 @@ pub(crate) use item_store::ItemStore;
 
 /// A backend's API for stored objects.
 pub fn api(backend: &Backend) -> Api<'_> {
-    let (version, prefix) = (backend.version.as_deref(), backend.prefix.as_deref());
+    let version = backend.version.as_deref();
+    let prefix = backend.prefix.as_deref();
     Api { schema: backend.schema, version, prefix, has_project: backend.google.is_some() }
 }
 

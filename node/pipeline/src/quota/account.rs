@@ -87,7 +87,9 @@ impl Account {
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
     ) -> Self {
-        let (backend, model, day) = (&request.candidate.backend, request.upstream_model(), row.hour / 24);
+        let backend = &request.candidate.backend;
+        let model = request.upstream_model();
+        let day = row.hour / 24;
         let price =
             prices.find(backend, &model, day).filter(|price| row.is_model_call || !price.is_provisional());
         let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
@@ -142,7 +144,8 @@ impl Account {
 
     /// Returns a copy for a request with the client's own credential.
     pub(crate) fn for_client(&self, backend: &Backend) -> Self {
-        let (model, source) = (self.key.value(Column::BilledModel), source_of(self.price.as_deref()));
+        let model = self.key.value(Column::BilledModel);
+        let source = source_of(self.price.as_deref());
         let key = Arc::new(self.key.billed(Some(&backend.client_account()), model, source));
         Self { key, billings: Arc::default(), ..self.clone() }
     }
@@ -185,11 +188,13 @@ fn row_key(
     request: &BudgetRequest<'_>,
     RowContext { hour, region, .. }: RowContext<'_>,
 ) -> RowKey {
-    let (key, backend) = (key_name(consumer, request.api_key), String::from(&request.candidate.backend.name));
+    let key = key_name(consumer, request.api_key);
+    let backend = String::from(&request.candidate.backend.name);
     if region.is_none() {
         return RowKey { consumer: consumer.to_owned(), model: request.model.to_owned(), backend, hour };
     }
-    let (route, tags) = (String::from(&request.rule.route), request.rule.tags.to_json(request.headers));
+    let route = String::from(&request.rule.route);
+    let tags = request.rule.tags.to_json(request.headers);
     let served_model = request.upstream_model();
     let value = |column| match column {
         Column::Consumer => Some(consumer),

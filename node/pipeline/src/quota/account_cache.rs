@@ -38,8 +38,8 @@ impl AccountCache {
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
     ) -> Option<Arc<Account>> {
-        let (hash, candidate) =
-            (hash_of(&self.hasher, request.consumer, request.model), candidate_index(request)?);
+        let hash = hash_of(&self.hasher, request.consumer, request.model);
+        let candidate = candidate_index(request)?;
         let account = &mut self.table.find_mut(hash, |entry| entry.matches(request, candidate))?.account;
         if account.key.hour != row.hour {
             *account = Arc::new(Account::new(Arc::clone(&account.covering), pricing, request, row));
@@ -160,7 +160,8 @@ spec:
         (consumer, api_key, model, rule, candidate): RequestParts<'_>,
         then: impl FnOnce(&BudgetRequest<'_>) -> T,
     ) -> T {
-        let (headers, rule) = (HeaderMap::new(), &rules[rule]);
+        let headers = HeaderMap::new();
+        let rule = &rules[rule];
         then(&BudgetRequest {
             session: None,
             consumer,
@@ -181,9 +182,11 @@ spec:
         let (snapshot, problems) = tollgate_crds::compile(&loaded);
         assert_eq!(problems, []);
         let usage_stats = UsageStatsRegistry::default();
-        let (rules, prices) =
-            (snapshot.routes.rules(), Pricing { prices: &snapshot.quota.prices, usage_stats: &usage_stats });
-        let (alice, again, moved) = (consumer("red"), consumer("red"), consumer("blue"));
+        let rules = snapshot.routes.rules();
+        let prices = Pricing { prices: &snapshot.quota.prices, usage_stats: &usage_stats };
+        let alice = consumer("red");
+        let again = consumer("red");
+        let moved = consumer("blue");
         let served = Arc::new(Consumer { end_user: Some("u-1".to_owned()), ..(*alice).clone() });
         let long = "m".repeat(MAX_NAME_BYTES + 1);
         let mut cache = AccountCache::default();
@@ -221,7 +224,8 @@ spec:
         let mut in_hour = |hour| {
             with(rules, (None, None, "gpt", 0, 0), |request| cache.find(prices, request, at(hour))).unwrap()
         };
-        let (before, after) = (in_hour(1), in_hour(2));
+        let before = in_hour(1);
+        let after = in_hour(2);
         assert_eq!((before.key.hour, after.key.hour), (1, 2), "requests are recorded in their own hour");
         assert!(Arc::ptr_eq(&before.shares, &after.shares), "by the same budgets");
         for number in 0..MAX_ENTRIES {

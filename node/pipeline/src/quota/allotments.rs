@@ -235,7 +235,8 @@ impl WorkerCache {
         row: RowContext<'_>,
         wallet: Option<NodeWallet>,
     ) -> Result<Arc<Account>, AllotmentError> {
-        let (revision, quota) = (config.revision, &config.snapshot.quota);
+        let revision = config.revision;
+        let quota = &config.snapshot.quota;
         let changes = member.wallet.changes();
         if changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
             *self = Self { changes, ..Self::default() };
@@ -287,7 +288,8 @@ impl WorkerCache {
         }
         drop(changed);
         self.accounts.clear();
-        (self.revision, self.table) = (revision, table.clone());
+        self.revision = revision;
+        self.table = table.clone();
     }
 
     fn shares(

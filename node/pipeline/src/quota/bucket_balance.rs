@@ -34,13 +34,14 @@ impl BucketBalance {
         let is_global = member.wallet.is_global(&member.wallet.current());
         let own_lease = share.allotment.lease_granted(member.wallet.now()).filter(|_| is_global);
         member.node.replica().with_state(|state| {
-            let (ledger, name) = (state.quota(), share.allotment.name());
+            let ledger = state.quota();
+            let name = share.allotment.name();
             let now = stamp().max(ledger.now());
             let budget = ledger.budget(&share.budget.budget.name);
             let limit =
                 budget.and_then(|(budget, _)| ledger.bucket_limit(&BucketName { budget, ..name.clone() }));
-            let (capacity, budget) =
-                (limit.map_or(0, |limit| limit.capacity), budget.map(|(_, budget)| budget));
+            let capacity = limit.map_or(0, |limit| limit.capacity);
+            let budget = budget.map(|(_, budget)| budget);
             let span = budget.and_then(|budget| budget.window.span_at(now));
             let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
             let (free, full_at) = match (&bucket, budget) {

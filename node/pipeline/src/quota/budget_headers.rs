@@ -76,7 +76,8 @@ mod tests {
             (700,     2,     Some(1_000), "700 1 698"),
             (700,     2,     None,        "700 698"),
         ];
-        let (mut kept, mut headers) = (BudgetHeaders::default(), HeaderMap::new());
+        let mut kept = BudgetHeaders::default();
+        let mut headers = HeaderMap::new();
         for (limit, spent, until_ms, want) in steps {
             kept.write("default/b", &Unit::Requests, Standing { limit, spent, until_ms }, &mut headers);
             let values = NAMES.iter().filter_map(|name| headers.get(name)?.to_str().ok());

@@ -55,7 +55,8 @@ pub(crate) struct Shares {
 impl Share {
     /// Writes Tollgate's own budget headers.
     pub(crate) fn write_headers(&self, standing: Standing, headers: &mut HeaderMap) {
-        let (budget, cached) = (&self.budget.budget, self.cache.headers.lock());
+        let budget = &self.budget.budget;
+        let cached = self.cache.headers.lock();
         cached.unwrap_or_else(PoisonError::into_inner).write(&budget.name, &budget.unit, standing, headers);
     }
 }

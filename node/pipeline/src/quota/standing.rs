@@ -66,11 +66,12 @@ impl Standing {
 
 /// The standing of a request's bucket. `is_global` tells whether the share's wallet leases from the global ledger.
 pub(super) fn standing(member: &Member, share: &Share, is_global: impl FnOnce() -> bool) -> Standing {
-    let (now, budget) = (member.wallet.now(), &share.budget.budget);
+    let now = member.wallet.now();
+    let budget = &share.budget.budget;
     if Refill::of(budget).fast_fill_ms().is_some() {
         // The holders of such a bucket refill it themselves, faster than they report.
-        let (limit, Remaining { amount, until_ms }) =
-            (BucketLimit::of(budget).capacity, remaining(member, share, now));
+        let limit = BucketLimit::of(budget).capacity;
+        let Remaining { amount, until_ms } = remaining(member, share, now);
         return Standing { limit, spent: limit.saturating_sub(amount), until_ms };
     }
     let own = share.allotment.lease_spend(now);
@@ -101,7 +102,8 @@ pub fn standing_of_key(member: &Member, compiled: &CompiledBudget, key: &str) ->
         let is_open = ledger.bucket(&name, budget.window.span_at(stamp().max(ledger.now()))?.start).is_some();
         Some((name.clone(), ledger.bucket_limit(&name)?, is_open))
     })?;
-    let (mut budget, wallet) = (compiled.budget.clone(), member.wallet.current());
+    let mut budget = compiled.budget.clone();
+    let wallet = member.wallet.current();
     limit.apply_to(&mut budget);
     // An unused bucket gets no allotment, because callers choose some keys freely.
     let is_leased = is_open && Refill::of(&budget).fast_fill_ms().is_none();
@@ -121,8 +123,10 @@ fn read(
     own: Option<(LeaseId, Amount)>,
     is_global: bool,
 ) -> Option<(Standing, Amount)> {
-    let (now, window) = (stamp().max(ledger.now()), &ledger.budget_by_id(name.budget)?.window);
-    let (span, is_rolling) = (window.span_at(now)?, matches!(window, Window::Rolling(_)));
+    let now = stamp().max(ledger.now());
+    let window = &ledger.budget_by_id(name.budget)?.window;
+    let span = window.span_at(now)?;
+    let is_rolling = matches!(window, Window::Rolling(_));
     let until_ms = |at: Timestamp| (at < Timestamp::NEVER).then(|| at.since(now));
     let Some(view) = ledger.bucket_at(name, span.start, now) else {
         let until_ms = until_ms(if is_rolling { now } else { span.end });

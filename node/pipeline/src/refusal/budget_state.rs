@@ -230,7 +230,8 @@ fn format_amount(amount: Amount, unit: &Unit) -> String {
 
 /// Writes a duration in OpenAI's format: `1h2m3s`, `6m0s`, `1.5s`, `20ms`.
 fn write_duration(time: Duration, text: &mut String) {
-    let (s, ms) = (time.as_secs(), time.subsec_millis());
+    let s = time.as_secs();
+    let ms = time.subsec_millis();
     let mut parts = |parts: &[(u64, &str)]| {
         for (number, unit) in parts {
             text.push_str(itoa::Buffer::new().format(*number));

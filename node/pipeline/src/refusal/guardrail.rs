@@ -54,7 +54,8 @@ impl GuardrailRefusal {
 
 impl fmt::Display for GuardrailRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, phase) = (&self.name, self.phase.name());
+        let name = &self.name;
+        let phase = self.phase.name();
         self.place.as_ref().map_or(Ok(()), |place| write!(f, "{place}: "))?;
         let why = match self.cause {
             Cause::Found => "",

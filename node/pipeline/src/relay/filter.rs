@@ -128,7 +128,8 @@ impl FilteredBody {
             self.pending.extend_from_slice(chunk);
             return (self.pending.len() <= MAX_PENDING_BYTES).then(Bytes::new).ok_or(ResponseAborted);
         };
-        let (mut changed, mut at) = (Vec::new(), 0);
+        let mut changed = Vec::new();
+        let mut at = 0;
         while let Some(block) = events.next_block(chunk, &mut at).map_err(|_| ResponseAborted)? {
             changed.extend_from_slice(&self.filter.apply(Bytes::copy_from_slice(block.raw))?);
         }

@@ -140,11 +140,13 @@ impl ResponseGuard {
             {
                 head.headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
             }
-            let (filter, writer) = (EventFilter::new(Arc::clone(&self.guard)), stream.map(StreamWriter::new));
+            let filter = EventFilter::new(Arc::clone(&self.guard));
+            let writer = stream.map(StreamWriter::new);
             let framing = Framing::Events(Box::new(Events { splitter: Splitter::new(), filter, writer }));
             return Ok(Response::from_parts(head, self.in_parts(body, framing, Bytes::new())));
         }
-        let (mut whole, mut has_line) = (BytesMut::new(), false);
+        let mut whole = BytesMut::new();
+        let mut has_line = false;
         while let Some(frame) = body.frame().await {
             let Ok(chunk) = frame.map(|frame| frame.into_data().unwrap_or_default()) else {
                 return Ok(Response::from_parts(
@@ -153,7 +155,8 @@ impl ResponseGuard {
                 ));
             };
             self.memory.grow(2 * chunk.len())?;
-            let (is_first, ends_line) = (whole.is_empty(), !has_line && chunk.contains(&b'\n'));
+            let is_first = whole.is_empty();
+            let ends_line = !has_line && chunk.contains(&b'\n');
             whole.extend_from_slice(&chunk);
             has_line |= ends_line;
             let is_batch = ends_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole);
@@ -247,8 +250,10 @@ impl Drop for ResponseGuard {
 impl Parts {
     /// Takes the next chunk of the body, or its end.
     async fn push(&mut self, chunk: Option<Result<Bytes, ResponseAborted>>) {
-        let (is_end, mut is_aborted) = (!matches!(chunk, Some(Ok(_))), matches!(chunk, Some(Err(_))));
-        let (chunk, mut out) = (chunk.and_then(Result::ok), Vec::new());
+        let is_end = !matches!(chunk, Some(Ok(_)));
+        let mut is_aborted = matches!(chunk, Some(Err(_)));
+        let chunk = chunk.and_then(Result::ok);
+        let mut out = Vec::new();
         let result = match &mut self.framing {
             Framing::Events(events) => events.push(chunk.as_deref(), &self.owner, &mut out).await,
             Framing::Lines(pending) => push_lines(pending, chunk.as_deref(), &self.owner, &mut out).await,
@@ -290,7 +295,8 @@ impl Events {
         owner: &ResponseGuard,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Refusal> {
-        let (mut blocks, mut at) = (Vec::new(), 0);
+        let mut blocks = Vec::new();
+        let mut at = 0;
         let too_large = |_| Refusal::TooLarge { limit: MAX_BYTES };
         while let Some(block) =
             self.splitter.next_block(chunk.unwrap_or_default(), &mut at).map_err(too_large)?

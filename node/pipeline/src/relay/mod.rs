@@ -373,6 +373,7 @@ fn read_error(reason: &str) -> ApiError {
 
 fn timeout_error() -> ApiError {
     let message = "the backend's response exceeded the idle timeout or the request timeout".to_owned();
-    let (status, kind) = (StatusCode::GATEWAY_TIMEOUT, ErrorKind::Timeout);
+    let status = StatusCode::GATEWAY_TIMEOUT;
+    let kind = ErrorKind::Timeout;
     ApiError { status, kind, message, code: None, param: None }
 }

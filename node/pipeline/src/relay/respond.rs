@@ -38,7 +38,9 @@ pub(crate) fn when_done(
     // Drop the upstream's headers early: each value keeps the whole read buffer alive.
     let upstream = std::mem::take(&mut metered.response.headers);
     let mut headers = response_headers(&upstream, metered.response.processor.mode());
-    let (report, dialect, mut charged) = (admission.budget_report(), context.dialect(), Charged::No);
+    let report = admission.budget_report();
+    let dialect = context.dialect();
+    let mut charged = Charged::No;
     drop(upstream);
     context.status = status;
     let mut settlement = SettlementGuard::new(admission, handover, context.take());
@@ -94,7 +96,8 @@ pub(crate) fn unmetered(
     Ok(response.map(|body| match body {
         Unmetered::Complete(body) => {
             let context = settlement.context();
-            (context.end, context.reply_bytes) = (EndReason::Complete, body.len() as u64);
+            context.end = EndReason::Complete;
+            context.reply_bytes = body.len() as u64;
             ResponseBody::from_bytes(body)
         }
         Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, settlement))),

@@ -47,7 +47,8 @@ impl Tunnel {
         let context = settlement.context();
         context.end = EndReason::UpstreamClosed;
         if let (Ok(client), Ok(upstream)) = tokio::join!(client, upstream) {
-            let (mut client, mut upstream) = (TokioIo::new(client), TokioIo::new(upstream));
+            let mut client = TokioIo::new(client);
+            let mut upstream = TokioIo::new(upstream);
             tokio::select! {
                 copied = copy_bidirectional(&mut client, &mut upstream) => {
                     context.reply_bytes = copied.map_or(0, |(_, to_client)| to_client);

@@ -17,7 +17,8 @@ use crate::route::placement::RuleApi;
 
 /// Keeps the calls of one conversation at one backend and key.
 pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Plan, call: &Call) {
-    let (rule, consumer) = (&plan.rule, &plan.caller.consumer);
+    let rule = &plan.rule;
+    let consumer = &plan.caller.consumer;
     let has_keys = |candidate| {
         let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_deref());
         keys.is_some_and(ApiKeyPool::has_multiple)
@@ -41,7 +42,8 @@ pub(super) fn resolve_objects(
     plan: &mut Plan,
     call: &mut Call,
 ) -> Result<(), Refusal> {
-    let (rule, consumer) = (&plan.rule, &plan.caller.consumer);
+    let rule = &plan.rule;
+    let consumer = &plan.caller.consumer;
     let Some(involvement) = Involvement::of(endpoint, &call.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     call.rewrite_body(scope.resolve(&call.body)?);

@@ -36,7 +36,8 @@ pub(crate) async fn expand(
     }
     let owners: Vec<Owner> =
         Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).owners().collect();
-    let (limit, mut size) = (ingress.max_body_bytes(), call.body.len());
+    let limit = ingress.max_body_bytes();
+    let mut size = call.body.len();
     let mut found: BTreeMap<String, Bytes> = BTreeMap::new();
     for (index, id) in ids.iter().enumerate() {
         if !found.contains_key(id) {
@@ -64,7 +65,8 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
     let Some(target) = holder.and_then(address) else { return BTreeMap::new() };
     let is_there = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == holder;
     let ids: Vec<String> = ids.iter().take(16 * MAX_IDS).filter(is_there).take(MAX_IDS).cloned().collect();
-    let (inquiry, asking) = (node.inquiry().clone(), owners.iter().map(|owner| owner.0).collect::<Vec<_>>());
+    let inquiry = node.inquiry().clone();
+    let asking = owners.iter().map(|owner| owner.0).collect::<Vec<_>>();
     // The connections between nodes belong to the cluster's runtime.
     let call = gateway.member.runtime().spawn(async move {
         let mut result = Vec::new();
@@ -95,7 +97,8 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
 /// for the rest.
 pub fn respond(gateway: &Gateway, ItemQuery { owners, ids, offset }: &ItemQuery) -> Vec<u8> {
     let owners: Vec<Owner> = owners.iter().copied().map(Owner).collect();
-    let (mut parts, mut size) = (vec![Bytes::from_static(b"{")], 0);
+    let mut parts = vec![Bytes::from_static(b"{")];
+    let mut size = 0;
     for id in ids {
         if size < PAGE_BYTES
             && let Some(item) = gateway.items.get(&owners, id)
@@ -106,7 +109,8 @@ pub fn respond(gateway: &Gateway, ItemQuery { owners, ids, offset }: &ItemQuery)
         }
     }
     parts.push(Bytes::from_static(b"}"));
-    let (mut page, mut skipped) = (Vec::new(), *offset);
+    let mut page = Vec::new();
+    let mut skipped = *offset;
     for part in parts {
         let rest = part.get(skipped..).unwrap_or_default();
         page.extend_from_slice(&rest[..rest.len().min(PAGE_BYTES - page.len())]);

@@ -52,7 +52,8 @@ pub(crate) async fn plan(
     matched: &Matched,
     call: &mut Call,
 ) -> Result<Plan, Refusal> {
-    let (config, rule) = (Arc::clone(ingress.config), Arc::clone(matched.rule()));
+    let config = Arc::clone(ingress.config);
+    let rule = Arc::clone(matched.rule());
     let mut plan = Plan { terms: call.peek.terms, ..Plan::new(config, rule, caller) };
     if let Some(endpoint) = call.kind.endpoint() {
         // A form carries its files itself.

@@ -77,7 +77,9 @@ pub enum Payload {
 
 impl AccountClient {
     pub(crate) fn new(gateway: &Arc<Gateway>, plan: &Plan, call: &Call, candidate: usize, key: u32) -> Self {
-        let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(&plan.config), Arc::clone(&plan.rule));
+        let gateway = Arc::clone(gateway);
+        let config = Arc::clone(&plan.config);
+        let rule = Arc::clone(&plan.rule);
         Self {
             gateway,
             config,
@@ -100,7 +102,8 @@ impl AccountClient {
 
     /// Deletes a file that the gateway has uploaded, if it can. Such a file expires anyway.
     pub async fn delete_file(&self, id: &str) {
-        let (segments, payload) = (&["files", id], Payload::Json(Bytes::new()));
+        let segments = &["files", id];
+        let payload = Payload::Json(Bytes::new());
         drop(self.send(AccountRequest { method: Method::DELETE, segments, query: &[], payload }).await);
     }
 
@@ -165,8 +168,9 @@ impl AccountClient {
 
     /// Reads a batch. Gemini's contains all its results, so it may be large, and it counts toward the body memory.
     pub async fn collect_batch(&self, mut body: PermitBody) -> Result<Bytes, Refusal> {
-        let (mut permit, mut batch, limit) =
-            (self.memory.sibling(), Vec::new(), MAX_BATCH_BYTES.min(self.gateway.limits.body_memory));
+        let mut permit = self.memory.sibling();
+        let mut batch = Vec::new();
+        let limit = MAX_BATCH_BYTES.min(self.gateway.limits.body_memory);
         let incomplete = || self.invalid("incomplete body");
         while let Some(frame) = with_timeout(Some(TIMEOUT), body.frame()).await.ok_or_else(incomplete)? {
             let chunk = frame.map_err(|_| incomplete())?.into_data().unwrap_or_default();
@@ -247,7 +251,8 @@ impl AccountClient {
             .ok_or_else(|| self.unreachable("its configuration is invalid"))?;
         let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
         let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
-        let (mut request, required) = (Request::new(()), api(&candidate.backend).headers(&self.headers));
+        let mut request = Request::new(());
+        let required = api(&candidate.backend).headers(&self.headers);
         *request.method_mut() = method;
         *request.uri_mut() = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;
         *request.headers_mut() = untranslated_headers(&self.headers, &self.rule, candidate, required)?;

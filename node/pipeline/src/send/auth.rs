@@ -254,7 +254,8 @@ impl Attempt<'_> {
         match &call.credential {
             Credential::Key(key) => {
                 let keys = call.upstream.auth.keys.as_ref().filter(|_| is_rejected)?;
-                let (backend, number) = (self.backend_name(), key.number());
+                let backend = self.backend_name();
+                let number = key.number();
                 tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
                 let now_ms = self.gateway.elapsed_ms();
                 if self.endpoint.only_counts() {

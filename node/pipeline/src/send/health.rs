@@ -39,7 +39,8 @@ impl Attempt<'_> {
 
     /// Whether the call uses a provider account of the client's, whose limits say nothing about the gateway's.
     fn has_own_account(&self) -> bool {
-        let (backend, client) = (&self.candidate().backend, &self.call.headers);
+        let backend = &self.candidate().backend;
+        let client = &self.call.headers;
         headers::has_client_credentials(backend, client)
             || headers::forwards_key(&self.plan.rule, backend, client)
     }
@@ -130,7 +131,8 @@ impl Attempt<'_> {
 
     /// Avoids a provider account that has no credit or has reached a spend limit.
     pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> Cause {
-        let (candidate, now_ms) = (self.candidate(), self.gateway.elapsed_ms());
+        let candidate = self.candidate();
+        let now_ms = self.gateway.elapsed_ms();
         breaker.record_success();
         if self.has_own_account() {
             return Cause::Backend;
@@ -164,8 +166,8 @@ impl Attempt<'_> {
         key: Option<&KeyGuard>,
         retry_after: Option<Duration>,
     ) -> Cause {
-        let (now_ms, pause_ms) =
-            (self.gateway.elapsed_ms(), milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE)));
+        let now_ms = self.gateway.elapsed_ms();
+        let pause_ms = milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE));
         breaker.record_success();
         if self.has_own_account() {
             return Cause::Backend;

@@ -104,7 +104,8 @@ impl<'a> Attempt<'a> {
         request_id: &'a str,
         tracking: &'a Tracking,
     ) -> Self {
-        let (Routed { gateway, plan, call }, index) = (failover.routed, failover.index);
+        let Routed { gateway, plan, call } = failover.routed;
+        let index = failover.index;
         let model = plan.rule.candidates[index].model(&call.peek.model);
         Self { gateway, plan, call, endpoint, failover, index, model, request_id, tracking }
     }
@@ -233,7 +234,8 @@ impl<'a> Attempt<'a> {
     /// generated. It does not apply to the last candidate, because some backends send no headers until the model has
     /// finished reasoning.
     fn headers_timeout(&self) -> Option<Duration> {
-        let (endpoint, peek) = (self.endpoint, &self.call.peek);
+        let endpoint = self.endpoint;
+        let peek = &self.call.peek;
         let has_fast_headers = peek.stream
             || endpoint.only_counts()
             || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);

@@ -41,7 +41,8 @@ impl Attempt<'_> {
         let (Content::Streaming(buffered, body), Some(guards)) = (&mut *content, guards) else {
             return Ok(response);
         };
-        let (breaker, now) = (&guards.breaker, Instant::now());
+        let breaker = &guards.breaker;
+        let now = Instant::now();
         let mut timeout = Timeouts::new(*deadline, *idle_timeout, now);
         let mut grace = Timeouts::new(Some(now + GRACE_PERIOD), None, now);
         let mut buffered_bytes: usize = buffered.iter().map(Bytes::len).sum();

@@ -76,7 +76,8 @@ impl ToolServer {
         let endpoint = endpoint.ok_or(ToolError::NoEndpoint)?;
         let uri = endpoint.uri(request.path).map_err(|_| ToolError::NotSent("its URI is invalid"))?;
         for _ in 0..MAX_ATTEMPTS {
-            let (mut headers, body) = (request.headers.clone(), Segments::from(request.body.clone()));
+            let mut headers = request.headers.clone();
+            let body = Segments::from(request.body.clone());
             if let Some(signer) = &upstream.auth.signer {
                 let unsigned =
                     UnsignedRequest { method: request.method, uri: &uri, body: &body, at: clock::now() };
@@ -86,7 +87,8 @@ impl ToolServer {
                 }
             }
             let mut outgoing = Request::new(UpstreamBody::from(body));
-            (*outgoing.method_mut(), *outgoing.uri_mut()) = (request.method.clone(), uri.clone());
+            *outgoing.method_mut() = request.method.clone();
+            *outgoing.uri_mut() = uri.clone();
             *outgoing.headers_mut() = headers;
             if let Some(secrets) = UrlSecrets::find(uri.path(), uri.query().unwrap_or_default()) {
                 outgoing.extensions_mut().insert(secrets);

@@ -104,7 +104,8 @@ impl AccountClient {
 
 /// Avoids a key that the backend has refused, for the Realtime API. A lack of credit concerns all APIs.
 fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64) {
-    let (status, body) = (response.status(), response.body().as_deref().unwrap_or_default());
+    let status = response.status();
+    let body = response.body().as_deref().unwrap_or_default();
     if status.is_client_error() && ApiError::from_response(status, body).is_account_limit() {
         key.record_account_limit(now_ms);
     } else if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::PAYMENT_REQUIRED) {

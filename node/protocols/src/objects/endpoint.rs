@@ -193,10 +193,13 @@ impl Resolved {
         Place { candidate, key, .. }: Place,
         input: &mut Input,
     ) -> Result<Self, Refusal> {
-        let (rule, caller, mut query) = (grant.rule(), grant.caller(), query_of(grant));
+        let rule = grant.rule();
+        let caller = grant.caller();
+        let mut query = query_of(grant);
         let policy = ObjectPolicy { ids: ObjectIds::GatewayOnly, ..rule.objects };
         let mut scope = Scope::new(gateway.cipher(), &caller.consumer, policy);
-        let (mut segments, mut origin) = (Vec::new(), None);
+        let mut segments = Vec::new();
+        let mut origin = None;
         for segment in &route.segments {
             segments.push(match segment {
                 Segment::Text(text) => text.clone(),
@@ -331,7 +334,8 @@ async fn relay(
         Unmetered::Complete(account.collect(upstream).await?)
     };
     let mut response = Response::new(body);
-    (*response.status_mut(), *response.headers_mut()) = (head.status, head.headers);
+    *response.status_mut() = head.status;
+    *response.headers_mut() = head.headers;
     Ok(response)
 }
 

@@ -52,7 +52,9 @@ pub(super) async fn serve(
     if route.collection == "batches" || (route.collection, route.dialect) == ("files", Dialect::OpenAi) {
         jobs::catch_up(gateway).await;
     }
-    let (mut reads, mut seen, mut slots) = (Vec::new(), HashSet::new(), Vec::new());
+    let mut reads = Vec::new();
+    let mut seen = HashSet::new();
+    let mut slots = Vec::new();
     for grant in grants {
         let scope = Scope::new(gateway.cipher(), &grant.caller().consumer, ObjectPolicy::default());
         let admitted = grant.admit(context).await?;
@@ -65,7 +67,8 @@ pub(super) async fn serve(
     }
     let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
     // Several keys may belong to one account.
-    let (mut ids, format) = (HashSet::new(), Format::of(route));
+    let mut ids = HashSet::new();
+    let format = Format::of(route);
     objects.retain(|object| ids.insert(object[format.id].to_string()));
     let mut response = json(query.page(format, objects).to_string().into());
     for admitted in slots {
@@ -95,7 +98,8 @@ struct ResultFiles {
 impl Reader<'_> {
     /// Returns the objects with the gateway's IDs.
     async fn read(self, query: &Query, max_limit: u32) -> Result<Vec<Value>, Refusal> {
-        let (format, mut filters) = (Format::of(self.route), query.filters.clone());
+        let format = Format::of(self.route);
+        let mut filters = query.filters.clone();
         let is_batches = self.route.collection == "batches";
         let mut known = if is_batches { self.batches() } else { self.open(query.ids.iter().cloned()) };
         if query.ids.is_empty() || is_batches {
@@ -105,7 +109,8 @@ impl Reader<'_> {
         }
         let path =
             self.route.segments.iter().map(|(Segment::Text(text) | Segment::Id(text))| &**text).collect();
-        let (mut pages, mut owned) = (Pages::new(&self.account, path, format, filters), Vec::new());
+        let mut pages = Pages::new(&self.account, path, format, filters);
+        let mut owned = Vec::new();
         let mut results = ResultFiles::default();
         let only_known = is_batches || !query.ids.is_empty();
         while !(only_known && known.is_empty())
@@ -172,7 +177,8 @@ impl Reader<'_> {
     }
 
     async fn result_files(&self, mut own: Known) -> Result<Known, Refusal> {
-        let (format, mut files) = (Format::of(self.route), Known::new());
+        let format = Format::of(self.route);
+        let mut files = Known::new();
         let limit = (format.limit.to_owned(), MAX_BATCHES_PER_PAGE.to_string());
         let mut pages = Pages::new(&self.account, vec!["batches"], format, vec![limit]);
         while !own.is_empty()
@@ -188,7 +194,8 @@ impl Reader<'_> {
     }
 
     fn present(&self, object: &Value, origin: Origin) -> Option<Value> {
-        let (text, scope) = (object.to_string().into(), self.scope.clone());
+        let text = object.to_string().into();
+        let scope = self.scope.clone();
         let shown = if self.route.collection == "batches" {
             batch::present(&text, Viewer { cipher: self.cipher(), scope }, origin, self.base_url)
         } else {

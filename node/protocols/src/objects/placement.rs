@@ -26,7 +26,8 @@ pub(super) fn keep_rule_of_model(
     let model = in_form.map(Cow::Borrowed).or_else(|| named_model(call))?;
     let model: String = model.chars().take(MAX_MODEL_BYTES).collect();
     for grant in grants {
-        let (caller, headers) = (grant.caller(), &grant.call().headers);
+        let caller = grant.caller();
+        let headers = &grant.call().headers;
         let target = caller.resolve(&model);
         let found = config.snapshot.routes.find_including_protected(listener?, &call.host, target, headers);
         let allowed = found.filter(|rule| caller.may_call(rule, &model));

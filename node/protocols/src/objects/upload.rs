@@ -85,8 +85,9 @@ impl Upload {
         }
         let content_type =
             headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let (is_form, limit, mut memory) =
-            (self.head.is_some(), self.rest.max_held, grant.call().memory.more(0)?);
+        let is_form = self.head.is_some();
+        let limit = self.rest.max_held;
+        let mut memory = grant.call().memory.more(0)?;
         let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
         while bytes.len() <= limit
             && let Some(chunk) = self.rest.next().await?

@@ -30,7 +30,8 @@ impl Client {
         let mut request = Request::new(()); // A GET, like the handshake.
         *request.uri_mut() = self.handshake.uri.clone();
         let mut context = RequestContext::new(&self.gateway.telemetry, &request, self.peer, Dialect::OpenAi);
-        (context.operation, context.streamed) = (operation, true);
+        context.operation = operation;
+        context.streamed = true;
         context.read_attributes(&self.handshake.headers);
         context.client = self.handshake.remote.address;
         context
@@ -57,7 +58,8 @@ impl Client {
             return Err(Refusal::TooLarge { limit: ingress.max_body_bytes() });
         }
         let mut call = self.handshake.without_body().of_kind(Kind::Model(Endpoint::Responses));
-        (call.method, call.listener) = (Method::POST, ingress.listener);
+        call.method = Method::POST;
+        call.listener = ingress.listener;
         let peek = tollgate_api::peek::peek(Endpoint::Responses, &body).map_err(Refusal::Malformed)?;
         call.set_content(CallContent { body, peek })?;
         context.original_model.clone_from(&call.peek.model);

@@ -95,7 +95,8 @@ impl Failure {
     pub(super) fn new(error: &ApiError) -> Self {
         let mut body: Value = serde_json::from_slice(&error.render(Dialect::OpenAi, "")).unwrap_or_default();
         let event_id = format!("event_{:032x}", rand::random::<u128>());
-        let (status, error) = (error.status.as_u16(), body["error"].take());
+        let status = error.status.as_u16();
+        let error = body["error"].take();
         Self {
             event: json!({"type": "error", "event_id": event_id, "status": status, "error": error}),
             close: None,
@@ -104,7 +105,8 @@ impl Failure {
 
     /// An error of the connection, not of a turn.
     pub(super) fn with_code(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
-        let (kind, code) = (ErrorKind::from_status(status), Some(code.to_owned()));
+        let kind = ErrorKind::from_status(status);
+        let code = Some(code.to_owned());
         Self::new(&ApiError { status, kind, message: message.into(), code, param: None })
     }
 

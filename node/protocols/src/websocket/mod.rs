@@ -62,7 +62,8 @@ pub async fn handle(
     context.operation = "websocket";
     let (upgrade, mut response) = handshake(&mut incoming.request).ok_or(Refusal::NoWebSocket)?;
     *incoming.request.headers_mut() = turn_headers(incoming.request.headers(), incoming.request.uri());
-    let (peer, kind) = (incoming.peer, if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup });
+    let peer = incoming.peer;
+    let kind = if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup };
     let mut handshake = Call::new(ingress, incoming, kind);
     ingress.require_client(&mut handshake).await?;
     let handshake = handshake.without_body();

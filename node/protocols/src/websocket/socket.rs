@@ -70,7 +70,8 @@ impl Socket {
     ) -> Option<Self> {
         let io = TokioIo::new(timeout(CLOSE_TIMEOUT, upgrade).await.ok()?.ok()?);
         let max_pending = max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES;
-        let (read_buffer, write_buffer) = (handshake.memory.sibling(), handshake.memory.sibling());
+        let read_buffer = handshake.memory.sibling();
+        let write_buffer = handshake.memory.sibling();
         let io = CountedIo {
             io,
             read_buffer,
@@ -85,9 +86,12 @@ impl Socket {
             .max_message_size(Some(max_bytes))
             .max_frame_size(Some(max_bytes));
         let stream = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        let (mut ticks, now) = (interval(TICK), Instant::now());
+        let mut ticks = interval(TICK);
+        let now = Instant::now();
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (gateway, draining, checked) = (Arc::clone(gateway), Some(draining), (None, now));
+        let gateway = Arc::clone(gateway);
+        let draining = Some(draining);
+        let checked = (None, now);
         Some(Self {
             stream,
             gateway,

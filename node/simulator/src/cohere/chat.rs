@@ -86,7 +86,8 @@ fn call_json(call: &ToolCall, arguments: &str) -> Value {
 fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Value {
     let calls: Vec<Value> =
         completion.calls().map(|call| call_json(call, &call.arguments.concat())).collect();
-    let (mut message, mut blocks) = (json!({"role": "assistant"}), Vec::new());
+    let mut message = json!({"role": "assistant"});
+    let mut blocks = Vec::new();
     for part in &completion.parts {
         match part {
             Part::Reasoning(tokens) if calls.is_empty() => {
@@ -117,7 +118,8 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     let start = json!({"type": "message-start", "id": context.meta.id(""), "delta": {"message": message}});
     frames.event("message-start", &start.to_string(), TokenCount::Zero);
     let calls = completion.calls().count();
-    let (mut content_index, mut call_index) = (0, 0);
+    let mut content_index = 0;
+    let mut call_index = 0;
     for part in &completion.parts {
         match part {
             Part::Reasoning(_) if calls > 0 => {

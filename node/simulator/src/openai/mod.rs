@@ -102,7 +102,8 @@ fn qualified_name(namespace: Option<&str>, name: &str) -> String {
 /// Splits a qualified name into namespace and name. Returns `None` if the function is not in a namespace.
 fn split_qualified_name<'a>(body: &'a Value, qualified: &str) -> Option<(&'a str, &'a str)> {
     functions(body["tools"].as_array()?).find_map(|(namespace, tool)| {
-        let (namespace, name) = (namespace?, tool["name"].as_str()?);
+        let namespace = namespace?;
+        let name = tool["name"].as_str()?;
         (qualified_name(Some(namespace), name) == qualified).then_some((namespace, name))
     })
 }

@@ -108,7 +108,9 @@ fn newest(mut messages: Vec<Message>) -> Vec<Message> {
 }
 
 fn flattened(Message { role, parts, .. }: Message) -> Vec<(String, String)> {
-    let (mut fields, mut texts, mut calls) = (vec![("role".to_owned(), role.to_owned())], Vec::new(), 0..);
+    let mut fields = vec![("role".to_owned(), role.to_owned())];
+    let mut texts = Vec::new();
+    let mut calls = 0..;
     for part in parts {
         match part {
             Part::Text { content } => texts.push(content),

@@ -34,7 +34,8 @@ impl Span {
     pub(super) fn new(ids: SpanIds, context: &RequestContext) -> Self {
         let now = SystemTime::now();
         let time_of = |instant: Instant| now.checked_sub(instant.elapsed()).unwrap_or(now);
-        let (backend, has_failed) = (context.backend(), context.end != EndReason::Complete);
+        let backend = context.backend();
+        let has_failed = context.end != EndReason::Complete;
         let backend_name = backend.map(|backend| backend.name.to_string());
         let route = context.rule.as_ref().map(|rule| rule.route.to_string());
         let is_model = !context.operation.is_empty();

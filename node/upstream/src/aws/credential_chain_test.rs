@@ -93,7 +93,8 @@ async fn environment_and_files() {
     std::fs::create_dir(folder.path().join(".aws")).unwrap();
     std::fs::copy(&credentials, folder.path().join(".aws/credentials")).unwrap();
     let home = folder.path().to_str().unwrap();
-    let (id, secret) = (("AWS_ACCESS_KEY_ID", "A0"), ("AWS_SECRET_ACCESS_KEY", "s0"));
+    let id = ("AWS_ACCESS_KEY_ID", "A0");
+    let secret = ("AWS_SECRET_ACCESS_KEY", "s0");
     let files = [("AWS_SHARED_CREDENTIALS_FILE", &*credentials), ("AWS_CONFIG_FILE", &*config)];
     #[rustfmt::skip]
     let cases: [Case<'_>; 8] = [

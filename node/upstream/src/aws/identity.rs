@@ -24,9 +24,11 @@ pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result
         None => metadata::region(&chain).await?,
     };
     let keys = chain.resolve().await?.keys;
-    let (url, at) = (url.replace(REGION_PLACEHOLDER, &region), clock::now());
+    let url = url.replace(REGION_PLACEHOLDER, &region);
+    let at = clock::now();
     let uri: Uri = url.parse().map_err(|error| format!("invalid URL {url}: {error}"))?;
-    let (host, date) = (host(&uri), sigv4::date(at));
+    let host = host(&uri);
+    let date = sigv4::date(at);
     let mut headers = vec![("host", host.as_str()), ("x-amz-date", &date)];
     headers.extend(keys.session_token.as_ref().map(|token| ("x-amz-security-token", token.expose())));
     headers.push(("x-goog-cloud-target-resource", audience));

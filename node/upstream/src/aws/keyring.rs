@@ -32,7 +32,8 @@ impl Keyring {
             AwsSource::Federated(federation) => {
                 let federation = Arc::new((**federation).clone());
                 Renewal::start(federation.role_arn.clone(), runtime, move || {
-                    let (chain, federation) = (chain.clone(), Arc::clone(&federation));
+                    let chain = chain.clone();
+                    let federation = Arc::clone(&federation);
                     async move { with_lifetime(sts::federated_credentials(&chain, &federation).await?) }
                 })
             }

@@ -65,7 +65,8 @@ fn parse_proxy(url: &str) -> Result<Proxy, String> {
         Some((login, _)) => {
             let (user, password) = login.split_once(':').unwrap_or((login, ""));
             let decode = |text| percent_decode_str(text).decode_utf8().map_err(|_| invalid());
-            let (user, password) = (decode(user)?, decode(password)?);
+            let user = decode(user)?;
+            let password = decode(password)?;
             Some(ProxyCredentials { user: user.into_owned(), password: Sensitive::new(password) })
         }
     };

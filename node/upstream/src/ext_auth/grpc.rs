@@ -164,7 +164,8 @@ pub(super) async fn check(
 
 fn http_request(settings: &ExtAuth, request: CheckedRequest<'_>) -> HttpRequest {
     let host = request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or(request.host);
-    let (method, scheme) = (request.method.as_str(), if request.is_tls { "https" } else { "http" });
+    let method = request.method.as_str();
+    let scheme = if request.is_tls { "https" } else { "http" };
     let pseudo = [(":authority", host), (":method", method), (":path", request.path), (":scheme", scheme)];
     let mut headers: BTreeMap<String, String> =
         pseudo.map(|(name, value)| (name.into(), value.into())).into();

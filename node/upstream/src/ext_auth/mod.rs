@@ -55,7 +55,8 @@ pub async fn check(
     settings: &ExtAuth,
     request: CheckedRequest<'_>,
 ) -> Result<Decision, String> {
-    let (mut headers, mut body) = (HeaderMap::new(), Segments::default());
+    let mut headers = HeaderMap::new();
+    let mut body = Segments::default();
     let any = UpstreamRequest {
         model: "",
         method: request.method,
@@ -125,7 +126,8 @@ async fn send(
 ) -> Result<Response<Collected<Bytes>>, String> {
     let mut request = Request::new(Segments::from(body).into());
     *request.uri_mut() = endpoint.uri(path)?;
-    (*request.method_mut(), *request.headers_mut()) = (method.clone(), headers);
+    *request.method_mut() = method.clone();
+    *request.headers_mut() = headers;
     let (client, _permit) = endpoint.client(request.headers());
     let (head, body) =
         client.request(request).await.map_err(|error| crate::fetch::with_cause(&error))?.into_parts();

@@ -37,14 +37,17 @@ impl PrefixIndex {
     /// Hashes the prompt prefixes of a request in OpenAI's dialect. A prompt shorter than one block has none.
     pub(super) fn hashes(&self, body: &Segments) -> PrefixHashes {
         let mut prefixes = PrefixHashes::new();
-        let (mut hasher, mut remaining, mut in_prompt) = (self.hasher.build_hasher(), BLOCK_BYTES, false);
+        let mut hasher = self.hasher.build_hasher();
+        let mut remaining = BLOCK_BYTES;
+        let mut in_prompt = false;
         for part in body.parts() {
             let mut part = &part[..];
             if !in_prompt {
                 let Some(start) = PROMPT_KEYS.iter().filter_map(|key| memmem::find(part, key)).min() else {
                     continue;
                 };
-                (in_prompt, part) = (true, &part[start..]);
+                in_prompt = true;
+                part = &part[start..];
             }
             while part.len() >= remaining {
                 let (block, rest) = part.split_at(remaining);
@@ -53,7 +56,8 @@ impl PrefixIndex {
                 if prefixes.len() == MAX_BLOCKS {
                     return prefixes;
                 }
-                (part, remaining) = (rest, BLOCK_BYTES);
+                part = rest;
+                remaining = BLOCK_BYTES;
             }
             hasher.write(part);
             remaining -= part.len();
@@ -64,7 +68,8 @@ impl PrefixIndex {
     /// For each prefix, calls `visit` with every endpoint that received it and the prefix length in blocks.
     pub(super) fn for_each_match(&self, hashes: &[u64], mut visit: impl FnMut(u32, usize)) {
         for (index, hash) in hashes.iter().enumerate() {
-            let (young, old) = (self.young.get(hash), self.old.get(hash));
+            let young = self.young.get(hash);
+            let old = self.old.get(hash);
             if young.is_none() && old.is_none() {
                 break;
             }

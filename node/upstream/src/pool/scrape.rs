@@ -51,13 +51,14 @@ impl Scraper {
         let run = async move {
             let mut tick = interval(SCRAPE_INTERVAL);
             tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let (mut last_count, mut last_request_at) =
-                (pool.requests.load(Ordering::Relaxed), None::<Instant>);
+            let mut last_count = pool.requests.load(Ordering::Relaxed);
+            let mut last_request_at = None::<Instant>;
             for turn in u64::from(rand::random::<u16>()).. {
                 tick.tick().await;
                 let count = pool.requests.load(Ordering::Relaxed);
                 if count != last_count {
-                    (last_count, last_request_at) = (count, Some(Instant::now()));
+                    last_count = count;
+                    last_request_at = Some(Instant::now());
                 }
                 if last_request_at.is_some_and(|last_request_at| last_request_at.elapsed() < IDLE_TIMEOUT)
                     && is_turn(turn, node_count())

@@ -143,8 +143,8 @@ impl Queue {
         let before = Meter::ALL.map(|meter| self.cost_ms(meter, 1.0));
         self.settings = settings;
         for (meter, before_ms) in Meter::ALL.into_iter().zip(before).filter(|(_, ms)| *ms > 0.0) {
-            let (factor, balance) =
-                (self.cost_ms(meter, 1.0) / before_ms, &mut self.balances[meter as usize]);
+            let factor = self.cost_ms(meter, 1.0) / before_ms;
+            let balance = &mut self.balances[meter as usize];
             balance.add(balance.ms * (factor - 1.0));
         }
         let mut lines = std::mem::take(&mut self.lines);
@@ -186,10 +186,8 @@ impl Queue {
             self.lines.remove(ticket);
             events.push(Event::Evict(ticket));
         }
-        let (obstacle, backlog_ms) = (
-            self.first_blocked().map(|blocked| blocked.obstacle),
-            self.lines.iter().map(|(.., line)| line.cost_ms).sum(),
-        );
+        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
+        let backlog_ms = self.lines.iter().map(|(.., line)| line.cost_ms).sum();
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
             let waiting_ms = if obstacle == Some(Obstacle::Rate(meter)) { backlog_ms } else { 0.0 };
             let amount =

@@ -23,7 +23,8 @@ pub struct Status {
 impl Queue {
     /// What a new request with this priority would find. No request waits longer than `max_wait_ms`.
     pub fn status(&self, priority: i32, max_wait_ms: u64) -> Status {
-        let (own, reports) = (self.backlog(), || self.peers.reports());
+        let own = self.backlog();
+        let reports = || self.peers.reports();
         let all = own.iter().chain(reports().flat_map(|report| &report.backlog));
         let (ahead, backlog_ms) = all
             .filter(|(other, ..)| *other >= priority)
@@ -75,7 +76,8 @@ impl Queue {
         let mut by_priority: BTreeMap<i32, (usize, f64)> = BTreeMap::new();
         for (priority, _, line) in self.lines.iter() {
             let (count, cost_ms) = by_priority.entry(priority).or_default();
-            (*count, *cost_ms) = (*count + line.tickets.len(), *cost_ms + line.cost_ms);
+            *count = *count + line.tickets.len();
+            *cost_ms = *cost_ms + line.cost_ms;
         }
         by_priority.into_iter().map(|(priority, (count, cost_ms))| (priority, count, cost_ms)).collect()
     }

@@ -64,7 +64,8 @@ impl Ledger {
             self.record_ended(group, u64::MAX, Vec::new()); // The group closed, so its log has no rows left.
         }
         if let Some(ended) = self.ended_groups.get_mut(&group).filter(|ended| ended.listed_by.is_none()) {
-            (ended.listed_by, ended.sessions) = (Some(by), sessions.clone());
+            ended.listed_by = Some(by);
+            ended.sessions = sessions.clone();
         }
         Ok(())
     }

@@ -48,7 +48,8 @@ impl Ledger {
         for node in nodes {
             regions.entry(node.region).or_default().push(node);
         }
-        let (is_multi_region, mut commands) = (regions.len() > 1, Vec::new());
+        let is_multi_region = regions.len() > 1;
+        let mut commands = Vec::new();
         let allows_group = |own: &[&NodeFacts<'_>], min_nodes: usize| {
             own.iter().all(|node| !node.wants_no_group) && (is_multi_region || own.len() >= min_nodes)
         };

@@ -85,14 +85,17 @@ impl Ledger {
     }
 
     fn withheld_from(&self, slot: u32, requester: Option<&str>) -> Withheld {
-        let (bucket, mut all) = (&self.buckets[slot], Withheld::default());
+        let bucket = &self.buckets[slot];
+        let mut all = Withheld::default();
         for (group, amount) in self.unclaimed(slot) {
             *(if self.is_active(group) { &mut all.advanced } else { &mut all.silent }) += i128::from(amount);
         }
-        let (mut own_untaken, mut own_unspent) = (0, 0);
+        let mut own_untaken = 0;
+        let mut own_unspent = 0;
         for region in self.reserved(bucket.budget).into_iter().flat_map(RegionReserves::keys) {
             let left = self.reserve_left(slot, region);
-            let (mut untaken, mut unspent) = (left, left);
+            let mut untaken = left;
+            let mut unspent = left;
             let leased = self.bucket_leases(bucket).map(|(_, lease)| (lease.session, lease.outstanding()));
             for (holder, amount) in leased.chain(self.unclaimed(slot)) {
                 if self.region_of(holder) == Some(region) {
@@ -101,7 +104,8 @@ impl Ledger {
                 }
             }
             if requester == Some(region) {
-                (own_untaken, own_unspent) = (i128::from(untaken), i128::from(unspent));
+                own_untaken = i128::from(untaken);
+                own_unspent = i128::from(unspent);
             } else {
                 all.reserved += i128::from(untaken);
                 all.reserved_unspent += i128::from(unspent);
@@ -125,7 +129,8 @@ impl Ledger {
 
     /// Counts a lease's spend against the reserve of its holder's region.
     pub(in crate::ledger) fn spend_reserved(&mut self, lease: u32, amount: Amount) {
-        let (slot, session) = (self.leases[lease].bucket, self.leases[lease].session);
+        let slot = self.leases[lease].bucket;
+        let session = self.leases[lease].session;
         let Some(reserved) = self.reserved(self.buckets[slot].budget) else { return };
         if let Some(region) = self.region_of(session).filter(|region| reserved.contains_key(*region)) {
             let region = region.to_owned();

@@ -170,7 +170,8 @@ impl RowKey {
             all.pop();
             all
         };
-        let (model, billing) = (Column::Model as usize, Column::Account as usize);
+        let model = Column::Model as usize;
+        let billing = Column::Account as usize;
         let mut backend = joined(&Column::ALL[model + 1..]);
         if backend.len() > MAX_DETAILED_BYTES || texts[billing..].iter().all(|text| text.is_empty()) {
             backend = joined(&Column::ALL[model + 1..billing]);
@@ -269,7 +270,8 @@ mod tests {
     #[test]
     fn the_billing_columns_give_way_in_a_full_key() {
         let long = "x".repeat(MAX_VALUE_BYTES);
-        let (mut texts, tags) = ([&*long; Column::ALL.len()], "t".repeat(MAX_TAGS_BYTES));
+        let mut texts = [&*long; Column::ALL.len()];
+        let tags = "t".repeat(MAX_TAGS_BYTES);
         texts[Column::Tags as usize] = &tags;
         let key = RowKey::detailed(&texts, 0);
         assert!(key.backend.len() <= MAX_DETAILED_BYTES);

@@ -299,7 +299,8 @@ fn yearly_roll_up_respects_day_retention() {
 fn folding_never_changes_a_total() {
     let mut rng = TestRng(5);
     for round in 0..40 {
-        let (mut folded, mut plain) = (Rows::default(), Rows::default());
+        let mut folded = Rows::default();
+        let mut plain = Rows::default();
         let mut today = DAY;
         for _ in 0..150 {
             today += u32::try_from(rng.below(40)).unwrap();
@@ -371,7 +372,8 @@ fn queries_can_group_by_key() {
         ledger.add(&key, &row(requests));
     }
     let lines = |consumer: Option<&str>, group_by: &[GroupBy]| -> Vec<(String, String, u64)> {
-        let (consumer, group_by) = (consumer.map(str::to_owned), group_by.to_vec());
+        let consumer = consumer.map(str::to_owned);
+        let group_by = group_by.to_vec();
         let lines = ledger.query(&Query { consumer, group_by, ..Query::default() });
         let text = |text: Option<String>| text.unwrap_or_else(|| "all".to_owned());
         lines.into_iter().map(|line| (text(line.consumer), text(line.key), line.row.requests)).collect()
@@ -406,7 +408,8 @@ fn incremental_scan_matches_full_query() {
     }
     // Rows added during the scan may or may not appear. Existing rows appear exactly once, even across a roll-up,
     // after which a reader starts again.
-    let (mut cursor, mut entries) = (Cursor::default(), Vec::new());
+    let mut cursor = Cursor::default();
+    let mut entries = Vec::new();
     for step in 0..50 {
         entries.extend(ledger.entries(&mut cursor, 10));
         let rolled_up_on = ledger.rolled_up_on();
@@ -415,7 +418,8 @@ fn incremental_scan_matches_full_query() {
             ledger.roll_up(DAY + 1_000, Retention::default());
         }
         if ledger.rolled_up_on() != rolled_up_on {
-            (cursor, entries) = (Cursor::default(), Vec::new());
+            cursor = Cursor::default();
+            entries = Vec::new();
         }
     }
     let lines = query.sum(&entries);

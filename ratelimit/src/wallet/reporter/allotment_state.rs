@@ -175,7 +175,8 @@ impl AllotmentState {
         self.leases.retain(|tracked| tracked.role != Role::Ended || tracked.id().is_some());
         self.next = NextLease::NotBefore(NodeTime(0));
         // The backoff was for the previous lease, so reset it.
-        (self.quiet_until, self.recalled_until) = (NodeTime(0), NodeTime(0));
+        self.quiet_until = NodeTime(0);
+        self.recalled_until = NodeTime(0);
         self.allotment.streams.set_obtainable(Amount::MAX);
         self.adjust_allowances();
     }
@@ -203,7 +204,8 @@ impl AllotmentState {
     /// withdrawn.
     pub(super) fn adjust_allowances(&self) {
         for tracked in self.leases.iter().filter(|tracked| tracked.role != Role::Ended) {
-            let (remaining, current) = (self.remaining_allowance(tracked.window), tracked.allowance_size());
+            let remaining = self.remaining_allowance(tracked.window);
+            let current = tracked.allowance_size();
             let allowance = &tracked.handle.balance.allowance;
             if remaining > current {
                 allowance.refill(remaining - current);
@@ -355,8 +357,8 @@ impl AllotmentState {
         }
         if self.current().recalled {
             self.allotment.streams.set_obtainable(0);
-            (self.quiet_until, self.recalled_until) =
-                (now.plus(RECALL_COOLDOWN_MS), now.plus(RECALL_COOLDOWN_MS));
+            self.quiet_until = now.plus(RECALL_COOLDOWN_MS);
+            self.recalled_until = now.plus(RECALL_COOLDOWN_MS);
         }
         if self.has_surplus(now) {
             let lease = &self.current().handle.balance.lease;
@@ -419,7 +421,8 @@ impl AllotmentState {
     /// Whether the unreported spend can wait, because it is negligible and spend was reported recently.
     pub(super) fn can_defer_report(&self, now: NodeTime, minor_ms: u64) -> bool {
         let tracked = self.current();
-        let (totals, reported) = (tracked.totals(), tracked.reported);
+        let totals = tracked.totals();
+        let reported = tracked.reported;
         let unreported =
             (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
         self.reported_at.is_some_and(|reported_at| now.since(reported_at) < minor_ms)

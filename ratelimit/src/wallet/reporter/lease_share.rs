@@ -38,7 +38,8 @@ impl TrackedLease {
     pub(super) fn start_share(&mut self, wanted: Amount) {
         let share = self.share.get_or_insert_default();
         // An earlier share may have a refill left to report.
-        let (refilled, reportable) = (share.refilled, self.reported.settled + share.refilled);
+        let refilled = share.refilled;
+        let reportable = self.reported.settled + share.refilled;
         **share = LeaseShare { wanted, refilled, reportable, ..LeaseShare::default() };
     }
 
@@ -62,7 +63,8 @@ impl TrackedLease {
 
     /// Gives up what exceeds the share's size: first spend that awaits a refill, then the available balance.
     pub(super) fn trim_share(&mut self) {
-        let (capacity, lease) = (self.capacity(), &self.handle.balance.lease);
+        let capacity = self.capacity();
+        let lease = &self.handle.balance.lease;
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
         let excess = capacity.saturating_sub(share.size.unwrap_or(capacity));
         let unrefilled = excess.min(lease.spent() - share.reportable);
@@ -73,7 +75,8 @@ impl TrackedLease {
 
     /// Refills a share of a rolling bucket, at its capacity per `fill_ms`.
     pub(super) fn refill_share(&mut self, fill_ms: u64, now: NodeTime) {
-        let (capacity, lease) = (self.capacity(), &self.handle.balance.lease);
+        let capacity = self.capacity();
+        let lease = &self.handle.balance.lease;
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
         let rolling = Rolling { period_ms: fill_ms, burst: capacity };
         // Only spend that was known at the last call counts, because a full bucket gains nothing.

@@ -98,7 +98,8 @@ impl Reporter {
     }
 
     fn handle_item(&mut self, item: &Item, context: ItemContext, response: &ItemResponse, clocks: Clocks) {
-        let (round_trip_ms, validity_ms) = (self.round_trip_ms, self.settings.validity_ms);
+        let round_trip_ms = self.round_trip_ms;
+        let validity_ms = self.settings.validity_ms;
         let shared = Arc::clone(&self.shared);
         let is_stale = matches!(response, ItemResponse::Lease(state) if self.changed.contains(&state.lease));
         let Some(entry) = self.entry(context.index) else { return };

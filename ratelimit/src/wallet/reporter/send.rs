@@ -106,7 +106,8 @@ impl Reporter {
         let flight = self.in_flight.as_mut().filter(|_| !self.urgent.is_empty())?;
         let mut draft =
             Draft { items: mem::take(&mut flight.batch.items), contexts: mem::take(&mut flight.contexts) };
-        let (before, drafts) = (draft.items.len(), self.drafts);
+        let before = draft.items.len();
+        let drafts = self.drafts;
         for index in mem::take(&mut self.urgent) {
             let has_room = draft.items.len() < self.max_items;
             match self.entry(index) {
@@ -118,7 +119,8 @@ impl Reporter {
             }
         }
         let flight = self.in_flight.as_mut()?;
-        (flight.batch.items, flight.contexts) = (draft.items, draft.contexts);
+        flight.batch.items = draft.items;
+        flight.contexts = draft.contexts;
         (flight.batch.items.len() > before).then(|| flight.batch.clone())
     }
 
@@ -214,7 +216,9 @@ impl Reporter {
 
     /// Adds an allotment's items, unless the draft has them.
     fn add_to(&mut self, draft: &mut Draft, index: u32, now: NodeTime) {
-        let (round_trip_ms, draining, drafts) = (self.round_trip_ms, self.shared.is_draining(), self.drafts);
+        let round_trip_ms = self.round_trip_ms;
+        let draining = self.shared.is_draining();
+        let drafts = self.drafts;
         let Some(entry) = self.entry(index).filter(|entry| entry.last_draft != drafts) else { return };
         entry.last_draft = drafts;
         if draining {

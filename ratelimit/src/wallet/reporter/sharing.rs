@@ -127,7 +127,8 @@ impl AllotmentState {
     }
 
     fn can_share(&self, now: NodeTime) -> bool {
-        let (terms, shared) = (self.allotment.terms(), &self.current().handle.shared);
+        let terms = self.allotment.terms();
+        let shared = &self.current().handle.shared;
         terms.enforcement == Enforcement::Strict
             && terms.refill.fast_fill_ms().is_some()
             && self.first_waiting() <= self.bucket_capacity()
@@ -230,10 +231,14 @@ impl AllotmentState {
 
     /// Returns the size to ask for or, if sharing should stop, the time until which it should pause.
     fn measure_demand(&mut self, now: NodeTime) -> Result<Amount, NodeTime> {
-        let (current, first, backlog, used_at) =
-            (self.current(), self.first_waiting(), self.backlog, self.used_at);
-        let (taken, held) = (current.taken(), current.handle.balance.lease.parts().held().unwrap_or(0));
-        let (request, is_divisible) = (self.request_size(), self.is_divisible());
+        let current = self.current();
+        let first = self.first_waiting();
+        let backlog = self.backlog;
+        let used_at = self.used_at;
+        let taken = current.taken();
+        let held = current.handle.balance.lease.parts().held().unwrap_or(0);
+        let request = self.request_size();
+        let is_divisible = self.is_divisible();
         let shares = || self.leases.iter().filter(|tracked| tracked.is_share());
         let is_too_small = !shares().any(|tracked| tracked.capacity() >= request);
         let sizes = shares().filter_map(|tracked| tracked.share.as_ref()?.size);
@@ -283,7 +288,8 @@ impl AllotmentState {
 
     /// If the bucket is overloaded and a new request should not wait, returns the time that its wait would take.
     pub(super) fn refuse_overload(&mut self, amount: Amount, now: NodeTime) -> Option<u64> {
-        let (taken, backlog) = (self.current().taken(), self.backlog);
+        let taken = self.current().taken();
+        let backlog = self.backlog;
         let Sharing::On(demand) = &mut self.sharing else { return None };
         let (size, _) = demand.last_share.filter(|(size, asked)| 0 < *size && size < asked)?;
         let (asked, elapsed_ms) = demand.record(taken.saturating_add(backlog), now);

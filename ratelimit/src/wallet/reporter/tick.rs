@@ -26,7 +26,8 @@ impl Reporter {
     }
 
     fn run_timer(&mut self, index: u32, now: NodeTime) {
-        let (round_trip_ms, shared) = (self.round_trip_ms, Arc::clone(&self.shared));
+        let round_trip_ms = self.round_trip_ms;
+        let shared = Arc::clone(&self.shared);
         let Some(entry) = self.entry(index) else { return };
         let has_switched_lease = entry.roll(now);
         entry.sample_demand(now);

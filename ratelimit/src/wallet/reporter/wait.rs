@@ -229,7 +229,8 @@ impl Reporter {
     pub(super) fn finish_all_waits(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
         while let Some((ticket, waiter)) = self.waiters.first_key_value() {
-            let (ticket, result) = (*ticket, waiter.try_reserve(self, *ticket, now));
+            let result = waiter.try_reserve(self, *ticket, now);
+            let ticket = *ticket;
             self.remove_waiter(ticket);
             results.push(WaitResult { ticket: Ticket(ticket), result });
         }

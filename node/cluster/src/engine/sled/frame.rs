@@ -131,14 +131,17 @@ impl EntryAssembler {
         if actual < HEADER_BYTES {
             return Err(format!("entry {index}: expected a header of {HEADER_BYTES} bytes, got {actual}"));
         }
-        let (previous_chain, chain, length) = (value.get_u32_le(), value.get_u32_le(), value.get_u32_le());
+        let previous_chain = value.get_u32_le();
+        let chain = value.get_u32_le();
+        let length = value.get_u32_le();
         Ok(Self { index, previous_chain, chain, length: length as usize, next_part: 1, body: value.to_vec() })
     }
 
     /// Adds the next part.
     pub(super) fn add(&mut self, index: u64, part: u16, value: &[u8]) -> Result<(), Corruption> {
         if (index, part) != (self.index, self.next_part) {
-            let (expected, next) = (self.index, self.next_part);
+            let expected = self.index;
+            let next = self.next_part;
             return Err(format!("expected part {next} of entry {expected}, got part {part} of {index}"));
         }
         self.next_part = self.next_part.wrapping_add(1);
@@ -157,7 +160,9 @@ impl EntryAssembler {
 
     /// Verifies the length and the checksum, and returns the entry.
     pub(super) fn finish(self) -> Result<VerifiedEntry, Corruption> {
-        let (index, length, actual) = (self.index, self.length, self.body.len());
+        let index = self.index;
+        let length = self.length;
+        let actual = self.body.len();
         if actual != length {
             return Err(format!("entry {index}: expected {length} bytes, got {actual}"));
         }
@@ -205,6 +210,7 @@ fn verify_checksum(bytes: &[u8]) -> Result<&[u8], Corruption> {
     let Some((expected, rest)) = bytes.split_first_chunk() else {
         return Err(format!("expected a 4-byte checksum, got {} bytes", bytes.len()));
     };
-    let (expected, sum) = (u32::from_le_bytes(*expected), crc32fast::hash(rest));
+    let expected = u32::from_le_bytes(*expected);
+    let sum = crc32fast::hash(rest);
     if expected == sum { Ok(rest) } else { Err(format!("expected checksum {expected:08x}, got {sum:08x}")) }
 }

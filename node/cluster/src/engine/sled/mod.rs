@@ -121,7 +121,8 @@ impl LogEngine for SledEngine {
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {
         self.check_failure()?;
         let Some((lowest, highest)) = self.summary.range else { return Ok(Vec::new()) };
-        let (first, end) = (first.max(lowest), end.min(highest.saturating_add(1)));
+        let first = first.max(lowest);
+        let end = end.min(highest.saturating_add(1));
         if first >= end {
             return Ok(Vec::new());
         }
@@ -167,7 +168,9 @@ impl LogEngine for SledEngine {
                 return Ok(());
             }
             engine.finish_marking()?;
-            let (path, owner, progress) = (engine.marker.clone(), engine.owner, engine.summary.progress());
+            let path = engine.marker.clone();
+            let owner = engine.owner;
+            let progress = engine.summary.progress();
             if progress != engine.marked {
                 let store = move || marker::store(&path, owner, progress).map(|()| progress);
                 engine.marking = Some(thread::Builder::new().name("raft-marker".to_owned()).spawn(store)?);

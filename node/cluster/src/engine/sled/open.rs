@@ -196,7 +196,8 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
         if entry.previous_chain != summary.chain {
             let previous =
                 summary.progress().index.map_or("the start".to_owned(), |last| format!("entry {last}"));
-            let (expected, actual) = (summary.chain, entry.previous_chain);
+            let expected = summary.chain;
+            let actual = entry.previous_chain;
             return Err(corruption_error(format!(
                 "broken checksum chain after {previous}: expected {expected:08x}, entry {index} links to {actual:08x}"
             )));

@@ -16,7 +16,8 @@ impl Tip {
     /// Opens the file. A missing or torn file is read as index 0.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let (mut index, mut sum) = ([0; 8], [0; 4]);
+        let mut index = [0; 8];
+        let mut sum = [0; 4];
         let is_read = file.read_exact_at(&mut index, 0).and(file.read_exact_at(&mut sum, 8)).is_ok();
         let is_valid = is_read && crc32fast::hash(&index).to_be_bytes() == sum;
         Ok(Self { file, index: if is_valid { u64::from_be_bytes(index) } else { 0 } })

@@ -56,7 +56,8 @@ pub(super) fn decode(message: &Bytes) -> Result<Message, Refusal> {
         Some(&HEADER_TAG) => Ok(Message::Header(Box::new(unpack(&message[1..])?))),
         Some(&CHUNK_TAG) => {
             let Some((checksum, bytes)) = message[1..].split_first_chunk() else { return malformed("chunk") };
-            let (expected, found) = (u32::from_be_bytes(*checksum), crc32fast::hash(bytes));
+            let expected = u32::from_be_bytes(*checksum);
+            let found = crc32fast::hash(bytes);
             if expected != found {
                 let text = format!("a snapshot chunk has checksum {found:08x}, expected {expected:08x}");
                 return Err(Refusal::malformed(text));

@@ -92,7 +92,8 @@ impl Download {
                 }
                 (Message::Chunk(bytes), Some((writer, mut verifier))) => {
                     verifier.add(&bytes)?;
-                    (self.request.parts, self.last_chunk_at) = (self.request.parts + 1, Instant::now());
+                    self.request.parts = self.request.parts + 1;
+                    self.last_chunk_at = Instant::now();
                     (blocking(move || write(writer, &bytes)).await?, verifier)
                 }
                 (Message::End { bytes, checksum }, Some((writer, verifier))) => {
@@ -161,17 +162,20 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let snapshots =
             |name| SnapshotStore::open(Arc::new(Disk::open(data.path().join(name)).unwrap())).unwrap();
-        let (theirs, ours) = (snapshots("theirs"), snapshots("ours"));
+        let theirs = snapshots("theirs");
+        let ours = snapshots("ours");
         let offer = Offer { vote: openraft::Vote::new_committed(7, 1), meta: SnapshotMetadata::default() };
         let content: Vec<u8> = (0..1_200_000_u32).flat_map(u32::to_be_bytes).collect();
         let mut part = theirs.begin().unwrap();
         part.write_all(&content).unwrap();
         theirs.commit(part.finish().unwrap(), position_of(&offer.meta)).unwrap();
 
-        let (mut handlers, requested) = (Handlers::default(), Arc::new(Mutex::new(Vec::new())));
+        let mut handlers = Handlers::default();
+        let requested = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&requested);
         handlers.streaming(Method::Fetch, move |_, mut messages: Messages| {
-            let (theirs, recorded) = (theirs.clone(), Arc::clone(&recorded));
+            let theirs = theirs.clone();
+            let recorded = Arc::clone(&recorded);
             async move {
                 let request: FetchRequest = unpack(&messages.next().await.unwrap()?)?;
                 recorded.lock().unwrap().push(request.parts);

@@ -113,7 +113,8 @@ impl RaftClient {
     fn to_rpc_error(&self, action: RPCTypes, error: CallError) -> RPCError<Types> {
         match error {
             CallError::TimedOut { within } => {
-                let (id, target) = (self.peers.local_id(), self.target.node);
+                let id = self.peers.local_id();
+                let target = self.target.node;
                 Timeout { action, id, target, timeout: within }.into()
             }
             CallError::Broken { reason } => NetworkError::from_string(reason).into(),

@@ -63,7 +63,8 @@ pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
         let raft = &receiver.context.raft;
         if vote_if_done(raft, &offer).is_none() {
             receiver.ensure_transfer(&offer);
-            let (wait, index) = (raft.wait(Some(POLL_TIMEOUT)), position_of(&offer.meta).index);
+            let wait = raft.wait(Some(POLL_TIMEOUT));
+            let index = position_of(&offer.meta).index;
             let _may_time_out = wait.applied_index_at_least(Some(index), "a snapshot").await;
             raft.metrics().borrow_watched().running_state.clone().map_err(Refusal::failed)?;
         }
@@ -129,7 +130,8 @@ impl OfferReceiver {
 /// Returns the nodes to download from, in order. `nearby` comes from gossip and may include nodes that joined after the
 /// snapshot was written.
 fn sources(offer: &Offer, (local_id, region): (u64, &str), nearby: &[u64]) -> Vec<Target> {
-    let (members, leader) = (&offer.meta.last_membership, offer.vote.leader_id().voted_for);
+    let members = &offer.meta.last_membership;
+    let leader = offer.vote.leader_id().voted_for;
     let known = members.nodes().filter(|(_, member)| member.region == region).map(|(node, _)| *node);
     let in_region: BTreeSet<u64> = known.chain(nearby.iter().copied()).collect();
     let is_leader_remote = !in_region.contains(&leader);

@@ -130,8 +130,8 @@ mod tests {
             entries: Vec::new(),
             leader_commit: None,
         };
-        let (entries_of_two, candidate_two) =
-            (pack(&entries_of_two), pack(&WireVoteRequest::from(VoteRequest::new(vote, None))));
+        let entries_of_two = pack(&entries_of_two);
+        let candidate_two = pack(&WireVoteRequest::from(VoteRequest::new(vote, None)));
         for (node, expected) in
             [(2, None), (3, Some(Refusal::IdentityMismatch { certificate: 3, claimed: 2 }))]
         {

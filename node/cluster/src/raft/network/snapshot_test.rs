@@ -23,12 +23,14 @@ struct Receiver {
 
 impl Receiver {
     async fn start() -> Self {
-        let (data, cluster) = (tempfile::tempdir().unwrap(), Cluster::new());
+        let data = tempfile::tempdir().unwrap();
+        let cluster = Cluster::new();
         let (results, received) = mpsc::channel(4);
         let store = open_store(data.path());
         let mut handlers = Handlers::default();
         handlers.streaming(Method::Snapshot, move |_, messages| {
-            let (store, results) = (store.clone(), results.clone());
+            let store = store.clone();
+            let results = results.clone();
             async move {
                 let received = receive(messages, &store).await;
                 let outcome = received.map(|(header, mut file)| {
@@ -105,10 +107,12 @@ async fn corrupt_truncated_or_reordered_transfers_are_rejected() {
             bytes,
         })
     };
-    let (one, two) = (vec![1_u8; 1000], vec![2_u8; 500]);
+    let one = vec![1_u8; 1000];
+    let two = vec![2_u8; 500];
     let checksum = crc32fast::hash(&[&one[..], &two].concat());
-    let (first, second, end) =
-        (chunks::encode_chunk(&one), chunks::encode_chunk(&two), chunks::encode_end(1500, checksum));
+    let first = chunks::encode_chunk(&one);
+    let second = chunks::encode_chunk(&two);
+    let end = chunks::encode_end(1500, checksum);
     let flipped = {
         let mut flipped = first.to_vec();
         flipped[500] ^= 1;
@@ -131,7 +135,8 @@ async fn corrupt_truncated_or_reordered_transfers_are_rejected() {
     ];
     for (messages, expected) in cases {
         let mut receiver = Receiver::start().await;
-        let (peers, one): (Peers, Target) = (receiver.client().peers, receiver.client().target);
+        let peers: Peers = receiver.client().peers;
+        let one: Target = receiver.client().target;
         let within = Duration::from_secs(10);
         let messages = stream::iter(messages);
         let response = async {

@@ -91,7 +91,9 @@ mod tests {
     /// The bytes are those of openraft 0.10.0-alpha.37, which earlier releases use.
     #[test]
     fn messages_keep_their_encoding() {
-        let (leader, candidate, at) = (Vote::new_committed(7, 2), Vote::new(8, 3), log_id::<Types>(7, 2, 9));
+        let leader = Vote::new_committed(7, 2);
+        let candidate = Vote::new(8, 3);
+        let at = log_id::<Types>(7, 2, 9);
         let vote = |from| {
             let request =
                 VoteRequest { vote: candidate, last_log_id: Some(at), leadership_transfer_from: from };
@@ -136,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_response_gets_its_log_ids_from_the_request() {
-        let (previous, last) = (log_id::<Types>(7, 2, 9), Some(log_id::<Types>(7, 2, 12)));
+        let previous = log_id::<Types>(7, 2, 9);
+        let last = Some(log_id::<Types>(7, 2, 12));
         assert_eq!(WireAppendResponse::Success.into_result(Some(previous), last), Ok(Ok(last)));
         let conflict = AppendError::Conflict { log_id: previous, hint: None };
         assert_eq!(WireAppendResponse::Conflict.into_result(Some(previous), last), Ok(Err(conflict)));

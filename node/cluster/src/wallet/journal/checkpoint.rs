@@ -29,7 +29,8 @@ impl Journal {
     /// broken until a later checkpoint succeeds. Blocks.
     pub(in crate::wallet) fn resume(&self, opened: Opened, last: LastBatch) {
         self.checkpoint(|| {
-            let (mut file, mut log) = (lock(&self.file), self.lock());
+            let mut file = lock(&self.file);
+            let mut log = self.lock();
             // Nobody settles the old session, so a record in its file would not count as written.
             let _closed_without_the_log = file.take();
             log.state = log.state.resumed(opened, last);

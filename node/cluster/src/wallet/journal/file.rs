@@ -34,7 +34,8 @@ impl Draft {
         file.write_all(content)?;
         file.sync_all()?;
         let open = || OpenOptions::new().append(true).open(&draft).map(Arc::new);
-        let (descriptors, bytes) = ([open()?, open()?], content.len() as u64);
+        let descriptors = [open()?, open()?];
+        let bytes = content.len() as u64;
         Ok(Self {
             file: JournalFile { descriptors, buffer: Vec::new(), bytes, initial_bytes: bytes },
             temporary: draft,

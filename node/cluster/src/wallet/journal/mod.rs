@@ -92,7 +92,8 @@ pub(super) enum Flush {
 impl Journal {
     /// Creates the journal of a new session. Blocks.
     pub(super) fn create(folder: &Path, number: u64, opened: Opened, runtime: Handle) -> io::Result<Self> {
-        let (mut state, mut bytes) = (JournalState::default(), Vec::new());
+        let mut state = JournalState::default();
+        let mut bytes = Vec::new();
         let mut writer = Writer::begin(number, &mut bytes);
         writer.append(&Record::Opened(opened), &mut bytes).map_err(io::Error::other)?;
         state.apply(Record::Opened(opened)).map_err(order_error)?;
@@ -216,7 +217,8 @@ impl Journal {
         self.lock().flush_started[kind as usize] = Some(started);
         let result = work();
         let mut log = self.lock();
-        (log.flush_started[kind as usize], log.was_slow) = (None, started.elapsed() > SLOW_FLUSH);
+        log.flush_started[kind as usize] = None;
+        log.was_slow = started.elapsed() > SLOW_FLUSH;
         result
     }
 

@@ -63,7 +63,8 @@ impl PreviousJournals {
 
     fn add(&mut self, replayed: Replayed, path: PathBuf) {
         if let Some(truncation) = &replayed.truncation {
-            let (path, at_byte) = (path.display(), truncation.at_byte);
+            let path = path.display();
+            let at_byte = truncation.at_byte;
             tracing::warn!("ignoring the journal {path} from byte {at_byte} on: {}", truncation.reason);
         }
         let session = replayed.opened().session;

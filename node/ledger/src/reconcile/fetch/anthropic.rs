@@ -137,15 +137,16 @@ impl Group {
     fn line(&self, starting_at: &str) -> Result<InvoiceLine, String> {
         let day =
             day_of(starting_at.parse().map_err(|_| format!("the report has the time `{starting_at}`"))?);
-        let (model, key) =
-            (self.model.clone().unwrap_or_default(), self.api_key_id.clone().unwrap_or_default());
+        let model = self.model.clone().unwrap_or_default();
+        let key = self.api_key_id.clone().unwrap_or_default();
         Ok(InvoiceLine { day, model, key, ..InvoiceLine::default() })
     }
 }
 
 impl CostRow {
     fn line(&self) -> Result<InvoiceLine, String> {
-        let (Cost { amount, currency }, line) = (&self.cost, self.group.line(&self.starting_at)?);
+        let Cost { amount, currency } = &self.cost;
+        let line = self.group.line(&self.starting_at)?;
         check_currency(currency)?;
         let nano_usd = amount.parse::<f64>().ok().and_then(|cents| nano_usd(cents / 100.0));
         let nano_usd = nano_usd.ok_or_else(|| format!("the cost report has the amount `{amount}`"))?;

@@ -95,8 +95,9 @@ impl<'a> Client<'a> {
         parameters: &Parameters,
         cursor: &str,
     ) -> Result<Rows<T>, String> {
-        let (mut all, mut seen, mut next) =
-            (Rows { rows: Vec::new(), refreshed_at: None }, BTreeSet::new(), None::<String>);
+        let mut all = Rows { rows: Vec::new(), refreshed_at: None };
+        let mut seen = BTreeSet::new();
+        let mut next = None::<String>;
         loop {
             let pairs = parameters
                 .iter()

@@ -146,7 +146,8 @@ impl Cost {
         let line_item = self.line_item.as_deref().unwrap_or("(no line item)");
         let (named, detail) =
             line_item.split_once(", ").map_or((None, ""), |(model, detail)| (Some(model), detail));
-        let (all, detail) = (words(line_item), words(self.token_type.as_deref().unwrap_or(detail)));
+        let all = words(line_item);
+        let detail = words(self.token_type.as_deref().unwrap_or(detail));
         let has = |words: &[String], word: &str| words.iter().any(|one| one == word);
         let unit = self.quantity_unit.as_deref().unwrap_or("tokens");
         let model = self.model.as_deref().or(named).map(|model| model.rsplit(" | ").next().unwrap_or(model));

@@ -122,7 +122,8 @@ impl Bill<'_> {
 
     fn new_billing(&self, model: Option<&str>, circumstances: Circumstances) -> Billing {
         let Circumstances { delivery, has_stated_charge, is_provisioned, .. } = circumstances;
-        let (own_key, requested) = (&self.account.key, self.candidate.model(&self.account.key.model));
+        let own_key = &self.account.key;
+        let requested = self.candidate.model(&self.account.key.model);
         let found =
             self.find_price((&requested, model), circumstances).filter(|found| !found.price.is_provisional());
         let is_by_served = found.as_ref().is_some_and(|found| Some(found.model) == model);
@@ -168,9 +169,11 @@ impl Bill<'_> {
 
     fn rows(&self, outcome: &Outcome<'_>, billing: &Billing, stated: Option<Amount>) -> Charge {
         let Outcome { mut counted, details, assumed_audio_ms, .. } = *outcome;
-        let (key, source, is_priced) =
-            (Arc::clone(&billing.key), billing.source, self.price.is_some() || stated.is_some());
-        let (prices, certainty) = (self.price_version_hash() | u32::from(is_priced), counted.certainty);
+        let key = Arc::clone(&billing.key);
+        let source = billing.source;
+        let is_priced = self.price.is_some() || stated.is_some();
+        let prices = self.price_version_hash() | u32::from(is_priced);
+        let certainty = counted.certainty;
         let row = |usage, cost_nano_usd| match (
             Row { usage, cost_nano_usd, prices, ..Row::default() },
             certainty,
@@ -181,7 +184,8 @@ impl Bill<'_> {
         };
         let searches = std::mem::take(&mut counted.extra.searches);
         if details.includes_main_call {
-            (counted.usage, counted.extra) = (Usage::default(), ExtraUsage::default());
+            counted.usage = Usage::default();
+            counted.extra = ExtraUsage::default();
         }
         let audio_ms = details.audio_ms.unwrap_or(assumed_audio_ms);
         let main = Row {
@@ -192,7 +196,8 @@ impl Bill<'_> {
         };
         let mut charge = Charge { key, main, others: Vec::new(), is_priced };
         for call in &details.calls {
-            let (model, counted) = (call.model.as_deref(), meter::count_call(call));
+            let model = call.model.as_deref();
+            let counted = meter::count_call(call);
             let own = model.and_then(|_| self.price(model)).filter(|_| stated.is_none());
             let source = own.map_or(source, |price| source_of(Some(&price)));
             let cost = if stated.is_some() { 0 } else { self.cost(model, (&counted, call.audio_ms), source) };
@@ -224,11 +229,13 @@ impl Bill<'_> {
         let Some(price) = price.or(self.price(None)) else { return 0 };
         // Provisioned throughput is paid in advance: <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
         let prepaid = (source == PriceSource::Provisioned && !price.has_term(self.terms.tier)).then_some(0);
-        let (window, mut prices) = (self.window_factor(&price), price.for_terms(self.terms));
+        let window = self.window_factor(&price);
+        let mut prices = price.for_terms(self.terms);
         for factor in [prepaid, window, price.off_peak_factor(self.account.key.hour)].into_iter().flatten() {
             prices = Cow::Owned(prices.times(factor));
         }
-        let (full, cached_input) = (prices.cost(&counted.usage, &counted.extra), counted.usage.cached_input);
+        let full = prices.cost(&counted.usage, &counted.extra);
+        let cached_input = counted.usage.cached_input;
         let tokens = if window.is_some() || !self.lacks_discount(&price) {
             full
         } else if self.candidate.backend.schema == Schema::Anthropic {
@@ -256,7 +263,8 @@ impl Bill<'_> {
 
     /// Records the token prices of a response, if they exceed those that its reservation was based on.
     fn learn(&self, usage: &Usage, stated: Option<Amount>) {
-        let (requested, learned) = (self.account.price.as_ref(), &self.account.learned);
+        let requested = self.account.price.as_ref();
+        let learned = &self.account.learned;
         let is_expected = self.price.map(Arc::as_ptr) == requested.map(Arc::as_ptr)
             && stated.is_none()
             && self.terms.tier.as_str() != SPILLOVER;

@@ -69,7 +69,8 @@ impl<'a> Checker<'a> {
 
     /// Forgets the requests, but not the models.
     pub(super) fn restart(&mut self) {
-        (self.count, self.cost) = (0, BatchCost::default());
+        self.count = 0;
+        self.cost = BatchCost::default();
     }
 
     /// The first model's name at the provider. `None` if the batch is empty.

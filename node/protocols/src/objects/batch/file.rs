@@ -42,7 +42,9 @@ impl InputFile<'_> {
         checker: &mut Checker<'_>,
         context: &mut RequestContext,
     ) -> Result<Option<String>, Refusal> {
-        let (mut lines, mut is_changed, mut sizes) = (self.open().await?, false, [0, 0]);
+        let mut lines = self.open().await?;
+        let mut is_changed = false;
+        let mut sizes = [0, 0];
         while let Some((line, new_line)) = self.next(&mut lines, checker, context).await? {
             is_changed |= line != new_line[..new_line.len() - 1];
             sizes = [sizes[0] + line.len() as u64, sizes[1] + new_line.len() as u64];
@@ -71,7 +73,8 @@ impl InputFile<'_> {
 
     /// Azure takes a file for a batch only when its status is `processed` (its batch guide, "Track file upload status").
     async fn wait_until_processed(&self, id: &str, mut file: Value) -> Result<(), Refusal> {
-        let (account, started) = (self.account, Instant::now());
+        let account = self.account;
+        let started = Instant::now();
         loop {
             match file["status"].as_str() {
                 Some("pending" | "running") => {}
@@ -152,7 +155,8 @@ impl InputFile<'_> {
         let payload =
             Payload::Form { chunks, length: Some(length + (head.len() + tail.len()) as u64), content_type };
         let feed = async {
-            let (mut lines, mut next) = (self.open().await?, Some(Bytes::from(head)));
+            let mut lines = self.open().await?;
+            let mut next = Some(Bytes::from(head));
             // If the provider stops reading, its response tells why.
             while let Some(chunk) = next
                 && sender.send(Some(chunk)).await.is_ok()

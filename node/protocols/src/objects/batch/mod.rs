@@ -83,7 +83,8 @@ impl NewBatch<'_> {
         let model = path_model(route);
         let mut checker =
             Checker::new(ingress, call, origin.account, LineApi { endpoint, path_model: model.as_deref() });
-        let (mut changes, mut copy) = (Vec::new(), None);
+        let mut changes = Vec::new();
+        let mut copy = None;
         match input {
             Input::Inline(requests) => {
                 for (index, range) in requests.into_iter().enumerate() {
@@ -123,7 +124,8 @@ impl NewBatch<'_> {
 
 /// Replaces parts of `body`, which must be in order.
 fn splice(body: &[u8], changes: &[(Range<usize>, Bytes)]) -> Bytes {
-    let (mut result, mut copied) = (Vec::with_capacity(body.len()), 0);
+    let mut result = Vec::with_capacity(body.len());
+    let mut copied = 0;
     for (range, new) in changes {
         result.extend_from_slice(&body[copied..range.start]);
         result.extend_from_slice(new);
@@ -152,7 +154,8 @@ pub(super) fn present(
     if id.is_empty() {
         return rewritten;
     }
-    let (mut text, new_id) = (String::from_utf8_lossy(&rewritten).into_owned(), cipher.encrypt(origin, &id));
+    let mut text = String::from_utf8_lossy(&rewritten).into_owned();
+    let new_id = cipher.encrypt(origin, &id);
     if results_url.is_some()
         && let Ok(Value::Object(mut members)) = serde_json::from_str(&text)
     {

@@ -159,14 +159,17 @@ pub(super) fn transcription_models(session: &Value) -> impl Iterator<Item = &str
 /// Reads the usage of a response or a transcription. Cached tokens are part of the input.
 pub(super) fn read_usage(usage: &Value) -> Option<CallUsage> {
     let count = |value: &Value| value.as_u64().unwrap_or(0);
-    let (input, output) = (usage["input_tokens"].as_u64()?, count(&usage["output_tokens"]));
-    let (read, written) = (&usage["input_token_details"], &usage["output_token_details"]);
+    let input = usage["input_tokens"].as_u64()?;
+    let output = count(&usage["output_tokens"]);
+    let read = &usage["input_token_details"];
+    let written = &usage["output_token_details"];
     let [audio, images] = ["audio_tokens", "image_tokens"].map(|name| Tokens {
         input: count(&read[name]),
         cached_input: count(&read["cached_tokens_details"][name]),
         output: count(&written[name]),
     });
-    let (cached_input, reasoning) = (count(&read["cached_tokens"]), count(&written["reasoning_tokens"]));
+    let cached_input = count(&read["cached_tokens"]);
+    let reasoning = count(&written["reasoning_tokens"]);
     let usage = Usage {
         input,
         cached_input,

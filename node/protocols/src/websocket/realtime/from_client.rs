@@ -32,8 +32,8 @@ impl Session<'_> {
             self.client.handshake.memory_to_parse(text.as_bytes()).map_err(|refusal| self.refuse(refusal))?;
         let text = &self.guard(text).await?;
         let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
-        let (event_id, text): (Value, Bytes) =
-            (event.get("event_id").unwrap_or_default(), text.clone().into());
+        let event_id: Value = event.get("event_id").unwrap_or_default();
+        let text: Bytes = text.clone().into();
         let cleared = match &*kind {
             "response.cancel" if self.ending.is_some() => {
                 return Ok(Forward::Cancel(event.get("response_id")));
@@ -54,7 +54,8 @@ impl Session<'_> {
 
     /// Returns the event with its masks.
     async fn guard(&mut self, text: &Utf8Bytes) -> Result<Utf8Bytes, Failure> {
-        let (mut context, config) = (self.context(), self.client.gateway.config.latest());
+        let mut context = self.context();
+        let config = self.client.gateway.config.latest();
         match self
             .link
             .guard_input(self.client.ingress(&config), &self.client.handshake, text.clone(), &mut context)
@@ -65,8 +66,8 @@ impl Session<'_> {
                 Ok(masked)
             }
             Err(refusal) => {
-                let (mut failure, event) =
-                    (Failure::of_turn(refusal, context), Object::parse_event(text).ok());
+                let mut failure = Failure::of_turn(refusal, context);
+                let event = Object::parse_event(text).ok();
                 failure.event["error"]["event_id"] =
                     event.and_then(|(_, event)| event.get("event_id")).unwrap_or_default();
                 Err(failure)
@@ -76,7 +77,8 @@ impl Session<'_> {
 
     /// Handles an event that requests no response.
     async fn on_other(&mut self, kind: &str, event: &mut Object, text: Bytes) -> Result<Cleared, Failure> {
-        let (mut context, config) = (self.context(), self.client.gateway.config.latest());
+        let mut context = self.context();
+        let config = self.client.gateway.config.latest();
         let cleared = match self
             .link
             .clear(self.client.ingress(&config), &self.client.handshake, text, &mut context)
@@ -120,8 +122,8 @@ impl Session<'_> {
             response.set("max_output_tokens", &max_output);
         }
         let reads_conversation = response.raw("input").is_none();
-        (turn.new_tokens, turn.client_event_id) =
-            (if reads_conversation { earlier_tokens } else { 0 }, event_id);
+        turn.new_tokens = if reads_conversation { earlier_tokens } else { 0 };
+        turn.client_event_id = event_id;
         // The provider's errors name this ID. The client's own need not be unique.
         event.set("event_id", &turn.call.context().request_id());
         event.set("response", &response);

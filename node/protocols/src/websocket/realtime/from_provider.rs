@@ -34,8 +34,8 @@ impl Session<'_> {
             }
             "response.done" => {
                 let index = self.turn_of(response_id).await?;
-                let (mut turn, reported) =
-                    (self.turns.remove(index), read_usage(&event["response"]["usage"]));
+                let mut turn = self.turns.remove(index);
+                let reported = read_usage(&event["response"]["usage"]);
                 self.link.record_guardrails(turn.call.context_mut());
                 if let Some(reported) = &reported {
                     self.conversation.record_response(&reported.usage, turn.new_tokens);

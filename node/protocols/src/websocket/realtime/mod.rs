@@ -72,7 +72,8 @@ impl From<LinkLost> for End {
 
 /// Serves a session until either side closes it.
 pub(super) async fn serve(client: &Client, mut socket: Socket, link: RealtimeLink) {
-    let (conversation, (turns, refused, payer)) = (Conversation::new(link.is_timed), Default::default());
+    let conversation = Conversation::new(link.is_timed);
+    let (turns, refused, payer) = Default::default();
     let mut session =
         Session { client, link, conversation, turns, standby: None, refused, payer, ending: None };
     let end = loop {
@@ -125,7 +126,8 @@ impl Session<'_> {
 
     /// Passes a provider's event on. A guardrail that blocks it ends the session, because the provider would go on.
     async fn relay(&mut self, text: Utf8Bytes, socket: &mut Socket) -> Result<(), End> {
-        let (text, mut ready) = (self.on_provider_event(text).await?, Vec::new());
+        let text = self.on_provider_event(text).await?;
+        let mut ready = Vec::new();
         let result = self.link.guard_output(text, &mut ready).await;
         for event in ready {
             socket.send(event).await;

@@ -81,8 +81,8 @@ impl Turn {
 
     fn observed(&self, conversation: &Conversation) -> CallUsage {
         let audio = conversation.output_audio_tokens(self.audio_chars);
-        let (input, output) =
-            (self.demand.input_tokens, audio + self.text_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));
+        let input = self.demand.input_tokens;
+        let output = audio + self.text_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN);
         let usage = Usage { input, output, total: input.saturating_add(output), ..Usage::default() };
         let mut observed = CallUsage { usage, ..CallUsage::default() };
         observed.modalities.audio.output = audio;
@@ -96,8 +96,8 @@ pub(super) fn response_stats(
     estimate: CallUsage,
     conversation: &mut Conversation,
 ) -> ResponseStats {
-    let (complete, audio_ms) =
-        (reported.is_some(), conversation.settle_audio(estimate.modalities.audio.output));
+    let complete = reported.is_some();
+    let audio_ms = conversation.settle_audio(estimate.modalities.audio.output);
     let CallUsage { usage, modalities, .. } = reported.unwrap_or(estimate);
     ResponseStats {
         free: complete && usage.total == 0,

@@ -88,7 +88,8 @@ impl<'a> Turn<'a> {
         // The earlier items are copied into the conversation, and from there into the request.
         create.memory.grow(2 * previous.as_ref().map_or(0, |history| history.bytes()))?;
         let conversation = Conversation::expand(request, previous.as_deref())?;
-        let (body, stored_id) = (request.to_json().into(), request.get::<String>(PREVIOUS));
+        let body = request.to_json().into();
+        let stored_id = request.get::<String>(PREVIOUS);
         let mut memory = create.memory;
         drop((create.request, previous));
         memory.shrink_to(conversation.bytes());
@@ -129,7 +130,8 @@ impl<'a> Turn<'a> {
             Some("error") | None => return self.failure = Some(Failure::new(&ApiError::from_event(data))),
             Some("response.output_item.done") => self.items.extend(event.get::<Object>("item")),
             Some("response.completed" | "response.incomplete") => {
-                (self.failure, self.has_succeeded) = (None, true);
+                self.failure = None;
+                self.has_succeeded = true;
                 if let Some(history) = event.get("response").and_then(|response| self.history(&response)) {
                     self.send(Output::History(history)).await;
                 }

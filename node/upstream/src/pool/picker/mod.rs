@@ -133,7 +133,8 @@ impl Picker {
                 .apply(message.ok_or_else(|| PickError::Unavailable("the stream ended early".to_owned()))?)?;
         }
         let addresses = response.addresses()?;
-        let (set, remove) = (std::mem::take(&mut response.set), std::mem::take(&mut response.remove));
+        let set = std::mem::take(&mut response.set);
+        let remove = std::mem::take(&mut response.remove);
         let picker_stream = PickerStream { open: Some((sender, responses)), runtime: self.runtime.clone() };
         Ok(PickResult { addresses, set, remove, body: response.into_body(), picker_stream })
     }

@@ -167,8 +167,8 @@ impl Ledger {
     fn stock_level(&self, slot: u32) -> Amount {
         let budget = self.buckets[slot].budget;
         let advance = self.borrower().map_or(0, |borrower| borrower.advance(budget).amount);
-        let (own, default) =
-            (base_capacity(self.rule_of(slot)), base_capacity(&self.budgets[&budget].budget));
+        let own = base_capacity(self.rule_of(slot));
+        let default = base_capacity(&self.budgets[&budget].budget);
         if own >= default {
             return advance;
         }
@@ -212,7 +212,8 @@ impl Ledger {
 
     fn refill_fast(&mut self, slot: u32) {
         let headroom = if self.has_lost_mandate() { 0 } else { self.unrefilled(slot) };
-        let (capacity, bucket) = (headroom.saturating_add(self.unlent(slot)), &mut self.buckets[slot]);
+        let capacity = headroom.saturating_add(self.unlent(slot));
+        let bucket = &mut self.buckets[slot];
         let rule = self.budgets[&bucket.budget].rule(&bucket.key);
         let (Window::Rolling(rolling), Some(minted)) = (&rule.window, &mut bucket.minted) else { return };
         let fresh = rolling.mint_for((rule.limit, capacity), &mut minted.state, self.now, headroom);

@@ -29,16 +29,19 @@ impl Ledger {
         if batch.after != self.borrower_mut().notices_applied {
             return Ok(()); // Another leader already applied these notices.
         }
-        let (mut changed, mut resized) = (BTreeSet::new(), BTreeSet::new());
+        let mut changed = BTreeSet::new();
+        let mut resized = BTreeSet::new();
         for Notice(kind) in &batch.notices {
             self.borrower_mut().notices_applied += 1;
             self.borrower_mut().is_behind = !batch.is_complete;
             match kind {
                 NoticeKind::ReportApplied { at } => {
                     self.now = self.now.max(*at);
-                    let (now, borrower) = (self.now, self.borrower_mut());
-                    (borrower.report, borrower.confirmed_reports, borrower.confirmed_at) =
-                        (None, borrower.confirmed_reports + 1, now);
+                    let now = self.now;
+                    let borrower = self.borrower_mut();
+                    borrower.report = None;
+                    borrower.confirmed_reports = borrower.confirmed_reports + 1;
+                    borrower.confirmed_at = now;
                 }
                 NoticeKind::Terms { id, budget, advance } => {
                     self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
@@ -132,8 +135,9 @@ impl Ledger {
         availability: Availability,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let (now, taken, before) =
-            (self.now, self.borrower_mut().confirmed_reports, self.current_availability(slot));
+        let now = self.now;
+        let taken = self.borrower_mut().confirmed_reports;
+        let before = self.current_availability(slot);
         let borrowed = self.borrowed_mut(slot);
         if borrowed.claimed_in.is_none_or(|report| report > taken) {
             return; // The grant was for an earlier, closed lease and is returned with it.
@@ -166,7 +170,8 @@ impl Ledger {
         keep: Amount,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let (now, unlent) = (self.now, self.unlent(slot));
+        let now = self.now;
+        let unlent = self.unlent(slot);
         // A node that is down returns its lease much later, and the group must not lend that again. Its lease on a fast
         // rolling bucket is forfeited instead.
         let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(slot);

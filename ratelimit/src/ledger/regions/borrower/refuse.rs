@@ -15,8 +15,10 @@ const AVAILABILITY_TTL_MS: u64 = 15_000;
 impl Ledger {
     /// Records that a node requested a grant from the bucket.
     pub(in crate::ledger) fn mark_used(&mut self, slot: u32) {
-        let (now, own) = (self.now, self.borrowed_mut(slot));
-        (own.used_at, own.pause_ms) = (now, 0);
+        let now = self.now;
+        let own = self.borrowed_mut(slot);
+        own.used_at = now;
+        own.pause_ms = 0;
         own.recalled.take_if(|recalled| recalled.urgency != Urgency::Owed);
     }
 
@@ -26,7 +28,8 @@ impl Ledger {
         request: GrantRequest,
         local: Shortfall,
     ) -> Decision {
-        let (now, global) = (self.now, self.current_availability(slot));
+        let now = self.now;
+        let global = self.current_availability(slot);
         let own = self.borrowed_mut(slot);
         own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
         let lacking = request.need.saturating_sub(self.unlent(slot));
@@ -51,7 +54,9 @@ impl Ledger {
     }
 
     fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
-        let (bucket, missing, now) = (&self.buckets[slot], local.missing - global.at_best, self.now);
+        let bucket = &self.buckets[slot];
+        let missing = local.missing - global.at_best;
+        let now = self.now;
         let rule = self.rule_of(slot);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
@@ -85,8 +90,8 @@ impl Ledger {
             }
             Window::Fixed(_) | Window::Lifetime => 0,
         };
-        let (soon, at_best) =
-            (global.soon.saturating_add(more), global.at_best.saturating_add(more).saturating_add(returned));
+        let soon = global.soon.saturating_add(more);
+        let at_best = global.at_best.saturating_add(more).saturating_add(returned);
         (self.now.since(at) < AVAILABILITY_TTL_MS).then_some(Availability { soon, at_best, ..global })
     }
 }

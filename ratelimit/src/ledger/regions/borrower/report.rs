@@ -29,7 +29,8 @@ impl Ledger {
             borrower.changed.remove(&slot);
             deltas.push(self.bucket_delta(slot));
         }
-        let (rows, now) = (self.take_unreported_rows(), self.now);
+        let rows = self.take_unreported_rows();
+        let now = self.now;
         let is_empty = self.buckets.len() == 0 && self.sessions().next().is_none();
         let borrower = self.borrower_mut();
         borrower.drafted_at = now;
@@ -44,7 +45,8 @@ impl Ledger {
     }
 
     fn take_unreported_rows(&mut self) -> Vec<(RowKey, Row)> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         while rows.len() < MAX_BATCH_ROWS
             && bytes < MAX_ROW_BYTES
             && let Some((key, row)) = self.borrower_mut().rows.pop_first()
@@ -56,13 +58,17 @@ impl Ledger {
     }
 
     fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
-        let (request, idle, sequence) =
-            (self.bucket_request(slot), self.unlent(slot), self.borrower_mut().confirmed_reports + 1);
+        let request = self.bucket_request(slot);
+        let idle = self.unlent(slot);
+        let sequence = self.borrower_mut().confirmed_reports + 1;
         let lacking = Amount::try_from(-self.free(slot)).unwrap_or(0);
         let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
         let bucket = &self.buckets[slot];
-        let (bucket, window, spent) = (bucket.name(), bucket.window, bucket.spent);
-        let (now, own) = (self.now, self.borrowed_mut(slot));
+        let window = bucket.window;
+        let spent = bucket.spent;
+        let bucket = bucket.name();
+        let now = self.now;
+        let own = self.borrowed_mut(slot);
         let spent = spent - replace(&mut own.spent, spent);
         let overrun = lacking.saturating_sub(own.owed).min(spent);
         own.owed += overrun;
@@ -88,8 +94,10 @@ impl Ledger {
     }
 
     fn bucket_request(&mut self, slot: u32) -> BucketRequest {
-        let (refused, free) = (self.borrowed_mut(slot).refused.take(), self.free(slot));
-        let (demand, need) = (self.total_demand(slot), self.total_need(slot));
+        let refused = self.borrowed_mut(slot).refused.take();
+        let free = self.free(slot);
+        let demand = self.total_demand(slot);
+        let need = self.total_need(slot);
         // Only an ordinary request can find out that a need exceeds the bucket's capacity.
         let capacity = base_capacity(self.rule_of(slot));
         let share = demand.filter(|_| refused.is_none_or(|min_need| min_need <= capacity));
@@ -120,7 +128,8 @@ impl Ledger {
 
     /// An unleased bucket is closed once it holds a full advance. Otherwise another check is scheduled.
     fn idle_request(&mut self, slot: u32) -> BucketRequest {
-        let (now, unlent) = (self.now, self.unlent(slot));
+        let now = self.now;
+        let unlent = self.unlent(slot);
         let end = self.buckets[slot].window.end;
         let missing = self.advance_of(slot).amount.saturating_sub(unlent);
         let own = self.borrowed_mut(slot);
@@ -140,7 +149,9 @@ impl Ledger {
 
     /// The amount that restocks an active bucket to a full advance, once a quarter of the advance is lent.
     pub(super) fn restock_amount(&mut self, slot: u32) -> Amount {
-        let (now, unlent, level) = (self.now, self.unlent(slot), self.stock_level(slot));
+        let now = self.now;
+        let unlent = self.unlent(slot);
+        let level = self.stock_level(slot);
         let is_wanted = now.since(self.borrowed_mut(slot).used_at) < WANTED_MS && unlent < level - level / 4;
         if is_wanted && !self.has_shares(slot) { level - unlent } else { 0 }
     }

@@ -143,7 +143,9 @@ impl Ledger {
     }
 
     fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
-        let (mut raised, mut terms, regions) = (BTreeSet::new(), Vec::new(), self.region_count());
+        let mut raised = BTreeSet::new();
+        let mut terms = Vec::new();
+        let regions = self.region_count();
         for budget in budgets {
             let advance = self.advance(id, budget, regions);
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
@@ -183,7 +185,8 @@ impl Ledger {
 
     fn send_terms(&mut self, id: SessionId, budget_id: BudgetId, advance: Option<Advance>) {
         let budget = advance.and(self.budget_by_id(budget_id)).cloned();
-        let (overrides, advance) = (self.overrides(budget_id), advance.unwrap_or_default());
+        let overrides = self.overrides(budget_id);
+        let advance = advance.unwrap_or_default();
         let group = self.group_mut(id);
         group.push_notice(match budget {
             Some(budget) if !overrides.is_empty() => NoticeKind::Defined {
@@ -212,8 +215,8 @@ impl Ledger {
     /// The region's reserve, plus what its recent spend justifies of an equal share of the rest. Limited to what other
     /// groups' advances leave. `None` for a deleted budget.
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
-        let (rule, group) =
-            (&self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget, &self.groups()[&id]);
+        let rule = &self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
+        let group = &self.groups()[&id];
         // A group keeps a bucket open until it holds a full advance again, so an exhausted session would never expire.
         let takes_none =
             !rule.is_listed() || rule.enforcement == Enforcement::Shadow || rule.idle_ms().is_some();
@@ -226,8 +229,8 @@ impl Ledger {
         let others = self.groups().iter().filter(|(other, _)| **other != id);
         let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
         let part = |total: Amount, max: Amount, of: fn(Advance) -> Amount| {
-            let (left, rest) =
-                (others.clone().map(of).fold(total, Amount::saturating_sub), total.saturating_sub(all));
+            let left = others.clone().map(of).fold(total, Amount::saturating_sub);
+            let rest = total.saturating_sub(all);
             // If the limit is small, one unit for each region is better than none.
             let min = Amount::from(self.rules.is_some() && rest >= regions as u64);
             left.min(own + (rest / (ADVANCE_DIVISOR * regions as u64)).clamp(min, max))
@@ -254,7 +257,8 @@ impl Ledger {
     /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this ledger
     /// stops using that group's share of the refill rate, effective from when the group became disconnected.
     pub(in crate::ledger) fn detect_disconnected(&mut self) {
-        let (now, mut since) = (self.now, None);
+        let now = self.now;
+        let mut since = None;
         for group in self.regions.groups.values_mut() {
             let from = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
             let is_alone = from < now && now < group.until;

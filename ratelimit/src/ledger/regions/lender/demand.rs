@@ -33,7 +33,8 @@ impl Ledger {
     /// Records what a group has spent from a lease, and what its requests are waiting for. Returns the budget if that
     /// justifies another advance.
     pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) -> Option<BudgetId> {
-        let (id, budget) = (self.leases[lease].session, self.buckets[self.leases[lease].bucket].budget);
+        let id = self.leases[lease].session;
+        let budget = self.buckets[self.leases[lease].bucket].budget;
         if self.rules.is_none() || spent.max(need) == 0 {
             return None;
         }

@@ -82,7 +82,8 @@ impl Group {
     /// is out of date.
     pub fn notices(&self, applied: u64) -> Option<Notices> {
         let known = usize::try_from(applied.checked_sub(self.confirmed)?).ok()?;
-        let (left, mut weight) = (self.notices.len().checked_sub(known)?, 0);
+        let left = self.notices.len().checked_sub(known)?;
+        let mut weight = 0;
         let fitting = self.notices.range(known..).take_while(|Notice(kind)| {
             weight += if matches!(kind, NoticeKind::Terms { .. } | NoticeKind::Defined { .. }) {
                 TERMS_WEIGHT
@@ -143,7 +144,8 @@ impl Ledger {
             Phase::Forming => self.remove_group(id), // No node has used the group.
             Phase::Open => {
                 let group = self.group_mut(id);
-                (group.phase, group.regions) = (Phase::Closing, 0);
+                group.phase = Phase::Closing;
+                group.regions = 0;
                 group.push_notice(NoticeKind::Close);
             }
             Phase::Closing | Phase::Lost => {}
@@ -156,8 +158,11 @@ impl Ledger {
             return self.close_group(id);
         }
         let group = self.group_mut(id);
-        (group.phase, group.notices, group.leases) = (Phase::Lost, VecDeque::new(), BTreeMap::new());
-        let (reports, voters) = (group.reports, group.voters.clone());
+        group.phase = Phase::Lost;
+        group.notices = VecDeque::new();
+        group.leases = BTreeMap::new();
+        let reports = group.reports;
+        let voters = group.voters.clone();
         if self.rules.is_some() {
             self.record_ended(id, reports, voters);
         }
@@ -193,8 +198,8 @@ impl Ledger {
         let lapsed =
             self.groups().iter().filter(|(_, group)| group.phase == Phase::Lost && group.until <= now);
         for id in lapsed.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let (mut advances, until) =
-                (std::mem::take(&mut self.group_mut(id).advances), self.group_mut(id).until);
+            let mut advances = std::mem::take(&mut self.group_mut(id).advances);
+            let until = self.group_mut(id).until;
             let before = advances.len();
             advances.retain(|budget, state| {
                 let window =

@@ -41,7 +41,9 @@ impl Ledger {
         report: &Report,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
-        let (group, now, was_silent) = (self.live_group(id)?, self.now, !self.is_active(id));
+        let group = self.live_group(id)?;
+        let now = self.now;
+        let was_silent = !self.is_active(id);
         if report.sequence <= group.reports {
             return Ok(());
         }
@@ -55,8 +57,9 @@ impl Ledger {
         let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
         let group = self.group_mut(id);
         group.notices.drain(..usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0));
-        (group.reports, group.confirmed, group.confirmed_at) =
-            (report.sequence, report.notices_applied, confirmed_at);
+        group.reports = report.sequence;
+        group.confirmed = report.notices_applied;
+        group.confirmed_at = confirmed_at;
         group.voters = voters.to_vec();
         if group.phase == Phase::Forming && report.notices_applied > 0 {
             group.phase = Phase::Open;
@@ -95,7 +98,8 @@ impl Ledger {
         let slot = self.leases[lease].bucket;
         self.apply_delta_amounts(lease, delta);
         let lent = self.group_mut(id).leases.entry(lease).or_default();
-        (lent.idle, lent.is_in_use) = (delta.idle, delta.is_in_use);
+        lent.idle = delta.idle;
+        lent.is_in_use = delta.is_in_use;
         let (demand, need) = match delta.request {
             BucketRequest::Share { demand, need } => (demand, need),
             BucketRequest::More { need, .. } => (ShareDemand::default(), need),
@@ -160,7 +164,8 @@ impl Ledger {
     /// Lends a group the part of its region's reserve that it lacks. A group that opened the bucket with less than its
     /// current advance would otherwise face a partition without the reserve.
     fn lend_reserve(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) {
-        let (id, slot) = (self.leases[lease].session, self.leases[lease].bucket);
+        let id = self.leases[lease].session;
+        let slot = self.leases[lease].bucket;
         let group = &self.groups()[&id];
         let missing = self.reserve_left(slot, &group.region).saturating_sub(self.leases[lease].outstanding());
         if missing == 0 || group.phase == Phase::Closing {
@@ -179,7 +184,8 @@ impl Ledger {
 
     /// Tells a group the size of its share, and lends it `granted`.
     pub(in crate::ledger) fn send_share(&mut self, lease: u32, share: Share, granted: Amount) {
-        let (id, bucket) = (self.leases[lease].session, &self.buckets[self.leases[lease].bucket]);
+        let id = self.leases[lease].session;
+        let bucket = &self.buckets[self.leases[lease].bucket];
         let notice = NoticeKind::Share { bucket: bucket.name(), window: bucket.window, share };
         self.group_mut(id).push_notice(notice);
         if granted > 0 {
@@ -245,9 +251,13 @@ impl Ledger {
 
     fn lend(&mut self, lease: u32, granted: Amount) {
         self.add_grant(lease, granted);
-        let (availability, record) = (self.availability_for(lease), &self.leases[lease]);
-        let (id, all_covered, bucket) = (record.session, record.covered, &self.buckets[record.bucket]);
-        let (bucket, window) = (bucket.name(), bucket.window);
+        let availability = self.availability_for(lease);
+        let record = &self.leases[lease];
+        let id = record.session;
+        let all_covered = record.covered;
+        let bucket = &self.buckets[record.bucket];
+        let window = bucket.window;
+        let bucket = bucket.name();
         let group = self.group_mut(id);
         let lent = group.leases.entry(lease).or_default();
         lent.idle = lent.idle.saturating_add(granted);
@@ -256,12 +266,14 @@ impl Ledger {
     }
 
     fn availability_for(&self, requester: u32) -> Availability {
-        let (slot, id) = (self.leases[requester].bucket, self.leases[requester].session);
-        let (bucket, withheld) = (&self.buckets[slot], self.withheld(slot, id));
+        let slot = self.leases[requester].bucket;
+        let id = self.leases[requester].session;
+        let bucket = &self.buckets[slot];
+        let withheld = self.withheld(slot, id);
         let capacity = bucket.capacity(self.rule_of(slot));
         let mut soon = self.free_for(slot, id) + withheld.advanced;
-        let (mut at_best, mut silent) =
-            (self.free(slot) - withheld.silent - withheld.reserved_unspent, withheld.silent);
+        let mut at_best = self.free(slot) - withheld.silent - withheld.reserved_unspent;
+        let mut silent = withheld.silent;
         for (lease_slot, lease) in
             self.bucket_leases(bucket).filter(|(lease_slot, _)| *lease_slot != requester)
         {
@@ -315,7 +327,8 @@ impl Ledger {
     /// Grants groups what their requests are waiting for, if it is now available.
     pub(in crate::ledger) fn serve_groups(&mut self, slot: u32) {
         for lease in self.leases_of_groups(slot) {
-            let (free, id) = (self.lendable(lease), self.leases[lease].session);
+            let free = self.lendable(lease);
+            let id = self.leases[lease].session;
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
             if let Some((_, need)) = waits.take_if(|(min_need, _)| *min_need <= free) {
                 self.lend(lease, need.min(free));
@@ -373,7 +386,8 @@ impl Ledger {
     pub(super) fn send_recall(&mut self, id: SessionId, slot: u32, urgency: Urgency) {
         let reserved = self.reserve_left(slot, &self.groups()[&id].region);
         let keep = if urgency == Urgency::Owed { 0 } else { reserved };
-        let (bucket, window) = (self.buckets[slot].name(), self.buckets[slot].window);
+        let bucket = self.buckets[slot].name();
+        let window = self.buckets[slot].window;
         self.group_mut(id).push_notice(NoticeKind::Recall { bucket, window, urgency, keep });
     }
 }
