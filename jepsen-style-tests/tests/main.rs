@@ -1,4 +1,4 @@
-//! This crate's integration tests, as one binary. Each file or folder next to this one is a module of it.
+//! This crate's integration tests, as one binary. Each file or directory next to this one is a module of it.
 
 mod capacity_sim;
 mod efficiency;

@@ -31,7 +31,7 @@ const IMPURE: [&str; 12] = [
     "async-trait",
 ];
 const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tests"];
-/// Source folders whose top-level modules must not import each other in a cycle.
+/// Source directories whose top-level modules must not import each other in a cycle.
 const ACYCLIC: &[&str] = &["node/cluster/src", "node/pipeline/src", "node/protocols/src", "node/src"];
 /// The modules of `node/pipeline/src` that only the driver may call.
 const STEPS: [&str; 11] = [
@@ -68,12 +68,12 @@ fn root() -> PathBuf {
 /// Every Rust file of the workspace, with its text.
 fn sources() -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
-    let mut folders: Vec<PathBuf> = CRATES.iter().map(|name| root().join(name)).collect();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder of the workspace") {
+    let mut directories: Vec<PathBuf> = CRATES.iter().map(|name| root().join(name)).collect();
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).expect("a folder of the workspace") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else if path.extension().is_some_and(|ending| ending == "rs") {
                 let text = fs::read_to_string(&path).expect("source is text");
                 found.push((path, text));
@@ -132,16 +132,16 @@ fn no_file_is_dead() {
     let dead = sources.iter().filter_map(|(path, _)| {
         let module = if path.ends_with("mod.rs") { path.parent()? } else { path };
         let stem = module.file_stem()?.to_str()?;
-        let folder = module.parent()?;
+        let directory = module.parent()?;
         let is_module = path.strip_prefix(root()).ok()?.iter().any(|part| part == "src" || part == "tests");
-        if !is_module || ["main", "lib"].contains(&stem) || folder.ends_with("bin") {
+        if !is_module || ["main", "lib"].contains(&stem) || directory.ends_with("bin") {
             return None;
         }
         let declaration = format!("mod {stem};");
         let by_path = format!("\"{stem}.rs\"");
-        let parent_file = folder.with_extension("rs");
+        let parent_file = directory.with_extension("rs");
         let named = sources.iter().any(|(other, text)| {
-            let near = other.parent() == Some(folder) || *other == parent_file;
+            let near = other.parent() == Some(directory) || *other == parent_file;
             near && (text.contains(&declaration) || text.contains(&by_path))
         });
         (!named).then(|| path.display().to_string())
@@ -201,10 +201,10 @@ fn planted_faults_use_no_conditional_compilation() {
 
 #[test]
 fn top_level_modules_have_no_import_cycle() {
-    for folder in ACYCLIC {
-        let imports = imports(&root().join(folder));
-        assert!(!imports.is_empty(), "no imports were found in {folder}");
-        check(&format!("import cycles in {folder}"), &cycles(&imports));
+    for directory in ACYCLIC {
+        let imports = imports(&root().join(directory));
+        assert!(!imports.is_empty(), "no imports were found in {directory}");
+        check(&format!("import cycles in {directory}"), &cycles(&imports));
     }
 }
 
@@ -230,10 +230,11 @@ fn protocols_have_no_http_client() {
     let clients =
         ["tollgate-upstream", "reqwest", "hyper::client", "hyper_util::client", "TcpStream", "connect_async"];
     let mut offenders = Vec::new();
-    for folder in ["node/protocols", "node/mcp"].map(|name| root().join(name)) {
-        let manifest = folder.join("Cargo.toml");
+    for directory in ["node/protocols", "node/mcp"].map(|name| root().join(name)) {
+        let manifest = directory.join("Cargo.toml");
         let mut files = vec![(manifest.clone(), fs::read_to_string(manifest).expect("a manifest"))];
-        files.extend(sources().into_iter().filter(|(path, _)| path.starts_with(&folder) && !is_test(path)));
+        files
+            .extend(sources().into_iter().filter(|(path, _)| path.starts_with(&directory) && !is_test(path)));
         for (path, text) in files {
             let named = clients.iter().filter(|client| text.contains(**client));
             offenders.extend(named.map(|client| format!("{}: {client}", path.display())));
@@ -266,11 +267,11 @@ fn cycle_check_finds_imports_in_non_test_code_only() {
 
 #[test]
 fn errors_are_not_strings() {
-    let folders = TYPED_ERRORS.map(|name| root().join("node").join(name).join("src"));
-    assert!(folders.iter().all(|folder| folder.is_dir()), "a crate has moved: {folders:?}");
+    let directories = TYPED_ERRORS.map(|name| root().join("node").join(name).join("src"));
+    assert!(directories.iter().all(|directory| directory.is_dir()), "a crate has moved: {directories:?}");
     let mut offenders = Vec::new();
     for (path, text) in sources() {
-        if !is_test(&path) && folders.iter().any(|folder| path.starts_with(folder)) {
+        if !is_test(&path) && directories.iter().any(|directory| path.starts_with(directory)) {
             offenders.extend(string_errors(&text).iter().map(|line| format!("{}:{line}", path.display())));
         }
     }
@@ -374,7 +375,7 @@ fn shortest_cycle<'a>(imports: &'a Imports, start: &'a str) -> Option<Vec<&'a st
 }
 
 /// Follows the `mod` declarations from the crate root. Items that the root re-exports are not resolved.
-fn imports(folder: &Path) -> Imports {
+fn imports(directory: &Path) -> Imports {
     let mut imports = Imports::new();
     let mut modules: Vec<Vec<String>> = vec![Vec::new()];
     while let Some(module) = modules.pop() {
@@ -384,9 +385,9 @@ fn imports(folder: &Path) -> Imports {
         } else {
             [format!("{path}.rs"), format!("{path}/mod.rs")]
         };
-        let file = candidates.iter().find(|file| folder.join(file).exists());
-        let file = file.unwrap_or_else(|| panic!("{} has none of {candidates:?}", folder.display()));
-        let text = fs::read_to_string(folder.join(file)).expect("source is text");
+        let file = candidates.iter().find(|file| directory.join(file).exists());
+        let file = file.unwrap_or_else(|| panic!("{} has none of {candidates:?}", directory.display()));
+        let text = fs::read_to_string(directory.join(file)).expect("source is text");
         let found = scan(&text, module.len());
         modules.extend(found.submodules.iter().map(|name| [&module[..], &[(*name).to_owned()]].concat()));
         let Some(from) = module.first() else { continue };

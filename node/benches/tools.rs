@@ -34,11 +34,11 @@ fn main() {
             std::thread::spawn(move || serve_connection(stream));
         }
     });
-    let folder = tempfile::tempdir().expect("a temporary directory is created");
-    let file = folder.path().join("route.yaml");
+    let directory = tempfile::tempdir().expect("a temporary directory is created");
+    let file = directory.path().join("route.yaml");
     std::fs::write(&file, ROUTE.replace("PORT", &direct.port().to_string()))
         .expect("the manifest is written");
-    let (mut gateway, through) = start(&file, folder.path());
+    let (mut gateway, through) = start(&file, directory.path());
 
     let mut direct = Client::new(direct, "echo");
     let mut through = Client::new(through, "tools__echo");
@@ -67,10 +67,10 @@ fn main() {
     }
 }
 
-fn start(file: &std::path::Path, folder: &std::path::Path) -> (Child, SocketAddr) {
+fn start(file: &std::path::Path, directory: &std::path::Path) -> (Child, SocketAddr) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
     command.args(["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]);
-    command.args(["--access-log", "off", "-f"]).arg(file).arg("--data").arg(folder.join("data"));
+    command.args(["--access-log", "off", "-f"]).arg(file).arg("--data").arg(directory.join("data"));
     let mut gateway = command
         .env("NO_COLOR", "1")
         .stderr(Stdio::piped())

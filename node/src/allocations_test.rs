@@ -39,9 +39,9 @@ spec: {match: {models: [gpt-4.1]}, limit: 1000000 USD, window: {every: month}}
 #[test]
 fn requests_allocate_little() {
     let background = Runtime::new().unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let provider = background.block_on(Mock::start(|request| respond(request.body())));
-    let running = Running::start(folder.path(), &provider.address.to_string());
+    let running = Running::start(directory.path(), &provider.address.to_string());
 
     tokenizers_are_already_loaded();
     plain_request(&running);
@@ -94,8 +94,8 @@ struct Running {
 }
 
 impl Running {
-    fn start(folder: &std::path::Path, provider: &str) -> Self {
-        let path = |name| folder.join(name).display().to_string();
+    fn start(directory: &std::path::Path, provider: &str) -> Self {
+        let path = |name| directory.join(name).display().to_string();
         let file = path("manifest.yaml");
         let data = path("data");
         let log = path("access.log");

@@ -55,7 +55,7 @@ fn main() -> ExitCode {
         Command::Restore(args) => commands::backup::restore(&args),
         Command::Crds => commands::crds::run(),
         Command::Completions { shell } => commands::help::completions(shell),
-        Command::Man { all: Some(folder), .. } => commands::help::write_man_pages(&folder),
+        Command::Man { all: Some(directory), .. } => commands::help::write_man_pages(&directory),
         Command::Man { command, all: None } => commands::help::man(&command),
         Command::SimulateProvider(options) => commands::simulate_provider::run(*options),
     }

@@ -1,4 +1,4 @@
-//! Starts this node's cluster membership: it creates a cluster, joins one, or resumes from its data folder.
+//! Starts this node's cluster membership: it creates a cluster, joins one, or resumes from its data directory.
 //!
 //! This is separate from [`tollgate_member`] because it needs the admin API and Kubernetes, which both depend on the member.
 
@@ -25,7 +25,7 @@ const THREADS: usize = 2;
 const MIN_FREE_BYTES: u64 = 1024 * 1024;
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Resumes from the data folder, creates a cluster or joins one. Blocks until the wallet is ready.
+/// Resumes from the data directory, creates a cluster or joins one. Blocks until the wallet is ready.
 /// Also returns the Kubernetes Secret that holds the join token, if one is configured.
 pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Option<JoinSecret>), String> {
     let admin = starting.admin.local_addr().map_err(|error| error.to_string())?;
@@ -91,8 +91,8 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
 }
 
 /// Waits until the disk has free space, because starting on a full disk would fail.
-async fn wait_for_disk_space(folder: &Path) {
-    while files::free_bytes(folder).is_some_and(|free| free < MIN_FREE_BYTES) {
+async fn wait_for_disk_space(directory: &Path) {
+    while files::free_bytes(directory).is_some_and(|free| free < MIN_FREE_BYTES) {
         sleep(DISK_POLL_INTERVAL).await;
     }
 }

@@ -73,7 +73,7 @@ impl Fixture {
         Some(Self { gateway, _providers: [all, small], home: TempDir::new().unwrap(), packages })
     }
 
-    /// The agent's program, in an empty folder and a home of its own.
+    /// The agent's program, in an empty directory and a home of its own.
     fn command(&self, program: &str) -> Command {
         self.packages.command_at(self.home.path(), program)
     }
@@ -113,12 +113,12 @@ async fn claude_code() {
     assert!(files.iter().any(|file| file.contains("compact_boundary")), "{} files", files.len());
 }
 
-/// The contents of the files in the subfolders of `folder`.
-fn read_nested_files(folder: &std::path::Path) -> Vec<String> {
-    let inside = |folder: &std::path::Path| -> Vec<_> {
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
+/// The contents of the files in the subdirectories of `directory`.
+fn read_nested_files(directory: &std::path::Path) -> Vec<String> {
+    let inside = |directory: &std::path::Path| -> Vec<_> {
+        std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect()
     };
-    let files = inside(folder).into_iter().flat_map(|project| inside(&project));
+    let files = inside(directory).into_iter().flat_map(|project| inside(&project));
     files.filter_map(|file| std::fs::read_to_string(file).ok()).collect()
 }
 

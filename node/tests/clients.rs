@@ -103,8 +103,8 @@ fn drive_with(venv: &str, script: &str, variables: &[(&str, &str)]) {
     let mut simulate = Command::new(env!("CARGO_BIN_EXE_tollgate"));
     simulate.args(["simulate-provider", "--listen", "127.0.0.1:0"]);
     let simulator = Server::start(&mut simulate, &["listening on "]);
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = folder.path().join("clients.yaml");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let file = directory.path().join("clients.yaml");
     fs::write(&file, manifest(simulator.url(0)).text() + &stoppable("*-sim"))
         .expect("the folder is writable");
     let gateway = gateway(&file);

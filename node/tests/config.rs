@@ -56,9 +56,9 @@ async fn problems_counted(gateway: &Gateway, predicate: impl Fn(u64) -> bool) {
 
 #[tokio::test]
 async fn validate_names_file_line_and_field() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     };
@@ -100,7 +100,7 @@ async fn validate_names_file_line_and_field() {
         let (code, output) = Process::run(&["validate", "-f", named], &[]).await;
         assert!(code == 1 && output.contains(&format!("no resources found in {named}")), "{name}: {output}");
     }
-    let unset = folder.path().join("unset.yaml");
+    let unset = directory.path().join("unset.yaml");
     let (code, output) =
         Process::run(&["validate", "-f", unset.to_str().unwrap()], &[("NOWHERE_SET", "x")]).await;
     assert_eq!(code, 0, "{output}");
@@ -151,8 +151,8 @@ async fn crds_are_printed() {
 
 #[tokio::test]
 async fn startup_errors_name_their_cause() {
-    let folder = tempfile::tempdir().unwrap();
-    let broken = folder.path().join("broken.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let broken = directory.path().join("broken.yaml");
     fs::write(&broken, "kind: {").unwrap();
     let broken = broken.to_str().unwrap();
     let run = ["run", "--listen", "127.0.0.1:0"];
@@ -247,7 +247,7 @@ async fn edits_take_effect_while_requests_go_on() {
         until(called, async || (simulator.request_count(called).await > 16).then_some(())).await;
     }
     // As editors save: a new file in the place of the old.
-    let aside = gateway.folder.path().join("manifest.yaml.new");
+    let aside = gateway.directory.path().join("manifest.yaml.new");
     fs::write(&aside, manifest(&simulator, "renamed")).unwrap();
     fs::rename(&aside, gateway.file()).unwrap();
     until("renamed", async || (simulator.request_count("renamed").await > 0).then_some(())).await;
@@ -259,7 +259,7 @@ async fn edits_take_effect_while_requests_go_on() {
 }
 
 /// A file that is written in parts takes effect only once complete, although each intermediate state is valid and other
-/// files in the folder keep changing.
+/// files in the directory keep changing.
 #[tokio::test]
 async fn a_half_written_file_is_not_loaded() {
     let first = GATEWAY.to_owned() + &openai("one", "127.0.0.1:1");
@@ -275,7 +275,7 @@ async fn a_half_written_file_is_not_loaded() {
             tokio::time::sleep(Duration::from_millis(10)).await; // The pace of a slow writer.
             let name = format!("r-{attempt}-{piece}");
             file.write_all(route(&name, "", &rule(&name, "{name: one}", "")).as_bytes()).unwrap();
-            fs::write(gateway.folder.path().join("noise.log"), &name).unwrap();
+            fs::write(gateway.directory.path().join("noise.log"), &name).unwrap();
             longest = longest.max(last.elapsed());
             last = Instant::now();
         }
@@ -294,20 +294,21 @@ async fn a_half_written_file_is_not_loaded() {
     panic!("this machine is too busy to write at a steady rate");
 }
 
-/// The configuration survives when its folder is moved away. Watching resumes when a folder has that name again.
+/// The configuration survives when its directory is moved away. Watching resumes when a directory has that name again.
 #[tokio::test]
-async fn a_watched_folder_may_be_moved_and_replaced() {
+async fn a_watched_directory_may_be_moved_and_replaced() {
     let simulator = Simulator::start(&[]).await;
     let above = tempfile::tempdir().unwrap();
-    let folder = above.path().join("conf");
+    let directory = above.path().join("conf");
     let aside = above.path().join("aside");
-    let fill = |folder: &Path, model: &str| {
-        fs::create_dir(folder).unwrap();
-        fs::write(folder.join("a.yaml"), GATEWAY.to_owned() + &openai("one", &simulator.address())).unwrap();
-        fs::write(folder.join("b.yaml"), route("b", "", &rule(model, "{name: one}", ""))).unwrap();
+    let fill = |directory: &Path, model: &str| {
+        fs::create_dir(directory).unwrap();
+        fs::write(directory.join("a.yaml"), GATEWAY.to_owned() + &openai("one", &simulator.address()))
+            .unwrap();
+        fs::write(directory.join("b.yaml"), route("b", "", &rule(model, "{name: one}", ""))).unwrap();
     };
-    fill(&folder, "first");
-    let path = folder.to_str().unwrap();
+    fill(&directory, "first");
+    let path = directory.to_str().unwrap();
     let gateway = Gateway::with(Settings { arguments: &["-f", path], ..Settings::default() }).await;
     let listed = async |model: &str| {
         until(model, async || {
@@ -318,28 +319,28 @@ async fn a_watched_folder_may_be_moved_and_replaced() {
     };
     listed("first").await;
 
-    fs::rename(&folder, &aside).unwrap();
+    fs::rename(&directory, &aside).unwrap();
     problems_counted(&gateway, |count| count == 1).await;
     gateway.send(&TestRequest::chat("first")).await.expect(200);
     fs::write(aside.join("b.yaml"), route("b", "", &rule("second", "{name: one}", ""))).unwrap();
-    fs::rename(&aside, &folder).unwrap();
+    fs::rename(&aside, &directory).unwrap();
     listed("second").await;
     problems_counted(&gateway, |count| count == 0).await;
 
-    fs::remove_dir_all(&folder).unwrap();
+    fs::remove_dir_all(&directory).unwrap();
     problems_counted(&gateway, |count| count == 1).await;
     gateway.send(&TestRequest::chat("second")).await.expect(200);
-    fill(&folder, "third");
+    fill(&directory, "third");
     listed("third").await;
 
     // Replaced at once, so that its name is never seen missing.
     fill(&aside, "third");
-    fs::rename(&folder, above.path().join("old")).unwrap();
-    fs::rename(&aside, &folder).unwrap();
-    fs::write(folder.join("b.yaml"), route("b", "", &rule("fourth", "{name: one}", ""))).unwrap();
+    fs::rename(&directory, above.path().join("old")).unwrap();
+    fs::rename(&aside, &directory).unwrap();
+    fs::write(directory.join("b.yaml"), route("b", "", &rule("fourth", "{name: one}", ""))).unwrap();
     listed("fourth").await;
     fs::remove_dir_all(above.path().join("old")).unwrap();
-    fs::write(folder.join("b.yaml"), route("b", "", &rule("fifth", "{name: one}", ""))).unwrap();
+    fs::write(directory.join("b.yaml"), route("b", "", &rule("fifth", "{name: one}", ""))).unwrap();
     listed("fifth").await;
 }
 
@@ -414,15 +415,15 @@ async fn an_invalid_edit_keeps_the_last_good_version() {
 }
 
 #[tokio::test]
-async fn files_come_and_go_in_a_watched_folder() {
+async fn files_come_and_go_in_a_watched_directory() {
     let simulator = Simulator::start(&[]).await;
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
     write("a.yaml", &(GATEWAY.to_owned() + &openai("one", &simulator.address())));
     write("b.yaml", &route("b", "", &rule("model-b", "{name: one}", "")));
     write("broken.yaml", "kind: [");
     write("notes.txt", "kind: [");
-    let path = folder.path().to_str().unwrap();
+    let path = directory.path().to_str().unwrap();
     let gateway = Gateway::with(Settings { arguments: &["-f", path], ..Settings::default() }).await;
     gateway.send(&TestRequest::chat("model-b")).await.expect(200);
     let found = problems(&gateway).await;
@@ -436,10 +437,10 @@ async fn files_come_and_go_in_a_watched_folder() {
     };
     write("c.yaml", &route("c", "", &rule("model-c", "{name: one}", "")));
     wait_for_status("model-c", 200).await;
-    fs::remove_file(folder.path().join("b.yaml")).unwrap();
+    fs::remove_file(directory.path().join("b.yaml")).unwrap();
     wait_for_status("model-b", 404).await;
     gateway.send(&TestRequest::chat("model-c")).await.expect(200);
-    fs::remove_file(folder.path().join("broken.yaml")).unwrap();
+    fs::remove_file(directory.path().join("broken.yaml")).unwrap();
     problems_counted(&gateway, |count| count == 0).await;
 }
 

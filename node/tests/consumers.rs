@@ -189,7 +189,7 @@ async fn api_keys_authenticate_consumers() {
     .await;
     let secrets = ["sk-alice", "sk-mallory", "sk-old", "\"abc\""];
     let log =
-        fs::read_to_string(gateway.folder.path().join("access.log")).unwrap() + &gateway.process.output();
+        fs::read_to_string(gateway.directory.path().join("access.log")).unwrap() + &gateway.process.output();
     assert!(!secrets.iter().any(|secret| log.contains(secret)), "{log}");
 }
 

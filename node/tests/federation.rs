@@ -175,9 +175,9 @@ async fn invalid_token_responses_are_logged_and_expired_tokens_are_not_used() {
 async fn google_default_credentials_support_users_and_external_accounts() {
     let simulator = Simulator::start(&[]).await;
     let clouds = CloudMocks::start(HOUR).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let url = clouds.server.url();
-    let path = |name: &str| folder.path().join(name);
+    let path = |name: &str| directory.path().join(name);
     // A file that is replaced externally, like a pod's projected token.
     let identity = clouds.identity();
     std::fs::write(path("identity"), json!({"id": identity}).to_string()).unwrap();
@@ -219,7 +219,7 @@ async fn google_default_credentials_support_users_and_external_accounts() {
         // Where `gcloud auth application-default login` writes it.
         std::fs::write(path("application_default_credentials.json"), content.to_string()).unwrap();
         let more = [
-            ("CLOUDSDK_CONFIG", folder.path().to_str().unwrap()),
+            ("CLOUDSDK_CONFIG", directory.path().to_str().unwrap()),
             ("AWS_REGION", "eu-west-1"),
             ("AWS_ACCESS_KEY_ID", "AKIA"),
             ("AWS_SECRET_ACCESS_KEY", "s3cret"),

@@ -8,8 +8,8 @@ use tollgate_harness::{Gateway, Process, TestRequest, stub};
 
 const ROUTE: &str = "kind: AIGatewayRoute\nmetadata: {name: a}\nspec: {rules: [{models: [m], backendRefs: [{name: acme}]}]}\n";
 
-fn contains(folder: &Path, text: &str) -> bool {
-    std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
+fn contains(directory: &Path, text: &str) -> bool {
+    std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
         if path.is_dir() {
             return contains(&path, text);
         }

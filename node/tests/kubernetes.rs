@@ -373,7 +373,8 @@ async fn a_word_from_the_api_server_is_noticed() {
 
 /// Skips the test if Helm is unavailable.
 fn helm() -> Option<std::path::PathBuf> {
-    let install = |_| from_conda_forge("helm", &["kubernetes-helm=4"]).map(|folder| folder.join("helm"));
+    let install =
+        |_| from_conda_forge("helm", &["kubernetes-helm=4"]).map(|directory| directory.join("helm"));
     on_path("helm")
         .or_else(install)
         .inspect_err(|reason| skip::skip(reason, "helm on PATH, or micromamba"))

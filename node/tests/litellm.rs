@@ -56,9 +56,9 @@ fn export() -> Value {
 #[tokio::test]
 async fn imported_models_keys_and_budgets_work_at_the_first_try() {
     let simulator = Simulator::start(&["--no-auth"]).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [config, database, output] = ["config.yaml", "export.json", "out.yaml"]
-        .map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+        .map(|name| directory.path().join(name).to_str().unwrap().to_owned());
     std::fs::write(&config, CONFIG).unwrap();
     std::fs::write(&database, export().to_string()).unwrap();
     let base = format!("http://{}", simulator.address());

@@ -28,11 +28,11 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
             return skip(&reason, PYTHON);
         }
     };
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let openai = llama(&venv, &folder.path().join("openai"), "chat");
-    let anthropic = llama(&venv, &folder.path().join("anthropic"), "chat");
-    let embeddings = llama(&venv, &folder.path().join("embeddings"), "embeddings");
-    let file = folder.path().join("llama.yaml");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let openai = llama(&venv, &directory.path().join("openai"), "chat");
+    let anthropic = llama(&venv, &directory.path().join("anthropic"), "chat");
+    let embeddings = llama(&venv, &directory.path().join("embeddings"), "embeddings");
+    let file = directory.path().join("llama.yaml");
     // The servers ask for no key.
     let bearer = Key::Bearer("unused");
     let x_api_key = Key::Anthropic("unused");
@@ -61,11 +61,11 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
     }
 }
 
-/// Starts a server over a model of its own, in a folder of its own.
-fn llama(venv: &Venv, folder: &Path, role: &str) -> Server {
-    fs::create_dir(folder).expect("its parent is writable");
+/// Starts a server over a model of its own, in a directory of its own.
+fn llama(venv: &Venv, directory: &Path, role: &str) -> Server {
+    fs::create_dir(directory).expect("its parent is writable");
     let mut command = venv.command("llama_server.py");
-    Server::start(command.arg(folder).arg(role), &["llama.cpp on "])
+    Server::start(command.arg(directory).arg(role), &["llama.cpp on "])
 }
 
 fn backend<'a>(name: &'a str, schema: &'a str, url: &'a str, key: Key<'a>) -> Backend<'a> {

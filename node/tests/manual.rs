@@ -50,7 +50,7 @@ fn commands(block: &str) -> String {
 }
 
 /// Builds the shell script for a page, and writes the page's YAML files before anything runs.
-fn script(page: &str, folder: &Path) -> String {
+fn script(page: &str, directory: &Path) -> String {
     let mut script = SESSION.to_owned();
     for Block { info, text } in blocks(page) {
         match info {
@@ -58,7 +58,7 @@ fn script(page: &str, folder: &Path) -> String {
                 let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
                 let name =
                     name.unwrap_or_else(|| panic!("a YAML block must start with its file name:\n{text}"));
-                std::fs::write(folder.join(name), text).unwrap();
+                std::fs::write(directory.join(name), text).unwrap();
             }
             "sh" => script.push_str(&commands(text)),
             "sh elsewhere" => assert_options_exist(text),
@@ -87,9 +87,9 @@ fn assert_options_exist(block: &str) {
 
 /// Runs a page's commands in a temporary directory.
 fn run_page(page: &str) -> (tempfile::TempDir, Output) {
-    let folder = tempfile::tempdir().unwrap();
-    let work = folder.path().join("work");
-    let programs = folder.path().join("programs");
+    let directory = tempfile::tempdir().unwrap();
+    let work = directory.path().join("work");
+    let programs = directory.path().join("programs");
     std::fs::create_dir_all(&work).unwrap();
     std::fs::create_dir_all(&programs).unwrap();
     std::os::unix::fs::symlink(PROGRAM, programs.join("tollgate-program")).unwrap();
@@ -100,10 +100,10 @@ fn run_page(page: &str) -> (tempfile::TempDir, Output) {
         .arg(&work)
         .env_clear()
         .envs(KEYS.map(|name| (name, name)))
-        .envs([("PATH", paths.as_str()), ("HOME", folder.path().to_str().unwrap())])
+        .envs([("PATH", paths.as_str()), ("HOME", directory.path().to_str().unwrap())])
         .output()
         .unwrap();
-    (folder, output)
+    (directory, output)
 }
 
 /// Pages run sequentially, because they all use the ports given in the manual.
@@ -111,17 +111,17 @@ fn run_page(page: &str) -> (tempfile::TempDir, Output) {
 fn every_command_and_every_yaml_works_as_printed() {
     let mut failures = Vec::new();
     for (path, page) in pages() {
-        let (folder, output) = run_page(&page);
+        let (directory, output) = run_page(&page);
         if !output.status.success() {
             let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
             failures.push(format!("{}: {}\n{}", path.display(), output.status, text.concat()));
         }
-        failures.extend(validation_errors(&folder.path().join("work"), &path));
+        failures.extend(validation_errors(&directory.path().join("work"), &path));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 
     let page = std::fs::read_to_string(root().join("deploy/docs/metrics.md")).unwrap();
-    let (_folder, output) = run_page("\n```sh\ntollgate run\ncurl http://127.0.0.1:1064/metrics\n```\n");
+    let (_directory, output) = run_page("\n```sh\ntollgate run\ncurl http://127.0.0.1:1064/metrics\n```\n");
     let metrics = String::from_utf8(output.stdout).unwrap();
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();

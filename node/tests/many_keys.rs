@@ -76,7 +76,7 @@ async fn each_of_many_keys_in_a_file_has_its_budget_and_can_be_revoked() {
 async fn a_change_that_cannot_be_atomic_needs_in_parts() {
     let simulator = Simulator::start(&[]).await;
     let node = Gateway::start("").await;
-    let file = node.folder.path().join("keys.yaml");
+    let file = node.directory.path().join("keys.yaml");
     fs::write(&file, routes(&simulator) + &keys(700, 10_000)).unwrap();
     let apply = ["apply", "-f", file.to_str().unwrap()];
 

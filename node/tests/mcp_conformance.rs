@@ -165,8 +165,8 @@ async fn through_one_node_and_through_three() {
 #[test]
 fn client() {
     let Some((suite, venv)) = prepare() else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let manifest = folder.path().join("route.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let manifest = directory.path().join("route.yaml");
     std::fs::write(&manifest, ROUTE).unwrap();
     let mut drive = venv.command("mcp_drive.py");
     drive.arg("--gateway").arg(env!("CARGO_BIN_EXE_tollgate")).arg(&manifest);

@@ -9,7 +9,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, TestRequest, until};
 
-/// Creates a folder with `conf/routes.yaml`, which defines the model `kept`. No test calls the backend.
+/// Creates a directory with `conf/routes.yaml`, which defines the model `kept`. No test calls the backend.
 fn workplace() -> TempDir {
     let work = tempfile::tempdir().unwrap();
     let routes = GATEWAY.to_owned()
@@ -43,8 +43,8 @@ fn consumer(name: &str) -> String {
 
 #[tokio::test]
 async fn a_restart_with_a_wrong_path_keeps_serving_anonymous_clients() {
-    let folder = workplace();
-    let work = folder.path();
+    let directory = workplace();
+    let work = directory.path();
     fs::write(work.join("latin1.yaml"), b"a: M\xFCll\n").unwrap();
     fs::write(work.join("broken.yaml"), "rules: [}\n").unwrap();
     fs::write(work.join("empty.yaml"), "").unwrap();
@@ -73,8 +73,8 @@ async fn a_restart_with_a_wrong_path_keeps_serving_anonymous_clients() {
 
 #[tokio::test]
 async fn other_files_still_add_and_revoke_keys_beside_a_mistyped_path() {
-    let folder = workplace();
-    let work = folder.path();
+    let directory = workplace();
+    let work = directory.path();
     fs::write(work.join("other/a.yaml"), consumer("ann")).unwrap();
     fs::write(work.join("other/b.yaml"), consumer("bob")).unwrap();
     stop(start(work, &["conf", "other"]).await).await;
@@ -94,8 +94,8 @@ async fn other_files_still_add_and_revoke_keys_beside_a_mistyped_path() {
 
 #[tokio::test]
 async fn a_dangling_link_in_a_directory_keeps_its_resources_until_it_is_removed() {
-    let folder = workplace();
-    let work = folder.path();
+    let directory = workplace();
+    let work = directory.path();
     symlink("../conf/routes.yaml", work.join("other/routes.yaml")).unwrap();
     symlink("an editor's lock", work.join("other/.#routes.yaml")).unwrap();
     stop(start(work, &["other"]).await).await;

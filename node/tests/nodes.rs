@@ -126,7 +126,7 @@ async fn unauthenticated_peers_cannot_change_the_cluster() {
     }
 
     // A node tries to join with no token, an invalid token and another cluster's token.
-    let data = tempfile::tempdir().expect("a folder");
+    let data = tempfile::tempdir().expect("a directory");
     let variables = [("TOLLGATE_DATA", text(data.path()))];
     let mut other = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
     let foreign = std::fs::read_to_string(data.path().join("join-token")).expect("it founded a cluster");
@@ -301,8 +301,8 @@ async fn a_node_that_stays_a_learner_never_votes() {
 async fn cluster_secrets_rotate_without_a_restart() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
-    let folder = cluster.data(0).to_owned();
-    let stored_token = || std::fs::read_to_string(folder.join("join-token")).unwrap_or_default();
+    let directory = cluster.data(0).to_owned();
+    let stored_token = || std::fs::read_to_string(directory.join("join-token")).unwrap_or_default();
     let first = stored_token();
     // One node is down during all rotations.
     let down = id(cluster.nodes[2].as_ref().expect("it runs")).await;
@@ -416,7 +416,7 @@ async fn a_copy_of_a_running_node_does_not_start() {
     let cluster = Cluster::start(2, &manifest(&simulator)).await;
     let node = cluster.nodes[1].as_ref().expect("it runs");
     wait_until_serving(node).await;
-    let copies = tempfile::tempdir().expect("a folder");
+    let copies = tempfile::tempdir().expect("a directory");
     let copy = copies.path().join("copy");
     copy_dir(cluster.data(1), &copy);
     let any = "127.0.0.1:0";
@@ -428,8 +428,8 @@ async fn a_copy_of_a_running_node_does_not_start() {
 }
 
 fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
-    std::fs::create_dir_all(to).expect("a folder");
-    for entry in std::fs::read_dir(from).expect("a folder").map(|entry| entry.expect("an entry")) {
+    std::fs::create_dir_all(to).expect("a directory");
+    for entry in std::fs::read_dir(from).expect("a directory").map(|entry| entry.expect("an entry")) {
         let path = entry.path();
         let copy = to.join(entry.file_name());
         if path.is_dir() {

@@ -82,18 +82,18 @@ fn assert_serves(command: &mut Command, data: &str) {
 
 #[test]
 fn the_tarball_installs_under_a_prefix() {
-    let folder = tempfile::tempdir().unwrap();
-    let artifact = build_package("tar", folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let artifact = build_package("tar", directory.path());
     run(Command::new("tar")
         .arg("-xf")
         .arg(artifact)
         .args(["--strip-components", "1", "-C"])
-        .arg(folder.path()));
-    let page = folder.path().join("share/man/man1/tollgate-budget-credit.1.gz");
+        .arg(directory.path()));
+    let page = directory.path().join("share/man/man1/tollgate-budget-credit.1.gz");
     assert!(page.is_file(), "each command has a man page");
     assert_serves(
-        &mut Command::new(folder.path().join("bin/tollgate")),
-        folder.path().join("data").to_str().unwrap(),
+        &mut Command::new(directory.path().join("bin/tollgate")),
+        directory.path().join("data").to_str().unwrap(),
     );
 }
 
@@ -102,18 +102,18 @@ fn a_debian_package_has_the_service() {
     if !is_installed("dpkg-deb") {
         return skip::skip("there is no dpkg-deb", "Debian's dpkg");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let artifact = build_package("deb", folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let artifact = build_package("deb", directory.path());
     let control = run(Command::new("dpkg-deb").arg("--info").arg(&artifact));
     assert!(control.contains("Depends: libc6 (>= 2."), "{control}");
-    let root = folder.path().join("root");
+    let root = directory.path().join("root");
     run(Command::new("dpkg-deb").arg("--extract").arg(&artifact).arg(&root));
     let unit = std::fs::read_to_string(root.join("usr/lib/systemd/system/tollgate.service")).unwrap();
     assert!(unit.contains("ExecStart=/usr/bin/tollgate run "), "{unit}");
     assert!(root.join("etc/tollgate/manifests").is_dir(), "the unit passes it with -f");
     assert_serves(
         &mut Command::new(root.join("usr/bin/tollgate")),
-        folder.path().join("data").to_str().unwrap(),
+        directory.path().join("data").to_str().unwrap(),
     );
 }
 
@@ -122,22 +122,22 @@ fn pip_installs_the_wheel() {
     if !is_installed("python3") {
         return skip::skip("there is no python3", skip::PYTHON);
     }
-    let folder = tempfile::tempdir().unwrap();
-    let artifact = build_package("wheel", folder.path());
-    let environment = folder.path().join("venv");
+    let directory = tempfile::tempdir().unwrap();
+    let artifact = build_package("wheel", directory.path());
+    let environment = directory.path().join("venv");
     run(Command::new("python3").args(["-m", "venv"]).arg(&environment));
     run(Command::new(environment.join("bin/pip")).args(["install", "--no-index", "--quiet"]).arg(artifact));
     assert_serves(
         &mut Command::new(environment.join("bin/tollgate")),
-        folder.path().join("data").to_str().unwrap(),
+        directory.path().join("data").to_str().unwrap(),
     );
 }
 
 #[test]
 fn the_image_is_self_contained() {
-    let folder = tempfile::tempdir().unwrap();
-    let artifact = build_package("image", folder.path());
-    let root = folder.path().join("root");
+    let directory = tempfile::tempdir().unwrap();
+    let artifact = build_package("image", directory.path());
+    let root = directory.path().join("root");
     std::fs::create_dir(&root).unwrap();
     run(Command::new("tar").args(["--no-same-owner", "-xf"]).arg(artifact).arg("-C").arg(&root));
     // A user namespace provides the root privileges needed to change the root directory.

@@ -86,8 +86,8 @@ async fn routes_from_the_environment_use_https_proxy() {
     let front =
         TlsTerminator::start(&authority.sign(&["up.test", "localhost"]), &simulator, &["h2", "http/1.1"])
             .await;
-    let folder = tempfile::tempdir().unwrap();
-    let roots = folder.path().join("ca.pem");
+    let directory = tempfile::tempdir().unwrap();
+    let roots = directory.path().join("ca.pem");
     std::fs::write(&roots, authority.pem()).unwrap();
     let through = format!("http://gateway:s%40cret@{}", proxy.address);
     let there = format!("up.test:{}", front.port);

@@ -56,7 +56,7 @@ spec: {match: {consumer: spent}, unit: requests, limit: 1, window: {every: month
 struct Client<'a> {
     /// The heading of its settings in the manual.
     section: &'a str,
-    /// Builds its command from a home folder and a model.
+    /// Builds its command from a home directory and a model.
     command: &'a dyn Fn(&Path, &str) -> Command,
     /// What it prints if its tool ran.
     sign: &'a str,
@@ -86,7 +86,7 @@ impl Fixture {
         Self { gateway, _provider: provider }
     }
 
-    /// Runs the client in an empty home folder. Returns its exit status and output, and its model calls.
+    /// Runs the client in an empty home directory. Returns its exit status and output, and its model calls.
     async fn run(&self, client: &Client<'_>, consumer: &str, model: &str) -> (bool, String, Vec<Value>) {
         let home = TempDir::new().unwrap();
         let before = self.logged().await.len();

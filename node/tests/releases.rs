@@ -1,4 +1,4 @@
-//! Data folders that released versions wrote still open, with their configuration, secrets, ledger and budget balances.
+//! Data directories that released versions wrote still open, with their configuration, secrets, ledger and budget balances.
 //! `testdata/releases/record` writes the archives.
 
 use std::fs;
@@ -18,7 +18,7 @@ const SPENT: u64 = 8;
 
 /// Releases run sequentially, because all archives store the same cluster addresses.
 #[tokio::test]
-async fn data_folders_of_every_release_open() {
+async fn data_directories_of_every_release_open() {
     let Some(faketime) = faketime() else {
         return skip("the stored certificates expire, so the clock must be set back", "libfaketime");
     };
@@ -27,13 +27,13 @@ async fn data_folders_of_every_release_open() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/releases");
     for commit in fs::read_to_string(releases.join("commits.txt")).unwrap().lines() {
         println!("release {commit}");
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let archive = releases.join(format!("{commit}.tar.gz"));
         assert!(
-            Command::new("tar").arg("-xzf").arg(archive).current_dir(&folder).status().unwrap().success()
+            Command::new("tar").arg("-xzf").arg(archive).current_dir(&directory).status().unwrap().success()
         );
-        let nodes = join_all((0..4).map(|index| start(folder.path(), index, &faketime))).await;
-        check_ledger(&nodes, folder.path()).await;
+        let nodes = join_all((0..4).map(|index| start(directory.path(), index, &faketime))).await;
+        check_ledger(&nodes, directory.path()).await;
         check_budget(&nodes).await;
     }
 }
@@ -43,13 +43,15 @@ pub(crate) fn faketime() -> Option<PathBuf> {
         return Some(PathBuf::from(library)).filter(|library| library.exists());
     }
     let per_architecture = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
-    let folders = per_architecture.chain(["/usr/lib", "/usr/lib64"].map(PathBuf::from));
-    folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|library| library.exists())
+    let directories = per_architecture.chain(["/usr/lib", "/usr/lib64"].map(PathBuf::from));
+    directories
+        .map(|directory| directory.join("faketime/libfaketimeMT.so.1"))
+        .find(|library| library.exists())
 }
 
 /// Starts a node without any manifest, with its wall clock a minute after the recording.
-async fn start(folder: &Path, index: usize, faketime: &Path) -> Gateway {
-    let recorded_at: i64 = fs::read_to_string(folder.join("recorded-at")).unwrap().trim().parse().unwrap();
+async fn start(directory: &Path, index: usize, faketime: &Path) -> Gateway {
+    let recorded_at: i64 = fs::read_to_string(directory.join("recorded-at")).unwrap().trim().parse().unwrap();
     let offset = format!("{:+}", recorded_at + 60 - jiff::Timestamp::now().as_second());
     let variables = [
         ("LD_PRELOAD", faketime.to_str().unwrap()),
@@ -58,7 +60,7 @@ async fn start(folder: &Path, index: usize, faketime: &Path) -> Gateway {
     ];
     let name = format!("node-{index}");
     let address = format!("127.0.0.1:1900{index}");
-    let data = folder.join(&name);
+    let data = directory.join(&name);
     let region = if index == 0 { "eu" } else { "us" };
     let mut arguments = vec!["--data", data.to_str().unwrap(), "--node", &name, "--cluster", &address];
     arguments.extend(["--region", region, "--voters", "1"]);
@@ -66,8 +68,8 @@ async fn start(folder: &Path, index: usize, faketime: &Path) -> Gateway {
 }
 
 /// Every node reports what the release reported.
-async fn check_ledger(nodes: &[Gateway], folder: &Path) {
-    let recorded: Value = serde_json::from_slice(&fs::read(folder.join("ledger.json")).unwrap()).unwrap();
+async fn check_ledger(nodes: &[Gateway], directory: &Path) {
+    let recorded: Value = serde_json::from_slice(&fs::read(directory.join("ledger.json")).unwrap()).unwrap();
     for node in nodes {
         let ledger = until("the ledger", async || {
             let response = node.admin.send(&TestRequest::get("/v1/ledger")).await;

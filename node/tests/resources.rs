@@ -33,9 +33,9 @@ async fn wait_for_listing(client: &Client, model: &str, is_listed: bool) {
     .await;
 }
 
-/// Returns whether any file under `folder` contains `bytes`.
-fn is_in_files(folder: &Path, bytes: &[u8]) -> bool {
-    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
+/// Returns whether any file under `directory` contains `bytes`.
+fn is_in_files(directory: &Path, bytes: &[u8]) -> bool {
+    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
         if path.is_dir() {
             return is_in_files(&path, bytes);
         }
@@ -46,11 +46,11 @@ fn is_in_files(folder: &Path, bytes: &[u8]) -> bool {
 #[tokio::test]
 async fn applied_resources_are_served_on_every_node() {
     let simulator = Simulator::start(&[]).await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("all.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("all.yaml");
     fs::write(&file, manifest(&simulator, "${CALLED}")).unwrap();
     let file = file.to_str().unwrap();
-    let data = folder.path().join("data");
+    let data = directory.path().join("data");
     let variables = [("TOLLGATE_DATA", data.to_str().unwrap())];
 
     let mut first = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
@@ -104,8 +104,8 @@ async fn applying_only_a_budget_keeps_the_default_routes() {
     let gateway = Gateway::with(Settings::default()).await;
     let request = TestRequest::chat("tollgate-demo").with("max_tokens", 8);
     gateway.send(&request).await.expect(200);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("budget.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("budget.yaml");
     let budget = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: all}\n\
                   spec: {unit: requests, limit: 2, window: {lifetime: true}, enforcement: strict}\n";
     fs::write(&file, budget).unwrap();
@@ -122,8 +122,8 @@ async fn applying_only_a_budget_keeps_the_default_routes() {
 #[tokio::test]
 async fn a_restarted_node_serves_the_stored_configuration() {
     let simulator = Simulator::start(&[]).await;
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let variables = [("TOLLGATE_DATA", data.to_str().unwrap())];
     let text = manifest(&simulator, "first");
     let settings = Settings { manifest: &text, variables: &variables, ..Settings::default() };
@@ -184,8 +184,8 @@ async fn rejected_changes_have_no_effect_and_report_the_cause() {
     assert_eq!(gateway.admin_json("/v1/resources?kind=configmaps").await["resources"][0]["name"], "m");
 
     // CLI commands report these failures in their exit code.
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("a.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.yaml");
     fs::write(&file, map("n") + "---\n" + &dangling).unwrap();
     let (code, output) = tollgate(&gateway.admin, &["apply", "-f", file.to_str().unwrap()]).await;
     assert!(code == 1 && output.contains("a.yaml:") && output.contains("absent"), "{output}");
@@ -202,8 +202,8 @@ async fn a_revoked_key_is_refused_everywhere() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(3, "").await;
     let nodes: Vec<&Gateway> = cluster.running().collect();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("all.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("all.yaml");
     let consumer = |name: &str, keys: &str| {
         format!(
             "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}}}\nstringData: {{one: sk-{name}-1, two: sk-{name}-2}}\n\

@@ -99,8 +99,8 @@ async fn connections_without_a_request_do_not_block_shutdown() {
 /// A stalled reader of the access log must not block shutdown.
 #[tokio::test]
 async fn an_unread_access_log_does_not_block_shutdown() {
-    let folder = tempfile::tempdir().unwrap();
-    let pipe = folder.path().join("log");
+    let directory = tempfile::tempdir().unwrap();
+    let pipe = directory.path().join("log");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let unread = OpenOptions::new().read(true).write(true).open(&pipe).unwrap();
     let (mut gateway, _simulator) =
@@ -129,7 +129,7 @@ async fn starting_on_an_address_in_use_reports_the_address() {
 #[tokio::test]
 async fn a_node_waiting_to_join_can_be_stopped() {
     let data = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let [founded, empty] = data.each_ref().map(|folder| folder.path().to_str().unwrap());
+    let [founded, empty] = data.each_ref().map(|directory| directory.path().to_str().unwrap());
     let variables = [("TOLLGATE_DATA", founded)];
     drop(Gateway::with(Settings { variables: &variables, ..Settings::default() }).await);
     let token = format!("{founded}/join-token");

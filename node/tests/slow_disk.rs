@@ -86,7 +86,7 @@ async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
         Settings { manifest: &routes("other"), variables: &disks.variables(), ..Settings::default() };
     let gateway = Gateway::with(settings).await;
     disks.delay(&gateway, Duration::from_millis(1_500));
-    let next = gateway.folder.path().join("next.txt");
+    let next = gateway.directory.path().join("next.txt");
     let budget = "unit: requests, limit: 9, window: {lifetime: true}";
     std::fs::write(&next, routes(MODEL) + &resource("Budget", "new", budget)).unwrap();
     std::fs::rename(next, gateway.file()).unwrap();

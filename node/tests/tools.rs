@@ -341,8 +341,8 @@ done"#;
 
 #[tokio::test]
 async fn stdio_servers_are_started_and_restarted() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("mcp.json");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("mcp.json");
     let shell = json!({"command": "sh", "args": ["-c", PROGRAM], "env": {"WHO": "${NAME_OF_WHO}"}});
     std::fs::write(&file, json!({"mcpServers": {"My Shell": shell}}).to_string()).unwrap();
     let gateway = Gateway::with(Settings {

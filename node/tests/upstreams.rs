@@ -35,8 +35,8 @@ fn refers_to_backend(name: &str) -> String {
 async fn backends_are_reached_by_address_name_and_socket() {
     let simulator = Simulator::start(&[]).await;
     let port = simulator.port();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("socket");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("socket");
     let listener = UnixListener::bind(&path).unwrap();
     let behind = simulator.client.address;
     let relay = tokio::spawn(async move {

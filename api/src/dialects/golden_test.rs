@@ -85,11 +85,11 @@ fn a_responses_client_and_a_converse_upstream() {
 
 const CLAUDE_AT_BEDROCK: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
 
-fn run(folder: &str, client: &Codec, upstream: &Codec, model: &str) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(folder);
+fn run(directory: &str, client: &Codec, upstream: &Codec, model: &str) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(directory);
     let cases: Vec<PathBuf> =
-        std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), folder.display());
+        std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), directory.display());
     for case in cases {
         let echo = check_request(&case, client, upstream, model);
         if let Some(body) = read(&case.join("upstream_reply.json")) {

@@ -6,7 +6,7 @@
 //! client SSE  ◀─ EventEncoder ─── canonical::Event ◀─── EventDecoder ─── upstream SSE
 //! ```
 //!
-//! Each format has one folder, and there is no code per pair of formats, so a new format needs only one codec. This
+//! Each format has one directory, and there is no code per pair of formats, so a new format needs only one codec. This
 //! module does no I/O and reads no clock. Names and message orders that the upstream would reject are repaired before
 //! encoding, in `exchange/adapt.rs`.
 //!

@@ -47,9 +47,9 @@ fn prepared(target: &Value, body: &str) -> Result<UpstreamRequest, Untranslatabl
 
 #[test]
 fn translations_match_golden_files() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/embeddings");
-    let cases: Vec<_> = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), folder.display());
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/embeddings");
+    let cases: Vec<_> = std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), directory.display());
     for case in cases {
         let read = |name: &str| std::fs::read_to_string(case.join(name)).unwrap_or_default();
         let target: Value = serde_json::from_str(&read("target.json")).unwrap();

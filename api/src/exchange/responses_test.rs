@@ -29,15 +29,19 @@ fn output_is_independent_of_chunk_boundaries() {
         ("stop_length", "response.incomplete"),
         ("stream_error", "response.failed"),
     ];
-    for (folder, upstream) in upstreams {
+    for (directory, upstream) in upstreams {
         for (case, end) in cases {
-            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(folder).join(case);
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(directory).join(case);
             let stream = std::fs::read_to_string(path.join("upstream_stream.sse")).unwrap();
             let (out, stats, ended) = pass_at_every_split(|| from(upstream), &stream);
             let failed = end == "response.failed";
-            assert_eq!((ended, stats.complete, stats.failed), (Ok(()), !failed, failed), "{folder} {case}");
+            assert_eq!(
+                (ended, stats.complete, stats.failed),
+                (Ok(()), !failed, failed),
+                "{directory} {case}"
+            );
             let events = events(&[Bytes::from(out)]);
-            assert_eq!(events.last().unwrap().0, end, "{folder} {case}");
+            assert_eq!(events.last().unwrap().0, end, "{directory} {case}");
             for (number, (name, data)) in events.iter().enumerate() {
                 assert_eq!(
                     (&data["sequence_number"], &data["type"]),

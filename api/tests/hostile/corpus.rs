@@ -24,12 +24,12 @@ pub(crate) struct Corpus {
 impl Corpus {
     pub(crate) fn read() -> Self {
         let mut corpus = Self::default();
-        let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")];
+        let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")];
         let mut files = Vec::new();
-        while let Some(folder) = folders.pop() {
-            for entry in std::fs::read_dir(folder).unwrap() {
+        while let Some(directory) = directories.pop() {
+            for entry in std::fs::read_dir(directory).unwrap() {
                 let path = entry.unwrap().path();
-                if path.is_dir() { folders.push(path) } else { files.push(path) }
+                if path.is_dir() { directories.push(path) } else { files.push(path) }
             }
         }
         files.sort(); // So that a round is the same on every machine.

@@ -38,7 +38,7 @@ fn compiled(file: &str, text: &str) -> (String, String) {
     (snapshot.to_string(), lines.concat())
 }
 
-pub(super) fn folder(of: &str) -> PathBuf {
+pub(super) fn directory(of: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(of)
 }
 
@@ -58,7 +58,7 @@ fn check(path: &Path, got: &str) {
 #[test]
 fn every_case_matches_its_golden_files() {
     let mut cases: Vec<PathBuf> =
-        std::fs::read_dir(folder("testdata")).unwrap().map(|entry| entry.unwrap().path()).collect();
+        std::fs::read_dir(directory("testdata")).unwrap().map(|entry| entry.unwrap().path()).collect();
     cases.sort();
     assert!(cases.len() >= 12, "{} cases", cases.len());
     for case in cases {
@@ -80,7 +80,7 @@ fn the_examples_compile_without_problems() {
         "amazon.yaml",
         "federation.yaml",
     ] {
-        let text = read(&folder("../deploy/examples").join(name));
+        let text = read(&directory("../deploy/examples").join(name));
         let (snapshot, problems) = compiled(name, &text);
         assert_eq!(problems, "", "{name}");
         let has_credential =
@@ -91,7 +91,7 @@ fn the_examples_compile_without_problems() {
 
 #[test]
 fn truncated_input_compiles_deterministically_without_panics() {
-    let text = read(&folder("testdata/weights_and_priorities/in.yaml"));
+    let text = read(&directory("testdata/weights_and_priorities/in.yaml"));
     for end in (0..text.len()).step_by(7).filter(|end| text.is_char_boundary(*end)) {
         let cut = &text[..end];
         assert_eq!(compiled("in.yaml", cut), compiled("in.yaml", cut));

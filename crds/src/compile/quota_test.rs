@@ -7,12 +7,12 @@ use http::{HeaderMap, Method};
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::Timestamp;
 
-use super::tests::{folder, read, variables};
+use super::tests::{directory, read, variables};
 use super::*;
 use crate::snapshot::{BudgetRequest, KeyRejection};
 
 fn snapshot(case: &str) -> Snapshot {
-    let text = read(&folder("testdata").join(case).join("in.yaml"));
+    let text = read(&directory("testdata").join(case).join("in.yaml"));
     let (loaded, _) = crate::load::parse("in.yaml", &text, &variables);
     compile(&loaded).0
 }
@@ -109,7 +109,7 @@ metadata: {name: quotas}
 spec:
   from: [{group: aigateway.envoyproxy.io, kind: QuotaPolicy, namespace: ops}]
   to: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend}]";
-    let base = read(&folder("testdata").join("quota_policies/in.yaml")) + policy;
+    let base = read(&directory("testdata").join("quota_policies/in.yaml")) + policy;
     for (grant, is_enforced, problem) in [("", false, "ReferenceGrant"), (grant, true, "no fromMetadata")] {
         let (loaded, _) = crate::load::parse("in.yaml", &(base.clone() + grant), &variables);
         let (snapshot, problems) = compile(&loaded);
@@ -122,7 +122,7 @@ spec:
 #[test]
 fn every_budget_is_valid_and_has_a_unique_name() {
     let mut seen = 0;
-    for case in std::fs::read_dir(folder("testdata")).unwrap() {
+    for case in std::fs::read_dir(directory("testdata")).unwrap() {
         let snapshot = snapshot(case.unwrap().file_name().to_str().unwrap());
         let mut names = BTreeSet::new();
         for compiled in snapshot.quota.budgets.all() {

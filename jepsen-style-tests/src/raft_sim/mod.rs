@@ -6,7 +6,7 @@
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
 //!  editors ──┼─ client ─▶ node ───┤
 //!  operator ─┘            ▲       └─ Raft ─▶ log store ─▶ writer ─▶ MemoryDisk     a crash loses unsynced data
-//!                         │            └───▶ observer ─▶ state machine ─▶ snapshots ─▶ MemoryFolder
+//!                         │            └───▶ observer ─▶ state machine ─▶ snapshots ─▶ MemoryDirectory
 //!               nemesis: crashes, partitions, leader transfers, disk loss
 //! ```
 //!
@@ -17,9 +17,9 @@
 mod archiver;
 pub mod campaign;
 mod client;
+mod directory;
 pub mod distance;
 mod editor;
-mod folder;
 mod ground_truth;
 mod health;
 mod machine;

@@ -12,7 +12,7 @@ use tollgate_cluster::raft::replica::Replica;
 use tollgate_cluster::snapshots::SnapshotStore;
 use tollgate_ratelimit::time::Timestamp;
 
-use super::folder::MemoryFolder;
+use super::directory::MemoryDirectory;
 use super::ground_truth::GroundTruth;
 use super::observer::Observer;
 use super::runtime::{SimInstant, SimRuntime};
@@ -64,7 +64,7 @@ pub(super) struct NetworkState {
 #[derive(Default)]
 pub(super) struct Machine {
     pub(super) log: MemoryDisk,
-    pub(super) snapshots: MemoryFolder,
+    pub(super) snapshots: MemoryDirectory,
     /// Identifies the current run. Every start and every crash increments it.
     pub(super) run: u64,
     /// The running node, or `None` while the machine is down or starting.

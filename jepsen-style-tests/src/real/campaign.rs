@@ -83,12 +83,12 @@ async fn start(mut options: Options) -> Result<u8, String> {
 
 /// Runs one seed in its own directory. If it passes, only the report and the console output are kept.
 async fn run(options: &Options, seed: u64, available: &[FaultKind], out: &Path) -> Option<i32> {
-    let folder = out.join(format!("seed-{seed}"));
+    let directory = out.join(format!("seed-{seed}"));
     let output_path = out.join(format!("seed-{seed}.txt"));
     let args = options.to_args(&options.plan(seed, available));
     let log = File::create(&output_path).ok()?;
     let mut command = Command::new(std::env::current_exe().ok()?);
-    command.args(args).arg("--out").arg(&folder).stdin(Stdio::null());
+    command.args(args).arg("--out").arg(&directory).stdin(Stdio::null());
     let mut child = command.stdout(log.try_clone().ok()?).stderr(log).spawn().ok()?;
     // If this future is dropped, the child gets SIGTERM and cleans up.
     let _guard = TerminateOnDrop(child.id()?);
@@ -104,7 +104,7 @@ async fn run(options: &Options, seed: u64, available: &[FaultKind], out: &Path) 
         }
     );
     if code == Some(0) {
-        keep_only_report(&folder);
+        keep_only_report(&directory);
     }
     code
 }
@@ -117,9 +117,9 @@ impl Drop for TerminateOnDrop {
     }
 }
 
-fn keep_only_report(folder: &Path) {
+fn keep_only_report(directory: &Path) {
     let others = |entry: &PathBuf| entry.file_name().is_none_or(|name| name != "report.html");
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in entries.filter(others) {
         let _best_effort = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     }

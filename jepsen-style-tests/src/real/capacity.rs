@@ -50,12 +50,12 @@ pub(super) async fn main(args: &[String]) -> Result<u8, String> {
         faketime: None,
         slow_disks: None,
         planted: None,
-        folder: machine::output_dir(None, &pid)?,
+        directory: machine::output_dir(None, &pid)?,
     };
     let outcome = run(&scenario, &testbed).await?;
     let share = Some(outcome.share(0)).filter(|_| scenario.teams[0].weight > 1);
     println!("{}", table::row((&args[1], &name), share.is_none().then_some(&outcome), share));
-    println!("logs in {}", testbed.folder.display());
+    println!("logs in {}", testbed.directory.display());
     Ok(0)
 }
 

@@ -31,10 +31,10 @@ impl Disk {
     pub(super) fn create(mount_point: &Path) -> Result<Self, String> {
         let disk =
             Self { backing_dir: mount_point.with_extension("disk"), mount_point: mount_point.to_owned() };
-        let folder =
+        let directory =
             |path: &Path| fs::create_dir_all(path).map_err(|error| format!("{}: {error}", path.display()));
-        folder(&disk.backing_dir)?;
-        folder(&disk.mount_point)?;
+        directory(&disk.backing_dir)?;
+        directory(&disk.mount_point)?;
         run("mount", &["-t", "tmpfs", "-o", TMPFS_OPTIONS, "tmpfs", &text(&disk.backing_dir)])?;
         let image = disk.image();
         let created = File::create(&image).and_then(|file| file.set_len(SIZE));

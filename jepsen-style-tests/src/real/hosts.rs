@@ -49,7 +49,7 @@ pub(super) struct Testbed {
     /// The name of the planted fault to enable.
     pub(super) planted: Option<String>,
     /// The run's directory.
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
 }
 
 /// The binary that a node runs.
@@ -135,7 +135,7 @@ impl Testbed {
     }
 
     fn start(&self, host: Host, name: &str, binary: &Path, args: &[&str]) -> Result<Child, String> {
-        let path = self.folder.join(format!("{name}.log"));
+        let path = self.directory.join(format!("{name}.log"));
         let log = File::options().create(true).append(true).open(&path);
         let log = log.map_err(|error| format!("{}: {error}", path.display()))?;
         let errors = log.try_clone().map_err(|error| format!("{}: {error}", path.display()))?;
@@ -147,9 +147,9 @@ impl Testbed {
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).env("NO_COLOR", "1");
         let mut preloaded = Vec::new();
         if let (Host::Node(_), Some(disks)) = (host, &self.slow_disks) {
-            let [(_, library), (name, folder)] = disks.variables();
+            let [(_, library), (name, directory)] = disks.variables();
             preloaded.push(library.to_owned());
-            command.env(name, folder);
+            command.env(name, directory);
         }
         if let (Host::Node(index), Some(library)) = (host, &self.faketime) {
             preloaded.push(library.display().to_string());
@@ -171,7 +171,7 @@ impl Testbed {
     }
 
     fn clock_file(&self, index: usize) -> PathBuf {
-        self.folder.join(format!("node-{index}.clock"))
+        self.directory.join(format!("node-{index}.clock"))
     }
 
     /// The index of the leader with the highest reported term, or 0 if no node reports a leader.
@@ -208,7 +208,7 @@ impl Testbed {
 
     /// The directory at which a node's disk is mounted if disk faults are enabled.
     pub(super) fn disk(&self, index: usize) -> PathBuf {
-        self.folder.join(format!("node-{index}"))
+        self.directory.join(format!("node-{index}"))
     }
 
     /// A node's data directory.
@@ -218,12 +218,12 @@ impl Testbed {
 
     /// The path of the join token, which exists once the cluster is bootstrapped.
     pub(super) fn join_token_file(&self) -> PathBuf {
-        self.folder.join("join-token")
+        self.directory.join("join-token")
     }
 
     /// Writes a file to the run's directory.
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), String> {
-        let path = self.folder.join(name);
+        let path = self.directory.join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))
     }
 }

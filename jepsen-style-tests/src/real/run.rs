@@ -205,7 +205,7 @@ fn find_secrets(testbed: &Testbed) -> Result<Vec<String>, String> {
     let mut found = Vec::new();
     for index in 0..testbed.nodes {
         let name = format!("node-{index}.log");
-        let log = File::open(testbed.folder.join(&name)).map_err(|error| format!("{name}: {error}"))?;
+        let log = File::open(testbed.directory.join(&name)).map_err(|error| format!("{name}: {error}"))?;
         for (number, line) in (1..).zip(BufReader::new(log).lines()) {
             let line = line.map_err(|error| format!("{name}: {error}"))?;
             if secrets.iter().any(|secret| line.contains(secret)) {

@@ -54,7 +54,7 @@ pub(super) async fn run_on_new_hosts(nodes: usize, args: Vec<OsString>) -> Resul
 }
 
 pub(super) async fn run_inner(options: &Options, pid: &str) -> Result<u8, String> {
-    let (Some(binary), Some(folder)) = (options.binary.clone(), options.out.clone()) else {
+    let (Some(binary), Some(directory)) = (options.binary.clone(), options.out.clone()) else {
         return Err(format!("{OUTER_PID_VAR} is for internal use; unset it"));
     };
     let plan = options.plan(options.seeds.0, &KINDS.map(|(_, kind)| kind));
@@ -69,12 +69,12 @@ pub(super) async fn run_inner(options: &Options, pid: &str) -> Result<u8, String
         faketime: machine::find_faketime().filter(|_| shifts_clocks),
         slow_disks: plan.kinds.contains(&FaultKind::Slow).then(|| Arc::new(SlowDisks::build())),
         planted: options.planted.clone(),
-        folder,
+        directory,
     };
     let build = if cfg!(debug_assertions) { "" } else { "--release " };
     let command_line =
         format!("cargo run {build}-p tollgate-jepsen --bin real -- {}", options.to_args(&plan).join(" "));
-    println!("{command_line}\nlogs in {}", testbed.folder.display());
+    println!("{command_line}\nlogs in {}", testbed.directory.display());
     let history = run::run(&testbed, &plan).await?;
     let json = serde_json::to_string(&history).map_err(|error| error.to_string())?;
     testbed.write("history.json", &json)?;
@@ -88,6 +88,6 @@ pub(super) async fn run_inner(options: &Options, pid: &str) -> Result<u8, String
             println!("         {violation}");
         }
     }
-    println!("{}", testbed.folder.join("report.html").display());
+    println!("{}", testbed.directory.join("report.html").display());
     Ok(u8::from(verdicts.iter().any(|(_, violations)| !violations.is_empty())))
 }

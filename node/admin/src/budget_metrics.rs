@@ -61,8 +61,10 @@ pub(crate) fn render(
     let setup = &archiver.setup;
     let (rows, waiting) =
         cluster.with_state(|state| (state.quota().rows().count(), state.history().warnings.pending.len()));
-    let missing =
-        archive.volumes.iter().filter(|volume| !setup.is_lazy && setup.folder.find(volume.digest).is_none());
+    let missing = archive
+        .volumes
+        .iter()
+        .filter(|volume| !setup.is_lazy && setup.directory.find(volume.digest).is_none());
     let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
     for (metric, count) in [
         (WARNINGS_WAITING, waiting),
@@ -77,7 +79,7 @@ pub(crate) fn render(
         (REQUESTS_DROPPED, requests.dropped()),
         (CONTENT_DROPPED, content.dropped()),
         (INCIDENTS_DROPPED, incidents.dropped()),
-        (FILES_DAMAGED, setup.folder.damaged_count()),
+        (FILES_DAMAGED, setup.directory.damaged_count()),
     ] {
         recorder.describe_counter(name.into(), None, help.into());
         recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);

@@ -52,8 +52,8 @@ pub(super) fn describe(history: &History) -> Json<VolumeList> {
         until: format_hour(one.end_hour),
         rows: one.rows,
         bytes: one.bytes,
-        here: history.archiver.setup.folder.volume(one.digest).exists(),
-        damaged: history.archiver.setup.folder.is_damaged(one.digest),
+        here: history.archiver.setup.directory.volume(one.digest).exists(),
+        damaged: history.archiver.setup.directory.is_damaged(one.digest),
     });
     Json(VolumeList {
         format,

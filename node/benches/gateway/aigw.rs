@@ -24,7 +24,7 @@ pub(crate) fn packages() -> Result<PathBuf, String> {
 
 /// Writes the configuration and returns the command that runs the gateway at the port of `address`.
 pub(crate) fn command(packages: &Path, address: SocketAddr, launcher: &Launcher) -> Result<Command, String> {
-    let home = launcher.folder.join(format!("aigw-{}", address.port()));
+    let home = launcher.directory.join(format!("aigw-{}", address.port()));
     let file = home.join("aigw.yaml");
     let envoy = home.join("envoy-versions").join(ENVOY_VERSION);
     let own = RESOURCES

@@ -20,7 +20,7 @@ pub(crate) fn binary() -> Result<PathBuf, String> {
 
 /// Writes the configuration and returns the command that runs Envoy at `address`.
 pub(crate) fn command(binary: &Path, address: SocketAddr, launcher: &Launcher) -> Result<Command, String> {
-    let file = launcher.folder.join("envoy.yaml");
+    let file = launcher.directory.join("envoy.yaml");
     std::fs::write(&file, configuration(address, launcher.upstream))
         .map_err(|error| format!("{}: {error}", file.display()))?;
     let mut command = Command::new(binary);

@@ -31,7 +31,7 @@ pub(crate) fn command(
     launcher: &Launcher,
     resources: &str,
 ) -> Result<Command, String> {
-    let manifests = launcher.folder.join("manifests");
+    let manifests = launcher.directory.join("manifests");
     let file = manifests.join("bench.yaml");
     std::fs::create_dir_all(&manifests)
         .and_then(|()| std::fs::write(&file, manifest(launcher.upstream) + resources))
@@ -39,15 +39,15 @@ pub(crate) fn command(
     let mut command = Command::new(binary);
     command.arg("run").arg("-f").arg(&manifests);
     command.args(["--listen", &address.to_string(), "--admin", &free_address()?.to_string()]);
-    command.arg("--access-log").arg(launcher.folder.join(ACCESS_LOG));
+    command.arg("--access-log").arg(launcher.directory.join(ACCESS_LOG));
     command.args(["--cluster", &free_address()?.to_string()]);
-    command.env("TOLLGATE_DATA", launcher.folder.join(format!("data-{}", address.port())));
+    command.env("TOLLGATE_DATA", launcher.directory.join(format!("data-{}", address.port())));
     Ok(command)
 }
 
 /// Truncates the access log, which would fill the disk in a long run. Returns its previous size in bytes.
 pub(crate) fn truncate_access_log(launcher: &Launcher) -> usize {
-    let path = launcher.folder.join(ACCESS_LOG);
+    let path = launcher.directory.join(ACCESS_LOG);
     let Ok(file) = std::fs::OpenOptions::new().write(true).open(path) else {
         return 0;
     };

@@ -51,7 +51,7 @@ fn configure(
             json!({"model": format!("{provider}/{model}"), "api_base": api_base, "api_key": "bench"});
         json!({"model_name": model, "litellm_params": params})
     });
-    let file = launcher.folder.join("litellm.yaml");
+    let file = launcher.directory.join("litellm.yaml");
     std::fs::write(&file, json!({"model_list": models, "general_settings": settings}).to_string())
         .map_err(|error| format!("{}: {error}", file.display()))?;
     let mut command = Command::new(binary);

@@ -128,10 +128,10 @@ fn run(options: Option<Options>) -> Result<(), String> {
 }
 
 async fn measure(options: &Options) -> Result<(), String> {
-    let folder =
+    let directory =
         tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     print_conditions(options);
-    let launcher = Launcher::new(options, folder.path()).await?;
+    let launcher = Launcher::new(options, directory.path()).await?;
     let mut targets = Vec::new();
     let shares_targets = options.parts.iter().any(|part| matches!(part, Part::Plain | Part::Stream));
     for kind in launcher.kinds().into_iter().filter(|_| shares_targets) {

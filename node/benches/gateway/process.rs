@@ -26,8 +26,8 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts the command, with its output redirected to `<folder>/<name>.log`.
-    pub(crate) fn start(name: &str, command: &mut Command, folder: &Path) -> Result<Self, String> {
-        let log = folder.join(format!("{name}.log"));
+    pub(crate) fn start(name: &str, command: &mut Command, directory: &Path) -> Result<Self, String> {
+        let log = directory.join(format!("{name}.log"));
         let file = |error: std::io::Error| format!("{}: {error}", log.display());
         let out = File::create(&log).map_err(file)?;
         let errors = out.try_clone().map_err(file)?;

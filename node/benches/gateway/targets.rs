@@ -110,7 +110,7 @@ impl Target {
 /// Starts targets, which all use the same upstream.
 pub(crate) struct Launcher {
     pub(crate) upstream: SocketAddr,
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     pub(crate) workers: usize,
     pub(crate) gateway: Option<PathBuf>,
     envoy: Option<PathBuf>,
@@ -121,7 +121,7 @@ pub(crate) struct Launcher {
 
 impl Launcher {
     /// Starts the upstream, and prints a warning for each target that is unavailable.
-    pub(crate) async fn new(options: &Options, folder: &Path) -> Result<Self, String> {
+    pub(crate) async fn new(options: &Options, directory: &Path) -> Result<Self, String> {
         let find = |kind: TargetKind, binary: fn() -> Result<PathBuf, String>| {
             let found = (!options.skipped.contains(&kind)).then(binary)?;
             found.map_err(|reason| warn_skipped(kind.name(), &reason)).ok()
@@ -133,11 +133,11 @@ impl Launcher {
         let upstream = free_address()?;
         let mut command = role_command("upstream", upstream)?;
         let mut process =
-            Process::start("upstream", with_worker_threads(&mut command, options.workers), folder)?;
+            Process::start("upstream", with_worker_threads(&mut command, options.workers), directory)?;
         process.wait_until_listening(upstream).await?;
         Ok(Self {
             upstream,
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             workers: options.workers,
             gateway,
             envoy,
@@ -198,7 +198,7 @@ impl Launcher {
         };
         let name = kind.name().replace(' ', "-");
         let mut process =
-            Process::start(&name, with_worker_threads(&mut command, self.workers), &self.folder)?;
+            Process::start(&name, with_worker_threads(&mut command, self.workers), &self.directory)?;
         process.wait_until_listening(address).await?;
         wait_until_serving(address)
             .await

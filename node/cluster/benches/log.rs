@@ -33,14 +33,14 @@ struct Measurement {
 }
 
 fn main() -> io::Result<()> {
-    let folder = tempfile::tempdir()?;
-    println!("{ENTRY_BYTES}-byte entries, synced after each batch, in {}\n", folder.path().display());
+    let directory = tempfile::tempdir()?;
+    println!("{ENTRY_BYTES}-byte entries, synced after each batch, in {}\n", directory.path().display());
     println!(
         "{:<34} {:>6} {:>11} {:>6} {:>9} {:>13}",
         "", "batch", "entries/s", "ratio", "p50 ms", "CPU us/entry"
     );
     for batch in BATCHES {
-        let path_for = |name: &str| folder.path().join(format!("{name}-{batch}"));
+        let path_for = |name: &str| directory.path().join(format!("{name}-{batch}"));
         let (log, thread) = writer::start(new_engine(&path_for("log"))?)?;
         let variants = [
             plain_file(&path_for("plain"))?,
@@ -88,8 +88,8 @@ fn through_writer(log: Log) -> io::Result<Append> {
     }))
 }
 
-fn new_engine(folder: &std::path::Path) -> io::Result<SledEngine> {
-    SledEngine::create(folder, Owner { cluster: 1, node: 1 }).map_err(io::Error::other)
+fn new_engine(directory: &std::path::Path) -> io::Result<SledEngine> {
+    SledEngine::create(directory, Owner { cluster: 1, node: 1 }).map_err(io::Error::other)
 }
 
 fn entries(first: u64, batch: u64) -> Vec<Record> {

@@ -1,4 +1,4 @@
-//! This crate's integration tests, as one binary. Each file or folder next to this one is a module of it.
+//! This crate's integration tests, as one binary. Each file or directory next to this one is a module of it.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 

@@ -24,7 +24,7 @@ use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::membership::{ChangeError, apply_change, leader_status};
 use tollgate_cluster::raft::state_machine::{Offload, Setup, StateMachine};
 use tollgate_cluster::raft::types::{Member, Types};
-use tollgate_cluster::snapshots::folder::Disk;
+use tollgate_cluster::snapshots::directory::Disk;
 use tollgate_cluster::snapshots::{SnapshotFile, SnapshotStore};
 
 type Node = Raft<Types, StateMachine>;
@@ -130,13 +130,13 @@ impl RaftNetworkV2<Types> for LocalClient {
 /// Resources that must live as long as a node's Raft instance.
 struct NodeResources {
     _writer: WriterThread,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 async fn start(id: NodeId, nodes: &Nodes) -> io::Result<NodeResources> {
     let (log, writer) = writer::start(MemoryDisk::default().open())?;
-    let folder = tempfile::tempdir()?;
-    let snapshots = SnapshotStore::open(Arc::new(Disk::open(folder.path().to_owned())?))?;
+    let directory = tempfile::tempdir()?;
+    let snapshots = SnapshotStore::open(Arc::new(Disk::open(directory.path().to_owned())?))?;
     let setup = Setup { seed: id, listener: Arc::new(|_event| {}), offload: Offload::Threads };
     let (machine, _damaged) = StateMachine::open(snapshots, setup)?;
     let config = Config {
@@ -149,7 +149,7 @@ async fn start(id: NodeId, nodes: &Nodes) -> io::Result<NodeResources> {
     let config = Arc::new(config.validate().expect("a valid configuration"));
     let raft = Raft::new(id, config, nodes.clone(), LogStore::open(log).await?, machine).await;
     nodes.put(id, raft.expect("it starts"));
-    Ok(NodeResources { _writer: writer, _folder: folder })
+    Ok(NodeResources { _writer: writer, _directory: directory })
 }
 
 fn member(region: &str) -> Member {

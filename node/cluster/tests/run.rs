@@ -46,9 +46,9 @@ fn voters(node: &Node) -> Vec<u64> {
     node.metrics().membership_config.membership().voter_ids().collect()
 }
 
-async fn joined(folder: &Path, name: &str, seed: &Node) -> Node {
+async fn joined(directory: &Path, name: &str, seed: &Node) -> Node {
     let token: JoinToken = seed.identity().token().unwrap().unwrap();
-    let mut settings = settings(folder, name, Some(seed));
+    let mut settings = settings(directory, name, Some(seed));
     settings.token = Some(token);
     Node::start(settings).await.unwrap()
 }
@@ -59,19 +59,19 @@ async fn write(node: &Node) {
     assert!(matches!(written.applied, Applied::Quota(_)), "{written:?}");
 }
 
-/// Stops the node and releases its data folder.
+/// Stops the node and releases its data directory.
 async fn stop(node: Node) {
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_survives_restarts_and_address_changes() {
-    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let first = Node::start(settings(directories[0].path(), "first", None)).await.unwrap();
     assert_eq!((first.id(), voters(&first)), (1, vec![1]));
-    let second = joined(folders[1].path(), "second", &first).await;
+    let second = joined(directories[1].path(), "second", &first).await;
     // Join through the second node, which must first catch up with the cluster.
-    let third = joined(folders[2].path(), "third", second_with_token(&second, &first)).await;
+    let third = joined(directories[2].path(), "third", second_with_token(&second, &first)).await;
     let ids = [second.id(), third.id()];
     until("three voters", || (voters(&first).len() == 3).then_some(())).await;
     until("the third node to know both new voters", || {
@@ -92,12 +92,12 @@ async fn cluster_survives_restarts_and_address_changes() {
     let seed = second.member().address.clone();
     stop(second).await;
     stop(third).await;
-    let mut moved = settings(folders[1].path(), "second", None);
+    let mut moved = settings(directories[1].path(), "second", None);
     moved.join = vec![seed.clone()];
     let second = Node::start(moved).await.unwrap();
     assert_ne!(second.member().address, seed);
-    let third = Node::start(settings(folders[2].path(), "third", Some(&second))).await.unwrap();
-    let first = Node::start(settings(folders[0].path(), "first", Some(&second))).await.unwrap();
+    let third = Node::start(settings(directories[2].path(), "third", Some(&second))).await.unwrap();
+    let first = Node::start(settings(directories[0].path(), "first", Some(&second))).await.unwrap();
     write(&first).await;
     let known = |node: &Node, id: u64| {
         node.replica().with_state(|state| state.nodes().node(id).map(|node| node.member.address.clone()))
@@ -121,13 +121,13 @@ fn second_with_token<'n>(second: &'n Node, first: &Node) -> &'n Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn join_without_a_valid_token_fails() {
-    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
-    let error = Node::start(settings(folders[1].path(), "second", Some(&first))).await.err().unwrap();
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = Node::start(settings(directories[0].path(), "first", None)).await.unwrap();
+    let error = Node::start(settings(directories[1].path(), "second", Some(&first))).await.err().unwrap();
     assert!(matches!(error, StartError::NoToken), "{error}");
     let other = tempfile::tempdir().unwrap();
     let stranger = Node::start(settings(other.path(), "stranger", None)).await.unwrap();
-    let mut wrong = settings(folders[1].path(), "second", Some(&first));
+    let mut wrong = settings(directories[1].path(), "second", Some(&first));
     wrong.token = Some(stranger.identity().token().unwrap().unwrap());
     let error = Node::start(wrong).await.err().unwrap();
     assert!(matches!(error, StartError::Join(_)), "{error}");
@@ -137,10 +137,10 @@ async fn join_without_a_valid_token_fails() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_writes_apply_only_in_their_term() {
-    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
-    let second = joined(folders[1].path(), "second", &first).await;
-    let third = joined(folders[2].path(), "third", &first).await;
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let first = Node::start(settings(directories[0].path(), "first", None)).await.unwrap();
+    let second = joined(directories[1].path(), "second", &first).await;
+    let third = joined(directories[2].path(), "third", &first).await;
     let nodes = [&first, &second, &third];
     until("three voters", || (voters(&first).len() == 3).then_some(())).await;
     let old = until("the first one leads", || first.leader_term()).await;
@@ -173,11 +173,11 @@ async fn leader_writes_apply_only_in_their_term() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_reports_its_data_format_once_it_is_ready() {
-    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = Node::start(settings(directories[0].path(), "first", None)).await.unwrap();
     let token = first.identity().token().unwrap();
     let keeping =
-        Settings { token, keep_format: true, ..settings(folders[1].path(), "second", Some(&first)) };
+        Settings { token, keep_format: true, ..settings(directories[1].path(), "second", Some(&first)) };
     let second = Node::start(keeping).await.unwrap();
     until("the second node knows the first", || {
         second.replica().with_state(|state| state.nodes().node(first.id()).map(drop))

@@ -163,8 +163,8 @@ async fn usage_before_a_crash_is_reported_after_restart() {
         let open = member.wallet.reserve(request, &intent("open"), MAX_WAIT).await.unwrap();
         std::mem::forget(open); // As if the process had died.
     }
-    let folder = member.crash().await;
-    let member = Member::start(folder, None).await;
+    let directory = member.crash().await;
+    let member = Member::start(directory, None).await;
     member.caught_up().await;
     let reported_for = |consumer: &str| {
         member.node.replica().with_state(|state| {

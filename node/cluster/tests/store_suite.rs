@@ -13,7 +13,7 @@ use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::state_machine::{Offload, Setup, StateMachine};
 use tollgate_cluster::raft::types::Types;
 use tollgate_cluster::snapshots::SnapshotStore;
-use tollgate_cluster::snapshots::folder::Disk;
+use tollgate_cluster::snapshots::directory::Disk;
 
 struct OnDisk;
 
@@ -21,17 +21,17 @@ impl StoreBuilder<Types, LogStore<Types>, StateMachine, (WriterThread, TempDir)>
     async fn build(
         &self,
     ) -> Result<((WriterThread, TempDir), LogStore<Types>, StateMachine), StorageError<Types>> {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let (log, thread) = writer::start(MemoryDisk::default().open()).expect("a thread");
         let log = LogStore::open(log).await.expect("an empty log");
-        let machine = machine(folder.path());
-        Ok(((thread, folder), log, machine))
+        let machine = machine(directory.path());
+        Ok(((thread, directory), log, machine))
     }
 }
 
-fn machine(folder: &Path) -> StateMachine {
-    let store =
-        SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a store");
+fn machine(directory: &Path) -> StateMachine {
+    let store = SnapshotStore::open(Arc::new(Disk::open(directory.to_owned()).expect("a directory")))
+        .expect("a store");
     let setup = Setup { seed: 1, listener: Arc::new(|_| {}), offload: Offload::Threads };
     StateMachine::open(store, setup).expect("an empty store").0
 }

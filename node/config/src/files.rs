@@ -226,13 +226,13 @@ mod tests {
 
     #[test]
     fn a_directory_expands_to_its_manifests_in_order() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for name in ["b.yaml", "a.yml", "c.json", "notes.txt", ".hidden.swp"] {
-            fs::write(folder.path().join(name), name).unwrap();
+            fs::write(directory.path().join(name), name).unwrap();
         }
-        fs::create_dir(folder.path().join("d.yaml")).unwrap();
-        let missing = folder.path().join("missing.yaml");
-        let files = read(&[folder.path().to_owned(), missing.clone()]);
+        fs::create_dir(directory.path().join("d.yaml")).unwrap();
+        let missing = directory.path().join("missing.yaml");
+        let files = read(&[directory.path().to_owned(), missing.clone()]);
         let texts: Vec<_> = files.iter().filter_map(|file| file.text.as_deref().ok()).collect();
         assert_eq!(texts, ["a.yml", "b.yaml", "c.json"]);
         let wrong: Vec<_> = files.iter().filter(|file| file.text.is_err()).map(|file| &file.path).collect();

@@ -110,7 +110,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Creates an empty configuration, with the revocations in the data folder.
+    /// Creates an empty configuration, with the revocations in the data directory.
     pub fn open(data: &Path) -> Result<Self, RevocationError> {
         Ok(Self {
             active: Arc::default(),

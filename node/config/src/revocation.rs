@@ -67,7 +67,7 @@ pub enum RevocationError {
 }
 
 impl RevocationList {
-    /// Reads the list from the data folder. An unreadable file is an error, because ignoring it would enable keys.
+    /// Reads the list from the data directory. An unreadable file is an error, because ignoring it would enable keys.
     pub(crate) fn open(data: &Path) -> Result<Self, RevocationError> {
         let path = data.join(FILE);
         let entries: io::Result<Vec<Revocation>> = match fs::read(&path) {

@@ -100,13 +100,13 @@ impl DirectoryWatcher {
     /// Watches the directories that are currently at these paths. Repeated calls are harmless.
     fn watch(&mut self, paths: &[PathBuf]) {
         let Some(notify) = &mut self.notify else { return };
-        let folders: BTreeSet<&Path> = paths.iter().map(|path| directory_of(path)).collect();
-        for folder in folders {
-            match notify.watch(folder, RecursiveMode::NonRecursive) {
-                Ok(()) => _ = self.failed.remove(folder),
+        let directories: BTreeSet<&Path> = paths.iter().map(|path| directory_of(path)).collect();
+        for directory in directories {
+            match notify.watch(directory, RecursiveMode::NonRecursive) {
+                Ok(()) => _ = self.failed.remove(directory),
                 Err(error) => {
-                    if self.failed.insert(folder.to_owned()) {
-                        tracing::error!(folder = %folder.display(), %error, "cannot watch directory");
+                    if self.failed.insert(directory.to_owned()) {
+                        tracing::error!(folder = %directory.display(), %error, "cannot watch directory");
                     }
                 }
             }

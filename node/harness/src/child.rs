@@ -26,7 +26,7 @@ pub struct Server {
 impl Server {
     /// Starts `command`, and waits until it has printed each of `announcements` followed by a URL.
     pub fn start(command: &mut Command, announcements: &[&str]) -> Self {
-        let data = tempfile::tempdir().expect("a temporary folder");
+        let data = tempfile::tempdir().expect("a temporary directory");
         let mut child = command
             .env("TOLLGATE_DATA", data.path())
             .env_remove("KUBERNETES_SERVICE_HOST") // These tests may run in a pod.

@@ -127,12 +127,12 @@ impl Cluster {
     /// Starts the node at `index` with its data directory, which may be new or hold earlier state.
     async fn start_node(&mut self, index: usize) -> Gateway {
         let first = self.join_address.is_empty();
-        let folder = self.data[index].path().to_str().unwrap().to_owned();
+        let directory = self.data[index].path().to_str().unwrap().to_owned();
         let name = format!("node-{index}");
         let token = self.data[0].path().join("join-token").to_str().unwrap().to_owned();
         let voters = self.target_voters.to_string();
         let mut arguments =
-            vec!["--cluster", "127.0.0.1:0", "--data", &folder, "--node", &name, "--voters", &voters];
+            vec!["--cluster", "127.0.0.1:0", "--data", &directory, "--node", &name, "--voters", &voters];
         let join_address = self.join_address.clone();
         if !first {
             arguments.extend(["--join", &join_address, "--join-token-file", &token]);

@@ -66,7 +66,7 @@ impl Suite {
 
     /// Runs the suite, and returns its results and output. A variable without a value is removed.
     fn run(&self, arguments: &[&str], variables: &[(&OsStr, Option<&OsStr>)]) -> (Report, String) {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut command = self.0.command("conformance");
         // Put the suite's own Node.js first on `PATH`.
         let programs = Path::new(command.get_program()).parent().unwrap().to_owned();
@@ -79,20 +79,21 @@ impl Suite {
             };
         }
         command.env("PATH", path);
-        command.args(arguments).arg("--output-dir").arg(folder.path());
+        command.args(arguments).arg("--output-dir").arg(directory.path());
         let output = run_with_timeout(&mut command, TIMEOUT).unwrap();
         let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
         let prefix = if arguments[0] == "server" { "server-" } else { "" };
-        let report = fs::read_dir(folder.path()).unwrap().map(|entry| read(&entry.unwrap().path(), prefix));
+        let report =
+            fs::read_dir(directory.path()).unwrap().map(|entry| read(&entry.unwrap().path(), prefix));
         (report.collect(), text.concat())
     }
 }
 
 /// Reads a scenario's name and results from its directory.
-fn read(folder: &Path, prefix: &str) -> (String, Scenario) {
-    let name = folder.file_name().unwrap().to_str().unwrap();
+fn read(directory: &Path, prefix: &str) -> (String, Scenario) {
+    let name = directory.file_name().unwrap().to_str().unwrap();
     let scenario = name[..name.len() - TIME_LENGTH].strip_prefix(prefix).unwrap();
-    let checks = serde_json::from_slice(&fs::read(folder.join("checks.json")).unwrap()).unwrap();
+    let checks = serde_json::from_slice(&fs::read(directory.join("checks.json")).unwrap()).unwrap();
     (scenario.to_owned(), Scenario::from_checks(checks))
 }
 

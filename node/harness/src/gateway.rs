@@ -16,7 +16,7 @@ pub struct Gateway {
     /// A client for the admin API.
     pub admin: Client,
     /// Holds `manifest.yaml`, which is watched, and `access.log`.
-    pub folder: TempDir,
+    pub directory: TempDir,
 }
 
 /// Options for starting a gateway.
@@ -43,9 +43,9 @@ impl Gateway {
 
     /// Like `with`, using another `tollgate` binary.
     pub async fn with_binary(binary: &Path, settings: Settings<'_>) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("manifest.yaml");
-        let log = folder.path().join("access.log");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("manifest.yaml");
+        let log = directory.path().join("access.log");
         let mut arguments = vec!["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"];
         if !settings.arguments.contains(&"--access-log") {
             arguments.extend(["--access-log", log.to_str().unwrap()]);
@@ -59,12 +59,12 @@ impl Gateway {
         let mut process = Process::start_binary(binary, &arguments, settings.variables);
         let client = Client::new(&process.announced("clients on ").await);
         let admin = Client::new(&process.announced("admin on ").await);
-        Self { process, client, admin, folder }
+        Self { process, client, admin, directory }
     }
 
     /// The path of the manifest file.
     pub fn file(&self) -> PathBuf {
-        self.folder.path().join("manifest.yaml")
+        self.directory.path().join("manifest.yaml")
     }
 
     pub async fn send(&self, request: &TestRequest) -> super::TestResponse {
@@ -105,7 +105,7 @@ impl Gateway {
 
     /// All complete lines of the access log.
     pub fn log(&self) -> Vec<Value> {
-        let text = fs::read_to_string(self.folder.path().join("access.log")).unwrap();
+        let text = fs::read_to_string(self.directory.path().join("access.log")).unwrap();
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
         let lines = complete
             .lines()

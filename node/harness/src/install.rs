@@ -31,39 +31,39 @@ pub fn newest() -> Option<String> {
 pub fn cache_path(kind: &str, name: &str, requirements: &str) -> Result<PathBuf, String> {
     let mut hasher = DefaultHasher::new();
     requirements.hash(&mut hasher);
-    let folder = cache()?.join("tollgate").join(kind);
-    fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    Ok(folder.join(format!("{name}-{:016x}", hasher.finish())))
+    let directory = cache()?.join("tollgate").join(kind);
+    fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    Ok(directory.join(format!("{name}-{:016x}", hasher.finish())))
 }
 
 fn cache() -> Result<PathBuf, String> {
-    let folder = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    folder("TOLLGATE_TEST_CACHE")
-        .or_else(|| folder("XDG_CACHE_HOME"))
-        .or_else(|| Some(folder("HOME")?.join(".cache")))
+    let directory = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    directory("TOLLGATE_TEST_CACHE")
+        .or_else(|| directory("XDG_CACHE_HOME"))
+        .or_else(|| Some(directory("HOME")?.join(".cache")))
         .ok_or_else(|| "no cache folder: none of TOLLGATE_TEST_CACHE, XDG_CACHE_HOME, HOME is set".to_owned())
 }
 
-/// Runs `install` in `folder` unless it is already complete. A file lock serializes installers.
+/// Runs `install` in `directory` unless it is already complete. A file lock serializes installers.
 pub fn ensure_installed(
-    folder: &Path,
+    directory: &Path,
     install: impl Fn(&Path) -> Result<(), String>,
 ) -> Result<PathBuf, String> {
-    let failed = |error: io::Error| format!("{}: {error}", folder.display());
-    let lock = File::create(folder.with_extension("lock")).map_err(failed)?;
+    let failed = |error: io::Error| format!("{}: {error}", directory.display());
+    let lock = File::create(directory.with_extension("lock")).map_err(failed)?;
     lock.lock().map_err(failed)?; // Held until `lock` is dropped or the process exits.
-    let complete = folder.join("complete");
+    let complete = directory.join("complete");
     if !complete.exists() {
-        match fs::remove_dir_all(folder) {
+        match fs::remove_dir_all(directory) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed(error)),
         }
-        fs::create_dir_all(folder).map_err(failed)?;
-        install(folder)?;
+        fs::create_dir_all(directory).map_err(failed)?;
+        install(directory)?;
         File::create(&complete).map_err(failed)?;
     }
-    Ok(folder.to_owned())
+    Ok(directory.to_owned())
 }
 
 /// Runs an installation command. An error contains its output.

@@ -63,7 +63,7 @@ struct Programs {
 /// A running API server and etcd, which are killed when dropped.
 pub struct Kubernetes {
     programs: Programs,
-    folder: TempDir,
+    directory: TempDir,
     /// The etcd process.
     database: Child,
     etcd: Client,
@@ -76,12 +76,13 @@ impl Programs {
     /// Finds or installs the programs. An error names the missing one and is a reason to skip the test. Panics if a
     /// variable has a wrong path.
     fn find() -> Result<Self, String> {
-        let folder = std::env::var_os(ASSETS_VARIABLE).filter(|folder| !folder.is_empty()).map(PathBuf::from);
+        let directory =
+            std::env::var_os(ASSETS_VARIABLE).filter(|directory| !directory.is_empty()).map(PathBuf::from);
         let find = |(program, variable): (&str, &str)| {
             let named = std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
             let named = named.map(|path| (variable, path));
             if let Some((variable, path)) =
-                named.or_else(|| Some((ASSETS_VARIABLE, folder.as_ref()?.join(program))))
+                named.or_else(|| Some((ASSETS_VARIABLE, directory.as_ref()?.join(program))))
             {
                 let is_program =
                     path.is_file() && rustix::fs::access(&path, rustix::fs::Access::EXEC_OK).is_ok();
@@ -90,7 +91,9 @@ impl Programs {
             }
             on_path(program).or_else(|missing| {
                 let installed = from_conda_forge("kubernetes", &PACKAGES);
-                installed.map(|folder| folder.join(program)).map_err(|error| format!("{missing}; {error}"))
+                installed
+                    .map(|directory| directory.join(program))
+                    .map_err(|error| format!("{missing}; {error}"))
             })
         };
         let [server, etcd, kubectl] = PROGRAM_VARIABLES.map(find);
@@ -102,28 +105,28 @@ impl Kubernetes {
     /// Starts etcd and the API server, and installs the CRDs. An error is a reason to skip the test.
     pub async fn start() -> Result<Self, String> {
         let programs = Programs::find()?;
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let [clients, peers, port] = [(); 3].map(|()| ports::reserve());
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let clients = url(clients);
         let peers = url(peers);
-        let data = folder.path().join("etcd");
+        let data = directory.path().join("etcd");
         let etcd = Command::new(&programs.etcd)
             .args(["--data-dir".as_ref(), data.as_os_str()])
             .args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients])
             .args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers])
             .args(["--initial-cluster", &format!("default={peers}"), "--unsafe-no-fsync"])
             .args(["--log-level", "error"])
-            .stderr(log(folder.path(), "etcd.log"))
+            .stderr(log(directory.path(), "etcd.log"))
             .spawn()
             .unwrap();
         let tokens = format!("{TOKEN},admin,1,\"system:masters\"\n{RESTRICTED_TOKEN},little,2\n");
-        fs::write(folder.path().join("tokens"), tokens).unwrap();
+        fs::write(directory.path().join("tokens"), tokens).unwrap();
         let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        fs::write(folder.path().join("server.crt"), identity.cert.pem()).unwrap();
-        fs::write(folder.path().join("server.key"), identity.signing_key.serialize_pem()).unwrap();
+        fs::write(directory.path().join("server.crt"), identity.cert.pem()).unwrap();
+        fs::write(directory.path().join("server.key"), identity.signing_key.serialize_pem()).unwrap();
         let mut kubernetes =
-            Self { programs, folder, database: etcd, etcd: Client::new(&clients), port, server: None };
+            Self { programs, directory, database: etcd, etcd: Client::new(&clients), port, server: None };
         kubernetes.resume().await;
         kubernetes.install().await;
         Ok(kubernetes)
@@ -193,9 +196,9 @@ impl Kubernetes {
             // These settings greatly reduce the server's CPU use.
             .args(["--enable-priority-and-fairness=false", "--profiling=false"])
             .env("GOGC", "400")
-            .current_dir(self.folder.path())
+            .current_dir(self.directory.path())
             .stdout(Stdio::null())
-            .stderr(log(self.folder.path(), "server.log"))
+            .stderr(log(self.directory.path(), "server.log"))
             .spawn()
             .unwrap();
         self.server = Some(server);
@@ -324,7 +327,7 @@ impl Kubernetes {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 }
 
@@ -351,6 +354,6 @@ fn kill(child: &mut Child) {
     let _reaped = child.wait();
 }
 
-fn log(folder: &Path, name: &str) -> Stdio {
-    fs::File::options().create(true).append(true).open(folder.join(name)).unwrap().into()
+fn log(directory: &Path, name: &str) -> Stdio {
+    fs::File::options().create(true).append(true).open(directory.join(name)).unwrap().into()
 }

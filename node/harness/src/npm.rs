@@ -27,12 +27,12 @@ impl Packages {
     pub fn prepare(packages: &[&str]) -> Result<Self, String> {
         let mut key = packages.join(" ");
         key.extend(newest().filter(|_| key.contains("@latest")));
-        let folder = ensure_installed(&cache_path("test-packages", "npm", &key)?, |folder| {
+        let directory = ensure_installed(&cache_path("test-packages", "npm", &key)?, |directory| {
             let mut install = Command::new("npm");
-            install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(folder).args(packages);
+            install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(directory).args(packages);
             run(&mut install)
         })?;
-        Ok(Self(folder))
+        Ok(Self(directory))
     }
 
     /// Returns the command for a program from these packages.

@@ -41,10 +41,10 @@ impl Venv {
         if run(Command::new("python3.12").arg("--version")).is_ok() {
             return Self::prepare_with(name, Path::new("python3.12"));
         }
-        let prefix = ensure_installed(&cache_path(VENVS, "python", "3.12")?, |folder| {
+        let prefix = ensure_installed(&cache_path(VENVS, "python", "3.12")?, |directory| {
             run(Command::new("micromamba")
                 .args(["create", "-y", "-c", "conda-forge", "python=3.12", "-p"])
-                .arg(folder.join("env")))
+                .arg(directory.join("env")))
         })?;
         Self::prepare_with(name, &python(&prefix.join("env")))
     }
@@ -54,14 +54,14 @@ impl Venv {
         let mut requirements =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         requirements.extend(newest().filter(|_| !requirements.contains("==")));
-        let uv = ensure_installed(&cache_path(VENVS, "uv", UV)?, |folder| {
-            run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
-            run(Command::new(python(folder)).args(["-m", "pip", "install", UV]))
+        let uv = ensure_installed(&cache_path(VENVS, "uv", UV)?, |directory| {
+            run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
+            run(Command::new(python(directory)).args(["-m", "pip", "install", UV]))
         })?;
-        let venv = ensure_installed(&cache_path(VENVS, name, &requirements)?, |folder| {
-            run(Command::new(interpreter).args(["-m", "venv", "--without-pip"]).arg(folder))?;
+        let venv = ensure_installed(&cache_path(VENVS, name, &requirements)?, |directory| {
+            run(Command::new(interpreter).args(["-m", "venv", "--without-pip"]).arg(directory))?;
             let mut install = Command::new(uv.join("bin/uv"));
-            install.args(["pip", "install", "--python"]).arg(python(folder)).arg("-r").arg(&file);
+            install.args(["pip", "install", "--python"]).arg(python(directory)).arg("-r").arg(&file);
             run(&mut install)
         })?;
         Ok(Self { python: python(&venv), bytecode: venv.with_file_name("bytecode") })

@@ -11,24 +11,24 @@ use super::Gateway;
 /// The disks of the nodes that are started with [`SlowDisks::variables`].
 #[derive(Debug)]
 pub struct SlowDisks {
-    folder: TempDir,
+    directory: TempDir,
     library: String,
 }
 
 impl SlowDisks {
     /// Compiles the library.
     pub fn build() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let [source, library] = ["slow_disk.c", "slow_disk.so"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [source, library] = ["slow_disk.c", "slow_disk.so"].map(|name| directory.path().join(name));
         fs::write(&source, include_str!("slow_disk.c")).unwrap();
         let flags = ["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"];
         assert!(Command::new("cc").args(flags).args([&library, &source]).status().unwrap().success());
-        Self { library: library.to_str().unwrap().to_owned(), folder }
+        Self { library: library.to_str().unwrap().to_owned(), directory }
     }
 
     /// The environment of a node whose disk can be slowed.
     pub fn variables(&self) -> [(&str, &str); 2] {
-        [("LD_PRELOAD", &self.library), ("DELAY_FOLDER", self.folder.path().to_str().unwrap())]
+        [("LD_PRELOAD", &self.library), ("DELAY_FOLDER", self.directory.path().to_str().unwrap())]
     }
 
     /// Sets how much longer each flush of the node takes, including those that are running.
@@ -38,8 +38,8 @@ impl SlowDisks {
 
     /// Like [`SlowDisks::delay`], for a process ID.
     pub fn delay_process(&self, pid: u32, delay: Duration) {
-        let draft = self.folder.path().join("draft");
-        let path = self.folder.path().join(pid.to_string());
+        let draft = self.directory.path().join("draft");
+        let path = self.directory.path().join(pid.to_string());
         fs::write(&draft, delay.as_millis().to_string()).unwrap();
         fs::rename(draft, path).unwrap();
     }

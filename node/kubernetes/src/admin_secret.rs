@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::client::{Activity, ConnectError};
 
-/// The file in the data folder from which commands in the pod read the token.
+/// The file in the data directory from which commands in the pod read the token.
 pub(super) const TOKEN_FILE: &str = "admin-token";
 /// The key of the token in the Secret's data.
 const KEY: &str = "token";
@@ -41,7 +41,7 @@ enum Cause {
     Save { path: PathBuf, source: io::Error },
 }
 
-/// Returns the Secret's token, and saves it in the data folder. The first node to find none generates it.
+/// Returns the Secret's token, and saves it in the data directory. The first node to find none generates it.
 pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenError> {
     let with_context = |source| AdminTokenError { secret: name.to_owned(), source };
     let (runtime, connection) =

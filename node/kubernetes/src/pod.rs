@@ -11,16 +11,16 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::Api;
 use tokio::time::error::Elapsed;
-use tollgate_cluster::identity::folder::{Folder, FolderError};
+use tollgate_cluster::identity::directory::{Directory, DirectoryError};
 use tollgate_cluster::run::Node;
 use tollgate_cluster::transport::{CallError, Refusal};
 use tollgate_member::REMOVED_MARKER;
 
 use super::client::{self, Activity, ConnectError};
 
-/// The subfolder that keeps the data of the node that was removed last.
+/// The subdirectory that keeps the data of the node that was removed last.
 const PREVIOUS: &str = "previous";
-/// The entries of the data folder that do not belong to one node.
+/// The entries of the data directory that do not belong to one node.
 const KEPT: [&str; 5] = [PREVIOUS, REMOVED_MARKER, "lock", "lost+found", super::admin_secret::TOKEN_FILE];
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Directory(#[from] DirectoryError),
     #[error("cannot move the data of a removed node to {}: {source}", to.display())]
     Move { to: PathBuf, source: io::Error },
 }
@@ -63,12 +63,12 @@ pub async fn is_scaled_down(pod: &str) -> bool {
         .unwrap_or(false)
 }
 
-/// Moves the data of a node that was removed from the cluster to a subfolder, so that a new node starts.
+/// Moves the data of a node that was removed from the cluster to a subdirectory, so that a new node starts.
 pub fn archive_removed_node(data: &Path) -> Result<(), ArchiveError> {
     if !data.join(REMOVED_MARKER).exists() {
         return Ok(());
     }
-    let _lock = Folder::open(data)?;
+    let _lock = Directory::open(data)?;
     let previous = data.join(PREVIOUS);
     tracing::info!("this volume's node has left the cluster: moving its data to {}", previous.display());
     let archive = || -> io::Result<()> {
@@ -87,7 +87,7 @@ pub fn archive_removed_node(data: &Path) -> Result<(), ArchiveError> {
     archive().map_err(|source| ArchiveError::Move { to: previous, source })
 }
 
-/// Waits until the cluster reports that this node was removed, then marks the data folder and returns the error.
+/// Waits until the cluster reports that this node was removed, then marks the data directory and returns the error.
 pub async fn wait_for_removal(node: &Node, data: &Path) -> String {
     let is_removed = |error: &CallError| matches!(error, CallError::Refused(Refusal::Forgotten { .. }));
     loop {

@@ -1,4 +1,4 @@
-//! Creates a data folder with a large ledger for `tollgate run --data FOLDER`. Usage: `fill FOLDER DAYS USERS`.
+//! Creates a data directory with a large ledger for `tollgate run --data FOLDER`. Usage: `fill DIRECTORY DAYS USERS`.
 //!
 //! Each user has one row per day. The last day is recorded in batches through Raft and closed by the archiver. For
 //! speed, earlier days are written directly as volumes and registered in the replicated state with the same steps.
@@ -15,7 +15,7 @@ use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock::stamp;
 use tollgate_ledger::archiver::{Archiver, ArchiverSetup, VOLUME_ROWS};
 use tollgate_ledger::cluster::Cluster;
-use tollgate_ledger::folder::Folder;
+use tollgate_ledger::directory::Directory;
 use tollgate_ledger::volume::{self, Consumers};
 use tollgate_ratelimit::ledger::command::{Batch, Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::Outcome;
@@ -45,7 +45,7 @@ fn main() -> FillResult {
     let node = runtime.block_on(Node::start(settings(data)?)).map_err(|error| error.to_string())?;
     let cluster = Cluster { member: Arc::new(Box::new(node)), runtime: runtime.handle().clone() };
     cluster.catch_up()?;
-    let folder = Folder::within(data);
+    let directory = Directory::within(data);
     let mut number = 0;
     for day in today.saturating_sub(days)..today - 1 {
         for first in (0..users).step_by(VOLUME_ROWS) {
@@ -55,18 +55,18 @@ fn main() -> FillResult {
                 rows.add(&key, &row);
             }
             let (volume, bytes) = volume::write(&rows, number, &Consumers::default())?;
-            folder.offer(volume.digest, &bytes)?;
+            directory.offer(volume.digest, &bytes)?;
             for step in [Step::Seal, Step::Offer(volume), Step::Commit(volume.digest)] {
                 cluster.record(Record::Volume(number, step))?;
             }
-            folder.commit(volume.digest)?;
+            directory.commit(volume.digest)?;
             number += 1;
         }
     }
     println!("{number} volumes written after {:.0?}", started.elapsed());
     let consumers = Box::new(|| Some(Consumers::default()));
     let archiver =
-        Archiver::start(ArchiverSetup { cluster: cluster.clone(), folder, is_lazy: false, consumers })?;
+        Archiver::start(ArchiverSetup { cluster: cluster.clone(), directory, is_lazy: false, consumers })?;
     record_day(&cluster, today - 1, users)?;
     archiver.close()?;
     println!("last day recorded and closed after {:.0?}", started.elapsed());

@@ -14,11 +14,12 @@ const MODELS: [&str; 4] = ["gpt-5", "gpt-5-mini", "claude-sonnet-4-5", "gemini-2
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [folder, count] = &arguments[..] else { return Err("expected a directory and a count".into()) };
+    let [directory, count] = &arguments[..] else { return Err("expected a directory and a count".into()) };
     let count = count.parse::<u64>()?;
     let start_ms = clock::unix_ms() - SPAN_MS;
     let mut rng = StdRng::seed_from_u64(1);
-    let log = RequestLog::new(Path::new(folder), Limits { retention_ms: 30 * DAY_MS, max_bytes: u64::MAX });
+    let log =
+        RequestLog::new(Path::new(directory), Limits { retention_ms: 30 * DAY_MS, max_bytes: u64::MAX });
     for number in 0..count {
         let request = request(start_ms + SPAN_MS * number / count, &mut rng);
         log.record(&request);

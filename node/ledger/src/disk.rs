@@ -1,4 +1,4 @@
-//! What the request log and the content log share: their folders, and the room that they leave on the disk.
+//! What the request log and the content log share: their directories, and the room that they leave on the disk.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -9,22 +9,22 @@ use std::path::Path;
 const RESERVED_BYTES: u64 = 256 << 20;
 
 /// The size that a log of `used` bytes may have: its limit, or less if the disk is nearly full.
-pub(crate) fn allowance(folder: &Path, used: u64, limit: u64) -> u64 {
-    let disk = folder.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok());
+pub(crate) fn allowance(directory: &Path, used: u64, limit: u64) -> u64 {
+    let disk = directory.ancestors().find_map(|directory| rustix::fs::statvfs(directory).ok());
     disk.map_or(limit, |disk| {
         let reserved = RESERVED_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 4);
         (used + disk.f_bavail.saturating_mul(disk.f_frsize)).saturating_sub(reserved).min(limit)
     })
 }
 
-/// Creates a folder that only its owner can read.
-pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+/// Creates a directory that only its owner can read.
+pub(crate) fn create_directory(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// The names and sizes of a folder's entries. A missing folder has none.
-pub(crate) fn entries(folder: &Path) -> impl Iterator<Item = (String, u64)> + use<> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// The names and sizes of a directory's entries. A missing directory has none.
+pub(crate) fn entries(directory: &Path) -> impl Iterator<Item = (String, u64)> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len())))
 }
 

@@ -1,4 +1,4 @@
-//! Copies volumes to a folder or an S3-compatible store. Files are named by digest, so any number of nodes can export
+//! Copies volumes to a directory or an S3-compatible store. Files are named by digest, so any number of nodes can export
 //! to the same destination, and no state has to survive a restart. A volume that has replaced another one overwrites
 //! it under the original name, so that its rows are never there twice.
 
@@ -10,21 +10,21 @@ use std::time::Duration;
 use tollgate_cluster::state::archive::{Archive, Digest, Volume};
 
 use crate::archiver::Archiver;
-use crate::folder::Folder;
+use crate::directory::Directory;
 use crate::store::Store;
 use crate::threads;
 
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Other programs read the folder, so only the umask restricts it.
-const FOLDER_MODE: u32 = 0o777;
+/// Other programs read the directory, so only the umask restricts it.
+const DIRECTORY_MODE: u32 = 0o777;
 
 /// The destination of exported volumes.
 pub struct Export(Store);
 
 impl Export {
-    /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
+    /// Opens a directory, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
     pub fn open(destination: &str) -> Result<Self, String> {
-        Store::create(destination, FOLDER_MODE).map(Self)
+        Store::create(destination, DIRECTORY_MODE).map(Self)
     }
 
     /// Starts the export thread. Returns a counter of the unexpired volumes known to be at the destination.
@@ -34,16 +34,16 @@ impl Export {
         let mut done = BTreeSet::<Digest>::new();
         threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
             let archive = archiver.archive();
-            let folder = &archiver.setup.folder;
+            let directory = &archiver.setup.directory;
             let Archive { volumes, expired, replaced, .. } = &archive;
             for digest in expired.iter().chain(replaced.iter().map(|one| &one.old.digest)) {
                 done.remove(digest);
             }
             count.store(done.len(), Ordering::Relaxed);
             for volume in volumes.iter() {
-                if !done.contains(&volume.digest) && folder.volume(volume.digest).exists() {
+                if !done.contains(&volume.digest) && directory.volume(volume.digest).exists() {
                     let original = archive.predecessors(volume.digest).pop().unwrap_or(*volume);
-                    self.copy(folder, volume, original.digest)?;
+                    self.copy(directory, volume, original.digest)?;
                     done.insert(volume.digest);
                     count.store(done.len(), Ordering::Relaxed);
                 }
@@ -53,13 +53,13 @@ impl Export {
         Ok(exported)
     }
 
-    fn copy(&self, folder: &Folder, volume: &Volume, original: Digest) -> Result<(), String> {
+    fn copy(&self, directory: &Directory, volume: &Volume, original: Digest) -> Result<(), String> {
         let name = format!("{original}.parquet");
         if self.0.has(&name, volume.bytes) {
             return Ok(());
         }
         let copied =
-            folder.read_chunk(volume.digest, 0, usize::MAX).and_then(|bytes| self.0.put(&name, bytes));
+            directory.read_chunk(volume.digest, 0, usize::MAX).and_then(|bytes| self.0.put(&name, bytes));
         copied.map_err(|error| format!("{name}: {error}"))
     }
 }

@@ -1,9 +1,9 @@
 //! The parts of the ledger outside the replicated state: files, queries, exports, backups and notifications.
 //!
 //! ```text
-//!  state ─▶ archiver ─▶ volume ─▶ folder ─┬▶ other nodes
-//!    │                                    ├▶ export      a folder, or S3
-//!    ├────────────────────────────────────┼▶ backup      a folder, or S3
+//!  state ─▶ archiver ─▶ volume ─▶ directory ─┬▶ other nodes
+//!    │                                    ├▶ export      a directory, or S3
+//!    ├────────────────────────────────────┼▶ backup      a directory, or S3
 //!    ├────────────────────────────────────┴▶ query       usage and cost
 //!    │                                         └▶ reconcile ◀─ providers' reports, focus
 //!    └────▶ survey ─▶ warn                               forecasts, webhooks
@@ -18,11 +18,11 @@ pub mod backup;
 pub mod cluster;
 pub mod content;
 pub mod counters;
+pub mod directory;
 mod disk;
 pub mod exhausted;
 pub mod export;
 pub mod focus;
-pub mod folder;
 pub mod incidents;
 pub mod outbound;
 pub mod pseudonym;

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use tollgate_cluster::state::archive::{Digest, Volume};
 
 use crate::archiver::Archiver;
-use crate::folder::{Folder, has_checksum};
+use crate::directory::{Directory, has_checksum};
 use crate::query::Period;
 use crate::threads::{run_low_priority, spawn_periodic};
 use crate::verify::{digest, is_damage};
@@ -60,17 +60,17 @@ pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
 pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
     let mut failed = BTreeSet::new();
     spawn_periodic("rollups", BUILD_INTERVAL, move || {
-        let folder = &archiver.setup.folder;
+        let directory = &archiver.setup.directory;
         let archive = archiver.archive();
         let mut all = expected(&archive.volumes);
         // No query covers all of a month that has begun to expire.
         all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);
-        folder.retain_rollups(&all);
-        for rollup in all.iter().rev().filter(|rollup| rollup.is_due(folder)) {
+        directory.retain_rollups(&all);
+        for rollup in all.iter().rev().filter(|rollup| rollup.is_due(directory)) {
             if !failed.contains(&rollup.name) {
                 // A damaged volume is fetched again. Any other failure is retried only after a restart.
                 run_low_priority(|| {
-                    folder.roll_up(rollup).inspect_err(|error| {
+                    directory.roll_up(rollup).inspect_err(|error| {
                         if !is_damage(error) {
                             failed.insert(rollup.name);
                         }
@@ -84,8 +84,8 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
 }
 
 impl Rollup {
-    fn is_due(&self, folder: &Folder) -> bool {
-        !has_checksum(&folder.rollup(self.name))
-            && self.volumes.iter().all(|digest| folder.volume(*digest).exists())
+    fn is_due(&self, directory: &Directory) -> bool {
+        !has_checksum(&directory.rollup(self.name))
+            && self.volumes.iter().all(|digest| directory.volume(*digest).exists())
     }
 }

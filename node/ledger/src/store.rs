@@ -1,4 +1,4 @@
-//! Blocking access to a folder or an S3-compatible store, for exports and backups. A file appears only when it is
+//! Blocking access to a directory or an S3-compatible store, for exports and backups. A file appears only when it is
 //! complete. File names may contain `/`.
 
 use std::fs::DirBuilder;
@@ -24,29 +24,31 @@ use crate::{outbound, verify};
 pub(crate) const PART_BYTES: usize = 6 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// A folder, or a prefix in a bucket.
+/// A directory, or a prefix in a bucket.
 pub(crate) struct Store {
     objects: Box<dyn ObjectStore>,
     prefix: Path,
 }
 
 impl Store {
-    /// Like `open`, but creates a missing folder with the permissions `mode`.
+    /// Like `open`, but creates a missing directory with the permissions `mode`.
     pub(crate) fn create(location: &str, mode: u32) -> Result<Self, String> {
-        if let Some(folder) = folder_of(location).filter(|folder| !std::path::Path::new(folder).is_file()) {
-            let created = DirBuilder::new().recursive(true).mode(mode).create(folder);
-            created.map_err(|error| format!("{folder}: {error}"))?;
+        if let Some(directory) =
+            directory_of(location).filter(|directory| !std::path::Path::new(directory).is_file())
+        {
+            let created = DirBuilder::new().recursive(true).mode(mode).create(directory);
+            created.map_err(|error| format!("{directory}: {error}"))?;
         }
         Self::open(location)
     }
 
-    /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
+    /// Opens a directory, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
     pub(crate) fn open(location: &str) -> Result<Self, String> {
-        if let Some(folder) = folder_of(location) {
-            if !std::fs::metadata(folder).map_err(|error| format!("{folder}: {error}"))?.is_dir() {
-                return Err(format!("{folder} is not a directory"));
+        if let Some(directory) = directory_of(location) {
+            if !std::fs::metadata(directory).map_err(|error| format!("{directory}: {error}"))?.is_dir() {
+                return Err(format!("{directory} is not a directory"));
             }
-            let objects = LocalFileSystem::new_with_prefix(folder).map_err(|error| error.to_string())?;
+            let objects = LocalFileSystem::new_with_prefix(directory).map_err(|error| error.to_string())?;
             return Ok(Self { objects: Box::new(objects.with_fsync(true)), prefix: Path::default() });
         }
         let rest = location.strip_prefix("s3://").filter(|rest| !rest.is_empty() && !rest.starts_with('/'));
@@ -78,9 +80,9 @@ impl Store {
         self.size(name).is_ok_and(|found| found == Some(size))
     }
 
-    /// The names of the files in a folder, in any order.
-    pub(crate) fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let listed = block_on(self.objects.list_with_delimiter(Some(&self.path(folder))))?;
+    /// The names of the files in a directory, in any order.
+    pub(crate) fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+        let listed = block_on(self.objects.list_with_delimiter(Some(&self.path(directory))))?;
         Ok(listed.objects.iter().filter_map(|file| file.location.filename()).map(str::to_owned).collect())
     }
 
@@ -146,8 +148,8 @@ pub(crate) fn part_of(bytes: &Bytes, index: usize) -> Bytes {
     bytes.slice(start..bytes.len().min(start + PART_BYTES))
 }
 
-fn folder_of(location: &str) -> Option<&str> {
-    // `s3:/bucket` is a mistyped address, not a folder.
+fn directory_of(location: &str) -> Option<&str> {
+    // `s3:/bucket` is a mistyped address, not a directory.
     if location.contains("://") || location.starts_with("s3:") {
         location.strip_prefix("file://")
     } else {

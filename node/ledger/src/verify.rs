@@ -193,8 +193,8 @@ mod tests {
 
     #[test]
     fn reads_return_the_original_bytes_or_fail() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
         let verifier = Verifier::default();
         let good: Vec<u8> = (0..=250).cycle().take(2 * BLOCK_BYTES + 100).collect();
         let read = |start: usize, length| {

@@ -45,7 +45,7 @@ impl AsRef<Node> for Member {
 }
 
 impl Member {
-    /// Wraps a started node. `runtime` runs its tasks, and `data` is its data folder.
+    /// Wraps a started node. `runtime` runs its tasks, and `data` is its data directory.
     pub fn new(node: Node, wallet: Arc<Wallets>, runtime: Runtime, data: PathBuf) -> Self {
         Self {
             node,
@@ -186,16 +186,16 @@ impl Member {
     }
 }
 
-/// Tests whether `DISK_PROBE_BYTES` can be written in `folder`. A failing disk may report the error only on sync.
-fn has_disk_space(folder: &Path) -> bool {
-    let file = folder.join("room");
+/// Tests whether `DISK_PROBE_BYTES` can be written in `directory`. A failing disk may report the error only on sync.
+fn has_disk_space(directory: &Path) -> bool {
+    let file = directory.join("room");
     let is_written = std::fs::write(&file, vec![0xA5; DISK_PROBE_BYTES])
         .and_then(|()| std::fs::File::open(&file)?.sync_all())
         .is_ok();
     std::fs::remove_file(&file).is_ok() && is_written
 }
 
-/// A file with this name marks the data folder of a node that is no longer a member.
+/// A file with this name marks the data directory of a node that is no longer a member.
 pub const REMOVED_MARKER: &str = "removed";
 /// The size of the test file. It is more disk space than a node needs to start.
 const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;

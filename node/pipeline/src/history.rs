@@ -9,9 +9,9 @@ use tollgate_config::Config;
 use tollgate_ledger::archiver::{Archiver, ArchiverSetup};
 use tollgate_ledger::cluster::{Cluster, LedgerRequest};
 use tollgate_ledger::content::{self, ContentExport, ContentStore};
+use tollgate_ledger::directory::Directory;
 use tollgate_ledger::exhausted::ExhaustedBuckets;
 use tollgate_ledger::export::Export;
-use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_ledger::reconcile::daily::{self, Checks};
@@ -60,7 +60,7 @@ pub struct LogSetup {
     pub records_requests: bool,
     pub request_limits: requests::Limits,
     pub content_bytes: u64,
-    /// A folder or an S3 address.
+    /// A directory or an S3 address.
     pub content_export: Option<String>,
 }
 
@@ -84,7 +84,7 @@ impl History {
         let latest = config.clone();
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
-            folder: Folder::within(&data),
+            directory: Directory::within(&data),
             is_lazy: is_learner && export.is_none(),
             consumers: Box::new(move || {
                 let config = config.latest();
@@ -195,7 +195,7 @@ impl LogSetup {
             .transpose();
         let member = Arc::clone(member);
         let content = ContentStore::new(content::Setup {
-            folder: data.join("content"),
+            directory: data.join("content"),
             max_bytes: self.content_bytes,
             secret: Box::new(move || member.node.object_key()),
             policies: Box::new(move || Arc::clone(&config.latest().snapshot.quota.content_logs)),

@@ -20,9 +20,9 @@ pub fn raise_limit() -> u64 {
     }
 }
 
-/// Returns the free space on the file system that contains `folder`, if known.
-pub fn free_bytes(folder: &std::path::Path) -> Option<u64> {
-    let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
+/// Returns the free space on the file system that contains `directory`, if known.
+pub fn free_bytes(directory: &std::path::Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0)?;
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 

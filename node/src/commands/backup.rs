@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use http::{Method, StatusCode};
 use serde_json::json;
 use tollgate_admin::backup::PATH;
-use tollgate_cluster::backup::{BackupKey, RestoreFolder};
+use tollgate_cluster::backup::{BackupKey, RestoreDirectory};
 use tollgate_cluster::state::archive::Digest;
 use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
 
@@ -50,7 +50,7 @@ fn create(args: &BackupArgs) -> Result<String, String> {
 
 fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
     let data = args.data()?;
-    let target = RestoreFolder::begin(&data)?;
+    let target = RestoreDirectory::begin(&data)?;
     let passphrase = args.passphrase.read()?;
     let operator = operator_name().unwrap_or_else(|| "somebody".to_owned());
     let report = backup::restore(

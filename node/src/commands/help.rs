@@ -15,11 +15,11 @@ pub(crate) fn completions(shell: Shell) -> ExitCode {
     print(&String::from_utf8_lossy(&script))
 }
 
-/// Writes one man page per command into `folder`.
-pub(crate) fn write_man_pages(folder: &Path) -> ExitCode {
-    match clap_mangen::generate_to(settings::command(), folder) {
+/// Writes one man page per command into `directory`.
+pub(crate) fn write_man_pages(directory: &Path) -> ExitCode {
+    match clap_mangen::generate_to(settings::command(), directory) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&format!("{}: {error}", folder.display())),
+        Err(error) => fail(&format!("{}: {error}", directory.display())),
     }
 }
 

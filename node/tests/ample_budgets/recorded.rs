@@ -11,9 +11,9 @@ use tollgate_harness::request::form;
 pub(crate) const TO: &str = "x-to";
 const GEMINI: &str = "/v1beta/models/gemini-2.5-flash";
 
-/// The golden folder, its endpoint, and two backends: one in the client's dialect, and the one it was recorded for.
+/// The golden directory, its endpoint, and two backends: one in the client's dialect, and the one it was recorded for.
 #[rustfmt::skip]
-const FOLDERS: [(&str, &str, [&str; 2]); 12] = [
+const DIRECTORIES: [(&str, &str, [&str; 2]); 12] = [
     ("chat_to_anthropic",     "/v1/chat/completions", ["openai",    "claude"]),
     ("chat_to_converse",      "/v1/chat/completions", ["openai",    "bedrock"]),
     ("chat_to_gemini",        "/v1/chat/completions", ["openai",    "flash"]),
@@ -34,8 +34,8 @@ pub(crate) type Recorded = (String, TestRequest);
 /// All requests, with and without streaming where supported, for each backend that serves them.
 pub(crate) fn all() -> Vec<Recorded> {
     let mut all = Vec::new();
-    for (folder, path, backends) in FOLDERS {
-        for (name, body) in golden(folder) {
+    for (directory, path, backends) in DIRECTORIES {
+        for (name, body) in golden(directory) {
             for backend in backends {
                 all.extend(both_ways(path, &body).map(|request| (name.clone(), request.header(TO, backend))));
             }
@@ -51,13 +51,13 @@ pub(crate) fn all() -> Vec<Recorded> {
     all
 }
 
-fn golden(folder: &str) -> Vec<(String, String)> {
-    let folder_path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../api/testdata").join(folder);
-    let cases = std::fs::read_dir(folder_path).unwrap().map(|entry| entry.unwrap().path());
+fn golden(directory: &str) -> Vec<(String, String)> {
+    let directory_path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../api/testdata").join(directory);
+    let cases = std::fs::read_dir(directory_path).unwrap().map(|entry| entry.unwrap().path());
     let mut found: Vec<_> = cases
         .filter_map(|case| {
             let body = std::fs::read_to_string(case.join("client.json")).ok()?;
-            Some((format!("{folder}/{}", case.file_name()?.to_str()?), body))
+            Some((format!("{directory}/{}", case.file_name()?.to_str()?), body))
         })
         .collect();
     found.sort();

@@ -43,8 +43,8 @@ async fn an_export_is_compared_as_csv_and_as_parquet() {
             "{day}T00:00:00Z,Microsoft,Azure OpenAI,sub-1,{category},{text},{quantity},{unit},{cost},USD\n"
         )
     };
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("export.csv").to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("export.csv").to_str().unwrap().to_owned();
     std::fs::write(&path, header.to_owned() + &charges.map(row).concat()).unwrap();
     let check = async |path: &str| {
         let report = cli_json(&company.gateway, &["reconcile", path, "--backend", "main"]).await;

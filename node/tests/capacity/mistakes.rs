@@ -42,7 +42,7 @@ async fn a_capacity_can_be_applied_to_the_default_routes() {
     let variables =
         &[("OPENAI_API_KEY", "any"), ("OPENAI_BASE_URL", &*format!("http://{}/v1", simulator.address()))];
     let gateway = Gateway::with(Settings { variables, ..Settings::default() }).await;
-    let file = gateway.folder.path().join("capacity.yaml");
+    let file = gateway.directory.path().join("capacity.yaml");
     let admin = gateway.admin.address.to_string();
     let apply = async |backend| {
         std::fs::write(

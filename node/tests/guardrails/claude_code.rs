@@ -44,8 +44,8 @@ async fn a_tool_loop_works_with_masks() {
         Err(reason) => return skip(&reason, NPM),
     };
     let home = TempDir::new().unwrap();
-    let folder = TempDir::new().unwrap();
-    let file = folder.path().join("address.txt");
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("address.txt");
     let path = file.clone();
     let model = Mock::start(move |request| {
         let body = String::from_utf8_lossy(request.body());
@@ -77,7 +77,7 @@ async fn a_tool_loop_works_with_masks() {
     claude.env("ANTHROPIC_BASE_URL", format!("http://{}", gateway.client.address));
     claude.env("ANTHROPIC_AUTH_TOKEN", "key").env("CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC", "1");
     claude.args(["-p", &format!("Save {EMAIL}"), "--model", "claude-test", "--output-format", "json"]);
-    claude.args(["--tools", "Write,Bash", "--allowedTools", "Write,Bash", "--add-dir"]).arg(folder.path());
+    claude.args(["--tools", "Write,Bash", "--allowedTools", "Write,Bash", "--add-dir"]).arg(directory.path());
     let output = run_with_timeout(&mut claude, Duration::from_mins(2)).unwrap();
     let turn: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     assert_eq!(turn["result"], format!("Saved {EMAIL}."), "{turn}");

@@ -155,9 +155,9 @@ async fn the_config_cluster_decides_whichever_region_leads() {
 }
 
 async fn assert_a_restore_drops_the_old_nodes(original: &Gateway, config_cluster: &Kubernetes) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [backup, data, passphrase] =
-        ["backup", "data", "passphrase"].map(|name| folder.path().join(name).display().to_string());
+        ["backup", "data", "passphrase"].map(|name| directory.path().join(name).display().to_string());
     std::fs::write(&passphrase, "a sufficiently long passphrase").unwrap();
     command(original, &["backup", &backup, "--passphrase-file", &passphrase]).await;
     let (code, output) =

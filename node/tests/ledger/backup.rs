@@ -19,8 +19,8 @@ async fn start(arguments: &[&str]) -> Gateway {
     Gateway::with(Settings { arguments, ..Settings::default() }).await
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     files
 }
@@ -46,9 +46,9 @@ async fn a_restored_cluster_has_the_ledger_keys_secrets_and_remaining_budgets() 
 
     // A learner has no volumes, so it reads them from another node.
     company.cluster.add_learner().await;
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let store = directory.path().join("store");
+    let data = directory.path().join("data");
     let store = store.to_str().unwrap();
     let data = data.to_str().unwrap();
     check(&["backup", store, "--admin", &company.node(3).admin.address.to_string()], 0, " 0 skipped").await;
@@ -88,8 +88,8 @@ async fn a_restored_cluster_has_the_ledger_keys_secrets_and_remaining_budgets() 
 
 #[tokio::test]
 async fn backups_are_incremental_and_damage_is_reported() {
-    let folder = tempfile::tempdir().unwrap();
-    let [own, store, data] = ["own", "store", "data"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [own, store, data] = ["own", "store", "data"].map(|name| directory.path().join(name));
     let node = start(&["--data", own.to_str().unwrap()]).await;
     let request = chat("anybody", "tollgate-demo");
     until("a response", async || (node.send(&request).await.status == 200).then_some(())).await;
@@ -132,8 +132,8 @@ async fn backups_are_incremental_and_damage_is_reported() {
 
 #[tokio::test]
 async fn no_node_starts_after_a_failed_restore() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let node = start(&[]).await;
     let store = path("store");
     check(&["backup", &store, "--admin", &node.admin.address.to_string()], 0, " 0 skipped").await;

@@ -20,7 +20,7 @@ async fn explain_and_audit_work_on_any_node_after_a_restart() {
     eventually(company.node(2), "explain --consumer bob", "Node node-1 may have more").await;
     company.cluster.restart(1).await;
 
-    let file = company.node(0).folder.path().join("extra.txt");
+    let file = company.node(0).directory.path().join("extra.txt");
     for limit in [5, 7] {
         let budget = format!(
             "kind: Budget\nmetadata: {{name: extra}}\nspec: {{limit: {limit} USD, window: {{every: day}}}}"

@@ -37,7 +37,7 @@ async fn each_threshold_warns_once_across_leader_changes() {
     warned("default/trial", &[50, 80, 100]).await;
 
     // This budget starts refusing when its remainder is too small for a request.
-    let file = company.node(0).folder.path().join("extra.txt");
+    let file = company.node(0).directory.path().join("extra.txt");
     let budget = "kind: Budget\nmetadata: {name: words}\nspec: {unit: inputTokens, limit: 409, window: {lifetime: true}}";
     std::fs::write(&file, budget).unwrap();
     eventually(company.node(0), &format!("apply -f {}", file.display()), "default/words").await;

@@ -9,16 +9,16 @@ use tollgate_harness::until;
 const TOTALS: &str = "ledger --group-by team,model --csv";
 const CALLERS: &str = "ledger --group-by consumer,key,user";
 
-fn contents(folder: &Path) -> Vec<Vec<u8>> {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
+fn contents(directory: &Path) -> Vec<Vec<u8>> {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut all: Vec<_> = files.filter_map(|file| fs::read(file.path()).ok()).collect();
     all.sort();
     all
 }
 
 /// Parquet stores the smallest and the largest value of a column uncompressed.
-fn names_bob(folder: &Path) -> bool {
-    contents(folder).iter().any(|bytes| bytes.windows(11).any(|part| part == b"default/bob"))
+fn names_bob(directory: &Path) -> bool {
+    contents(directory).iter().any(|bytes| bytes.windows(11).any(|part| part == b"default/bob"))
 }
 
 #[tokio::test]
@@ -45,9 +45,10 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     let leader = company.cluster.leader().await;
     let down = (leader + 1) % 3;
     let other = (leader + 2) % 3;
-    let folders = |index| ["ledger/volumes", "incidents"].map(|name| company.cluster.data(index).join(name));
-    let folders = [0, 1, 2].map(folders);
-    until("the first segment", async || names_bob(&folders[down][0]).then_some(())).await;
+    let directories =
+        |index| ["ledger/volumes", "incidents"].map(|name| company.cluster.data(index).join(name));
+    let directories = [0, 1, 2].map(directories);
+    until("the first segment", async || names_bob(&directories[down][0]).then_some(())).await;
     company.cluster.stop(down).await;
     let (code, text) = eventually(company.node(other), "pseudonymize bob --confirm", "Changed").await;
     for words in
@@ -55,13 +56,15 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     {
         assert!(code == 1 && text.contains(words), "{words}: {text}");
     }
-    assert!(names_bob(&folders[down][1]) && !folders[leader].iter().any(|folder| names_bob(folder)));
+    assert!(
+        names_bob(&directories[down][1]) && !directories[leader].iter().any(|directory| names_bob(directory))
+    );
 
     company.cluster.restart(down).await;
     let (code, text) = eventually(company.node(leader), "pseudonymize bob --confirm", "Changed").await;
     assert!(code == 0 && text.contains("0 ledger rows in 0 segments, and 1 incidents"), "{text}");
-    for (node, folders) in company.cluster.running().zip(&folders) {
-        assert!(!folders.iter().any(|folder| names_bob(folder)));
+    for (node, directories) in company.cluster.running().zip(&directories) {
+        assert!(!directories.iter().any(|directory| names_bob(directory)));
         eventually(node, TOTALS, &totals).await;
         let (_, callers) = eventually(node, CALLERS, "default/alice laptop alice 1 ").await;
         assert!(!callers.contains("bob") && callers.matches("pseudonym-").count() == 3, "{callers}");
@@ -71,7 +74,7 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     let (_, audit) = run_cli(company.node(0), "audit person").await;
     assert!(audit.contains("pseudonym-") && !audit.contains("bob"), "{audit}");
     until("an export that has each row once", async || {
-        (contents(export.path()) == contents(&folders[leader][0])).then_some(())
+        (contents(export.path()) == contents(&directories[leader][0])).then_some(())
     })
     .await;
 }

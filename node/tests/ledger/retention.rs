@@ -30,7 +30,7 @@ async fn add_volume(node: &Gateway, requests: u64) {
 }
 
 async fn wait_for_files(data: &Path, volumes: usize) {
-    let count = |folder: &str| std::fs::read_dir(data.join(folder)).map_or(0, Iterator::count);
+    let count = |directory: &str| std::fs::read_dir(data.join(directory)).map_or(0, Iterator::count);
     until(&format!("{volumes} segments with their summaries and checksums"), async || {
         (count("ledger/volumes") == volumes && count("ledger/summaries") == 2 * volumes).then_some(())
     })
@@ -47,9 +47,9 @@ async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
         ("FAKETIME", "-20d"),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
-    let folder = tempfile::tempdir().unwrap();
-    let one = folder.path().join("one");
-    let two = folder.path().join("two");
+    let directory = tempfile::tempdir().unwrap();
+    let one = directory.path().join("one");
+    let two = directory.path().join("two");
     let first = start(&one, &[], &past).await;
     add_volume(&first, 1).await;
     stop(first).await;

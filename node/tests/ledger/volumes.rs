@@ -32,8 +32,8 @@ async fn check_queries(node: &Gateway) {
 #[tokio::test]
 async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
     let export = tempfile::tempdir().unwrap();
-    let folder = export.path().to_str().unwrap();
-    let mut company = Company::start(&[("TOLLGATE_LEDGER_EXPORT", folder)]).await;
+    let directory = export.path().to_str().unwrap();
+    let mut company = Company::start(&[("TOLLGATE_LEDGER_EXPORT", directory)]).await;
     company.call(0, &chat("alice", "assistant").header("x-app", "=1+1"), 200).await;
     company.call(0, &chat("alice", "assistant").header("x-app", "mail"), 200).await;
     company.call(1, &chat("bob", "shaky"), 200).await;
@@ -77,7 +77,7 @@ async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
     .await;
     let script = Script {
         name: "volumes.py",
-        environment: &[("FOLDER", folder), ("CSV", &csv)],
+        environment: &[("FOLDER", directory), ("CSV", &csv)],
         timeout: Duration::from_mins(2),
     };
     match Venv::prepare("duckdb") {

@@ -141,7 +141,7 @@ fn consumers(fields: &str, key_prefix: &str) -> String {
 }
 
 async fn reload(gateway: &Gateway, manifest: &str) {
-    let next = gateway.folder.path().join("next.txt");
+    let next = gateway.directory.path().join("next.txt");
     std::fs::write(&next, manifest.to_owned() + &consumer(LATECOMER, "")).unwrap();
     std::fs::rename(next, gateway.file()).unwrap();
     let request = signed(LATECOMER, TestRequest::get("/v1/models"));

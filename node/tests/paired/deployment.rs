@@ -14,7 +14,7 @@ const VOTERS: usize = 3;
 /// A cluster whose nodes keep their addresses when they restart.
 pub(super) struct Deployment {
     pub(super) nodes: Vec<Node>,
-    folder: TempDir,
+    directory: TempDir,
     variables: Vec<(String, String)>,
 }
 
@@ -61,10 +61,10 @@ impl Node {
 impl Deployment {
     /// Starts three voters.
     pub(super) async fn start(manifest: &str, variables: &[(&str, &str)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join(FILE), manifest).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(FILE), manifest).unwrap();
         let variables = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        let mut deployment = Self { nodes: Vec::new(), folder, variables };
+        let mut deployment = Self { nodes: Vec::new(), directory, variables };
         for _ in 0..VOTERS {
             deployment.add(ports::reserve(), &[]).await;
         }
@@ -218,6 +218,6 @@ impl Deployment {
     }
 
     fn path(&self, name: &str) -> String {
-        self.folder.path().join(name).to_str().unwrap().to_owned()
+        self.directory.path().join(name).to_str().unwrap().to_owned()
     }
 }

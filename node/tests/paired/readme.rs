@@ -20,16 +20,16 @@ const CALLS_PER_ROUND: usize = 6;
 struct Application {
     process: Child,
     log: PathBuf,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Application {
     fn start(venv: &Venv, node: &Node) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("log");
+        let directory = tempfile::tempdir().unwrap();
+        let log = directory.path().join("log");
         let mut command = venv.command("steady_sdks.py");
         command.arg(format!("http://{}", node.client.address)).stdout(fs::File::create(&log).unwrap());
-        Self { process: command.spawn().unwrap(), log, _folder: folder }
+        Self { process: command.spawn().unwrap(), log, _directory: directory }
     }
 
     fn calls(&self) -> usize {

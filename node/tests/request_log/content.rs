@@ -24,7 +24,7 @@ async fn entries(gateway: &Gateway, id: &str) -> [Value; 2] {
 }
 
 fn replace_manifest(gateway: &Gateway, manifest: &str) {
-    let next = gateway.folder.path().join("next.txt");
+    let next = gateway.directory.path().join("next.txt");
     std::fs::write(&next, manifest).unwrap();
     std::fs::rename(next, gateway.file()).unwrap();
 }
@@ -33,12 +33,12 @@ fn text(entry: &Value) -> &str {
     entry["messages"][0]["parts"][0]["content"].as_str().unwrap()
 }
 
-fn all_bytes(folder: &Path) -> Vec<u8> {
+fn all_bytes(directory: &Path) -> Vec<u8> {
     let read = |entry: std::io::Result<std::fs::DirEntry>| match entry.unwrap().path() {
         path if path.is_dir() => all_bytes(&path),
         path => std::fs::read(path).unwrap_or_default(),
     };
-    std::fs::read_dir(folder).unwrap().flat_map(read).collect()
+    std::fs::read_dir(directory).unwrap().flat_map(read).collect()
 }
 
 #[tokio::test]

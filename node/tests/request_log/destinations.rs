@@ -13,11 +13,11 @@ use crate::every_route::resource;
 #[tokio::test]
 async fn only_the_content_logs_with_export_are_copied() {
     let mock = Mock::start(provider).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let manifest = &(manifest(&mock)
         + &resource("ContentLog", "ads", "match: {team: ads}")
         + &resource("ContentLog", "search", "match: {team: search}, export: true"));
-    let arguments = &["--content-export", folder.path().to_str().unwrap()];
+    let arguments = &["--content-export", directory.path().to_str().unwrap()];
     let gateway = Gateway::with(Settings { manifest, arguments, ..Settings::default() }).await;
     send(&gateway, &chat("bob", "good", "Not for export"), 200).await;
     let id = send(&gateway, &chat("ann", "good", "For export"), 200).await;
@@ -26,7 +26,8 @@ async fn only_the_content_logs_with_export_are_copied() {
     };
     let lines = until("the export", async || {
         // NAMESPACE/NAME/DAY/FILE
-        let files = children(folder.path().into()).flat_map(children).flat_map(children).flat_map(children);
+        let files =
+            children(directory.path().into()).flat_map(children).flat_map(children).flat_map(children);
         let mut text = String::new();
         for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "gz")) {
             flate2::read::GzDecoder::new(std::fs::File::open(file).unwrap())

@@ -26,24 +26,24 @@ fn lacks(program: &str, flag: &str) -> bool {
     is_missing
 }
 
-fn save(folder: &Path, name: &str, Identity { certificate, key }: &Identity) {
-    std::fs::write(folder.join(format!("{name}.crt")), certificate).unwrap();
-    std::fs::write(folder.join(format!("{name}.key")), key).unwrap();
+fn save(directory: &Path, name: &str, Identity { certificate, key }: &Identity) {
+    std::fs::write(directory.join(format!("{name}.crt")), certificate).unwrap();
+    std::fs::write(directory.join(format!("{name}.key")), key).unwrap();
 }
 
-/// A folder with `ca.crt`, and with `server.crt` and `server.key` for `localhost`.
-fn folder(authority: &Authority) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("ca.crt"), authority.pem()).unwrap();
-    save(folder.path(), "server", &authority.sign(&["localhost"]));
-    folder
+/// A directory with `ca.crt`, and with `server.crt` and `server.key` for `localhost`.
+fn directory(authority: &Authority) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("ca.crt"), authority.pem()).unwrap();
+    save(directory.path(), "server", &authority.sign(&["localhost"]));
+    directory
 }
 
 /// Returns the status, which is 0 without a response, and the body.
-async fn curl(folder: &Path, url: &str, arguments: &[&str]) -> (u16, String) {
+async fn curl(directory: &Path, url: &str, arguments: &[&str]) -> (u16, String) {
     let mut command = Command::new("curl");
     command
-        .current_dir(folder)
+        .current_dir(directory)
         .args(["-4sS", "--noproxy", "*", "--cacert", "ca.crt", "-w", "%{http_code}", url])
         .args(arguments);
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
@@ -59,11 +59,11 @@ async fn a_client_certificate_is_a_consumer() {
     }
     let provider = provider().await;
     let authority = Authority::new();
-    let folder = folder(&authority);
+    let directory = directory(&authority);
     let server = authority.sign(&["localhost"]);
-    save(folder.path(), "app", &authority.sign(&["app.example.com"]));
-    save(folder.path(), "other", &authority.sign(&["other.example.com"]));
-    save(folder.path(), "forged", &Authority::new().sign(&["app.example.com"]));
+    save(directory.path(), "app", &authority.sign(&["app.example.com"]));
+    save(directory.path(), "other", &authority.sign(&["other.example.com"]));
+    save(directory.path(), "forged", &Authority::new().sign(&["app.example.com"]));
     let rest = format!(
         "---\nkind: Secret\ntype: kubernetes.io/tls\nmetadata: {{name: server}}\nstringData:\n  tls.crt: |\n{}  tls.key: |\n{}\
          ---\nkind: ConfigMap\nmetadata: {{name: ca}}\ndata:\n  ca.crt: |\n{}\
@@ -106,7 +106,7 @@ async fn a_client_certificate_is_a_consumer() {
             &[key],
         ];
         for (client, want) in clients.into_iter().zip(want) {
-            let (status, body) = curl(folder.path(), &url, &[&CHAT, client].concat()).await;
+            let (status, body) = curl(directory.path(), &url, &[&CHAT, client].concat()).await;
             assert_eq!(status, want, "{setting}{client:?}: {body}\n{}", gateway.process.output());
         }
         gateway.logged_where(|line| line["consumer"] == "default/app").await;
@@ -115,8 +115,9 @@ async fn a_client_certificate_is_a_consumer() {
     }
 }
 
-async fn start_with_admin_tls(manifest: &str, folder: &Path, more: &[&str]) -> Gateway {
-    let [certificate, key] = ["server.crt", "server.key"].map(|name| folder.join(name).display().to_string());
+async fn start_with_admin_tls(manifest: &str, directory: &Path, more: &[&str]) -> Gateway {
+    let [certificate, key] =
+        ["server.crt", "server.key"].map(|name| directory.join(name).display().to_string());
     let arguments = [&["--admin-tls-cert", &certificate, "--admin-tls-key", &key], more].concat();
     Gateway::with(Settings {
         manifest,
@@ -129,12 +130,12 @@ async fn start_with_admin_tls(manifest: &str, folder: &Path, more: &[&str]) -> G
 #[tokio::test]
 async fn the_admin_port_has_tls_and_reloads_its_certificate() {
     let provider = provider().await;
-    let first = folder(&Authority::new());
-    let second = folder(&Authority::new());
+    let first = directory(&Authority::new());
+    let second = directory(&Authority::new());
     let gateway = start_with_admin_tls(&routes(&provider), first.path(), &[]).await;
     let url = format!("https://localhost:{}", gateway.admin.address.port());
-    let trusts = async |folder: &TempDir| {
-        let authority = folder.path().join("ca.crt").display().to_string();
+    let trusts = async |directory: &TempDir| {
+        let authority = directory.path().join("ca.crt").display().to_string();
         Process::run(
             &["status", "--admin", &url, "--admin-ca", &authority],
             &[("TOLLGATE_ADMIN_TOKEN", "secret")],
@@ -174,10 +175,10 @@ async fn both_ports_work_behind_nginx_with_a_prefix_and_tls() {
         return;
     }
     let provider = provider().await;
-    let folder = folder(&Authority::new());
+    let directory = directory(&Authority::new());
     let manifest = routes(&provider) + &consumer("app", "limitedTo: {addresses: [127.0.0.7]}");
     let flags = ["--path-prefix", "/ai", "--admin-path-prefix", "/console", "--trusted-proxy", "127.0.0.1"];
-    let gateway = start_with_admin_tls(&manifest, folder.path(), &flags).await;
+    let gateway = start_with_admin_tls(&manifest, directory.path(), &flags).await;
     let port = ports::reserve();
     let client = gateway.client.address;
     let admin = gateway.admin.address;
@@ -197,32 +198,32 @@ async fn both_ports_work_behind_nginx_with_a_prefix_and_tls() {
             {locations}
         }} }}"
     );
-    std::fs::write(folder.path().join("nginx.conf"), configuration).unwrap();
+    std::fs::write(directory.path().join("nginx.conf"), configuration).unwrap();
     let mut command = Command::new("nginx");
     let _nginx = Nginx(
         command
             .arg("-p")
-            .arg(folder.path())
+            .arg(directory.path())
             .args(["-c", "nginx.conf", "-e", "stderr"])
             .stdin(Stdio::null())
             .spawn()
             .unwrap(),
     );
     let url = format!("https://localhost:{port}");
-    let folder = folder.path();
-    until("nginx", async || (curl(folder, &format!("{url}/ai/readyz"), &[]).await.0 == 200).then_some(()))
+    let directory = directory.path();
+    until("nginx", async || (curl(directory, &format!("{url}/ai/readyz"), &[]).await.0 == 200).then_some(()))
         .await;
 
     for (source, status) in [("127.0.0.7", 200), ("127.0.0.8", 403)] {
         let headers =
             ["--interface", source, "-Hauthorization: Bearer sk-app", "-Hx-forwarded-for: 127.0.0.7"];
         let response =
-            curl(folder, &format!("{url}/ai/v1/chat/completions"), &[CHAT, headers].concat()).await;
+            curl(directory, &format!("{url}/ai/v1/chat/completions"), &[CHAT, headers].concat()).await;
         assert_eq!(response.0, status, "{source}: {}", response.1);
     }
-    let (status, page) = curl(folder, &format!("{url}/console/"), &["-Haccept: text/html"]).await;
+    let (status, page) = curl(directory, &format!("{url}/console/"), &["-Haccept: text/html"]).await;
     assert!(status == 200 && page.contains("<title>"), "{page}");
-    let authority = folder.join("ca.crt").display().to_string();
+    let authority = directory.join("ca.crt").display().to_string();
     let variables = [("TOLLGATE_ADMIN_TOKEN", "secret"), ("TOLLGATE_ADMIN_CA", &authority)];
     let (code, output) =
         Process::run(&["key", "list", "--admin", &format!("{url}/console")], &variables).await;

@@ -57,8 +57,8 @@ fn failing_requests() -> Vec<TestRequest> {
     all
 }
 
-fn files_with_marker(folder: &Path) -> Vec<String> {
-    let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+fn files_with_marker(directory: &Path) -> Vec<String> {
+    let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     let search = |path: std::path::PathBuf| match std::fs::read(&path) {
         Ok(bytes) if memchr::memmem::find(&bytes, MARKER.as_bytes()).is_some() => {
             vec![path.display().to_string()]

@@ -224,7 +224,7 @@ impl World {
     }
 
     async fn apply(&self, manifest: &str, code: i32) -> String {
-        let file = self.gateway.folder.path().join("applied.txt");
+        let file = self.gateway.directory.path().join("applied.txt");
         std::fs::write(&file, manifest).unwrap();
         self.run(ADMIN, &format!("apply -f {}", file.display()), code).await
     }

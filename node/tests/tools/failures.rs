@@ -33,7 +33,7 @@ fn respond(request: &Request<Bytes>) -> Script {
 #[tokio::test]
 async fn a_tool_call_whose_stream_breaks_gets_a_tool_error() {
     let server = Mock::start(respond).await;
-    let (gateway, _folder) =
+    let (gateway, _directory) =
         start(&json!({"db": {"url": format!("http://{}/mcp", server.address)}}), "").await;
     for version in [SESSIONS, STATELESS] {
         let ann = User::new(&gateway, "ann", version).await;
@@ -122,7 +122,7 @@ async fn a_bare_token_is_sent_in_the_form_that_the_server_accepts() {
         .await;
         let entry =
             json!({"url": format!("http://{}/mcp", server.address), "headers": {"Authorization": written}});
-        let (gateway, _folder) = start(&json!({"db": entry}), "").await;
+        let (gateway, _directory) = start(&json!({"db": entry}), "").await;
         let ann = User::unconnected(vec![gateway.client], "ann", STATELESS);
         let listed = gateway.send(&ann.request("tools/list", json!({}))).await.json();
         assert_eq!(

@@ -51,22 +51,25 @@ pub(super) fn consumer(name: &str) -> String {
 
 /// A directory with `mcp.json` and `more.yaml`, which has the consumers ann, bob and cyd.
 pub(super) fn files(servers: &Value, manifests: &str) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    write_servers(folder.path(), servers);
-    std::fs::write(folder.path().join("more.yaml"), ["ann", "bob", "cyd"].map(consumer).concat() + manifests)
-        .unwrap();
-    folder
+    let directory = tempfile::tempdir().unwrap();
+    write_servers(directory.path(), servers);
+    std::fs::write(
+        directory.path().join("more.yaml"),
+        ["ann", "bob", "cyd"].map(consumer).concat() + manifests,
+    )
+    .unwrap();
+    directory
 }
 
-pub(super) fn write_servers(folder: &Path, servers: &Value) {
-    std::fs::write(folder.join("mcp.json"), json!({"mcpServers": servers}).to_string()).unwrap();
+pub(super) fn write_servers(directory: &Path, servers: &Value) {
+    std::fs::write(directory.join("mcp.json"), json!({"mcpServers": servers}).to_string()).unwrap();
 }
 
 /// Starts a node with `files`.
 pub(super) async fn start(servers: &Value, manifests: &str) -> (Gateway, TempDir) {
-    let folder = files(servers, manifests);
-    let arguments = &["-f", folder.path().to_str().unwrap()];
-    (Gateway::with(Settings { arguments, ..Settings::default() }).await, folder)
+    let directory = files(servers, manifests);
+    let arguments = &["-f", directory.path().to_str().unwrap()];
+    (Gateway::with(Settings { arguments, ..Settings::default() }).await, directory)
 }
 
 /// An MCP client. Every request has the same ID and progress token, and goes to the next node.

@@ -32,9 +32,9 @@ async fn no_marker_reaches_another_user() {
         "http": url(&http[0]), "modern": url(&http[1]), "legacy": url(&http[2]), "stdio": program(&[], json!({})),
         "modern-stdio": program(&["--stateless"], json!({})), "shared": program(&[], json!({"shared": true})),
     });
-    let folder = files(&servers, "");
+    let directory = files(&servers, "");
     let mut cluster =
-        Cluster::with_arguments(vec!["-f", folder.path().to_str().unwrap().to_owned().leak()]).await;
+        Cluster::with_arguments(vec!["-f", directory.path().to_str().unwrap().to_owned().leak()]).await;
     let nodes = |cluster: &Cluster| cluster.running().map(|node| node.client).collect::<Vec<_>>();
     let clients = NAMES.into_iter().flat_map(|name| [(name, SESSIONS), (name, STATELESS)]);
     let mut users =
@@ -117,7 +117,7 @@ async fn an_answer_reaches_only_its_own_question_and_only_once() {
         return;
     }
     let server = http_server(&["http"]);
-    let (gateway, _folder) = start(&json!({"a": url(&server)}), "").await;
+    let (gateway, _directory) = start(&json!({"a": url(&server)}), "").await;
     let ann = User::new(&gateway, "ann", STATELESS).await;
     let bob = User::new(&gateway, "bob", STATELESS).await;
     let mut call = json!({"name": "a__ask", "arguments": {"marker": "delete"}});

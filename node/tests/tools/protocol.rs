@@ -32,7 +32,7 @@ async fn a_call_is_charged_once_and_only_if_it_ran() {
         "a": url(&http[0]), "b": url(&http[1]), "c": program(&[], json!({})), "d": program(&["--stateless"], json!({})),
         "missing": {"command": "/no/such/program"},
     });
-    let (gateway, _folder) = start(&servers, PRICES).await;
+    let (gateway, _directory) = start(&servers, PRICES).await;
     for version in [SESSIONS, STATELESS] {
         let ann = User::new(&gateway, "ann", version).await;
         assert!(ann.call("missing__ask", json!({})).await.contains("cannot be started"));
@@ -55,7 +55,7 @@ async fn each_message_of_a_batch_is_authorized_and_charged() {
         return;
     }
     let budget = "---\nkind: Budget\nmetadata: {name: two}\nspec: {unit: requests, limit: 2, window: {lifetime: true}}\n";
-    let (gateway, _folder) =
+    let (gateway, _directory) =
         start(&json!({"a": program(&[], json!({"excludeTools": ["state"]}))}), budget).await;
     let call = |id, tool| json!({"jsonrpc": "2.0", "id": id, "method": "tools/call", "params": {"name": tool, "arguments": {"marker": "hi"}}});
     let batch = json!([call(1, "a__echo"), call(2, "a__state"), call(3, "a__echo"), call(4, "a__echo")]);
@@ -90,7 +90,7 @@ async fn a_server_gets_its_headers_and_its_questions_are_answered() {
     let http = [&["http"][..], &["http", "--stateless"]].map(http_server);
     let mut with_headers = url(&http[0]);
     with_headers["headers"] = json!({"Authorization": "Basic dTpw", "X-Key": "Bearer a", "X-Team": "b"});
-    let (gateway, _folder) = start(&json!({"a": with_headers, "b": url(&http[1])}), "").await;
+    let (gateway, _directory) = start(&json!({"a": with_headers, "b": url(&http[1])}), "").await;
     let ann = User::new(&gateway, "ann", SESSIONS).await;
     let headers = ann.state("a").await["headers"].take();
     assert_eq!(

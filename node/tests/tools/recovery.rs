@@ -14,7 +14,7 @@ async fn the_next_call_and_list_work_after_a_restart_or_a_failure() {
         return;
     }
     let servers = [&["http"][..], &["http", "--stateless"], &["sse"]].map(http_server);
-    let (gateway, _folder) =
+    let (gateway, _directory) =
         start(&json!({"a": url(&servers[0]), "b": url(&servers[1]), "c": url(&servers[2])}), "").await;
     let control = User::new(&gateway, "cyd", STATELESS).await;
     for version in [SESSIONS, STATELESS] {
@@ -41,7 +41,7 @@ async fn a_slow_server_is_skipped_and_announced() {
     let gate = tempfile::tempdir().unwrap();
     let gate = gate.path().join("open");
     let slow = program(&["--wait-for", gate.to_str().unwrap()], json!({}));
-    let (gateway, _folder) = start(&json!({"a": url(&server), "slow": slow}), "").await;
+    let (gateway, _directory) = start(&json!({"a": url(&server), "slow": slow}), "").await;
     let users = [User::new(&gateway, "ann", SESSIONS).await, User::new(&gateway, "bob", STATELESS).await];
     let lists = futures_util::future::join_all(users.iter().map(User::tools)).await;
     assert_eq!(lists, [["a__echo", "a__region"]; 2]);
@@ -61,8 +61,8 @@ async fn sessions_are_reused_and_closed() {
         return;
     }
     let server = http_server(&["http"]);
-    let (mut gateway, _folder) = start(&json!({"a": url(&server)}), "").await;
-    let (observer, _other_folder) = start(&json!({"a": url(&server)}), "").await;
+    let (mut gateway, _directory) = start(&json!({"a": url(&server)}), "").await;
+    let (observer, _other_directory) = start(&json!({"a": url(&server)}), "").await;
     let observer = User::new(&observer, "cyd", STATELESS).await;
     let sessions = async || observer.state("a").await["sessions"].as_u64().unwrap() - 1;
     let bob = User::new(&gateway, "bob", STATELESS).await;

@@ -27,7 +27,7 @@ async fn each_principal_has_a_process_within_the_limit() {
         "shared": program(&[], json!({"shared": true})),
         "brief": program(&[], json!({"idleTimeoutSeconds": 1})),
     });
-    let (gateway, _folder) = start(&servers, "").await;
+    let (gateway, _directory) = start(&servers, "").await;
     assert!(!gateway.process.output().contains("server started"), "processes start on demand");
     let [ann, bob, cyd] =
         ["ann", "bob", "cyd"].map(|name| User::unconnected(vec![gateway.client], name, STATELESS));
@@ -72,7 +72,7 @@ async fn a_process_is_stopped_gracefully_with_its_children() {
     }
     let saved = tempfile::tempdir().unwrap();
     let entry = program(&[], json!({"env": {"SAVE_TO": saved.path()}}));
-    let (mut gateway, folder) = start(&json!({"removed": entry, "kept": entry}), "").await;
+    let (mut gateway, directory) = start(&json!({"removed": entry, "kept": entry}), "").await;
     let ann = User::new(&gateway, "ann", SESSIONS).await;
     let pids = async |server: &str| {
         let child: Value = ann.call(&format!("{server}__child"), json!({})).await.parse().unwrap();
@@ -80,11 +80,11 @@ async fn a_process_is_stopped_gracefully_with_its_children() {
     };
     let removed = pids("removed").await;
     let kept = pids("kept").await;
-    std::fs::write(folder.path().join("mcp.json"), "{\"mcpServers\": {").unwrap();
+    std::fs::write(directory.path().join("mcp.json"), "{\"mcpServers\": {").unwrap();
     until("the problem", async || gateway.process.output().contains("invalid JSON").then_some(())).await;
     assert_eq!(ann.state("removed").await["pid"], removed.0, "a typo stops nothing");
 
-    write_servers(folder.path(), &json!({"kept": entry, "bad": {"command": "${NOT_SET}"}}));
+    write_servers(directory.path(), &json!({"kept": entry, "bad": {"command": "${NOT_SET}"}}));
     exits(&removed.1).await;
     assert_eq!(ann.state("kept").await["pid"], kept.0, "a bad entry leaves the others running");
     until("the problem", async || gateway.process.output().contains("NOT_SET").then_some(())).await;
@@ -101,7 +101,7 @@ async fn a_crash_answers_every_call_and_a_hung_process_is_replaced() {
     if !has_python() {
         return;
     }
-    let (gateway, _folder) = start(&json!({"a": program(&[], json!({}))}), "").await;
+    let (gateway, _directory) = start(&json!({"a": program(&[], json!({}))}), "").await;
     let ann = User::new(&gateway, "ann", STATELESS).await;
     ann.call("a__child", json!({})).await; // It keeps stdout open.
     let crash = async {
@@ -130,7 +130,7 @@ async fn each_clients_roots_apply_within_the_directories_in_the_arguments() {
     let allowed = tempfile::tempdir().unwrap();
     let directory = allowed.path().to_str().unwrap();
     let servers = json!({"confined": program(&[directory], json!({})), "open": program(&[directory], json!({"anyRoots": true}))});
-    let (gateway, _folder) = start(&servers, "").await;
+    let (gateway, _directory) = start(&servers, "").await;
     for (project, version) in [("a", SESSIONS), ("b", SESSIONS), ("c", STATELESS), ("d", STATELESS)] {
         std::fs::create_dir(allowed.path().join(project)).unwrap();
         let mut ann = User::new(&gateway, "ann", version).await;
@@ -149,11 +149,11 @@ async fn a_session_keeps_its_process_on_every_node() {
         return;
     }
     let server = http_server(&["http"]);
-    let folder = files(&json!({"a": program(&[], json!({})), "b": url(&server)}), "");
+    let directory = files(&json!({"a": program(&[], json!({})), "b": url(&server)}), "");
     let mut cluster =
-        Cluster::with_arguments(vec!["-f", folder.path().to_str().unwrap().to_owned().leak()]).await;
+        Cluster::with_arguments(vec!["-f", directory.path().to_str().unwrap().to_owned().leak()]).await;
     cluster.arguments =
-        vec!["--mcp-config", folder.path().join("mcp.json").to_str().unwrap().to_owned().leak()];
+        vec!["--mcp-config", directory.path().join("mcp.json").to_str().unwrap().to_owned().leak()];
     cluster.stop(2).await;
     cluster.restart(2).await;
     cluster.arguments.clear();
@@ -205,9 +205,9 @@ async fn a_session_keeps_its_process_while_nodes_start() {
     if !has_python() {
         return;
     }
-    let folder = files(&json!({"a": program(&[], json!({}))}), "");
+    let directory = files(&json!({"a": program(&[], json!({}))}), "");
     let mut cluster =
-        Cluster::with_arguments(vec!["-f", folder.path().to_str().unwrap().to_owned().leak()]).await;
+        Cluster::with_arguments(vec!["-f", directory.path().to_str().unwrap().to_owned().leak()]).await;
     let node = |cluster: &Cluster, index| cluster.running().nth(index).unwrap().client;
     let pid =
         async |user: &User, node| User { nodes: vec![node], ..user.clone() }.state("a").await["pid"].take();

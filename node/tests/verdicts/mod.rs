@@ -83,7 +83,7 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
 /// The CLI reports the same verdicts as the library.
 #[tokio::test]
 async fn the_command_refuses_what_a_rule_forbids() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let budget = |window: &str| {
         format!(
             "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: b}}\nspec: {{unit: requests, limit: 1, \
@@ -95,7 +95,7 @@ async fn the_command_refuses_what_a_rule_forbids() {
         ("{every: day, lifetime: true}", 1, "spec.window"),
         ("{every: dya}", 1, "dya"),
     ] {
-        let file = folder.path().join("budget.yaml");
+        let file = directory.path().join("budget.yaml");
         std::fs::write(&file, budget(window)).unwrap();
         let (exit_code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
         assert!(exit_code == code && output.contains(expected), "{window}: {exit_code} {output}");

@@ -84,7 +84,7 @@ const RULES: [&str; 49] = [
     "draining",
 ];
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/scenarios")
 }
 
@@ -105,7 +105,7 @@ fn renew(path: &Path, text: &str) {
 
 /// Every scenario by its name, in order.
 fn scenarios() -> BTreeMap<String, String> {
-    let files = std::fs::read_dir(folder()).expect("the folder of scenarios");
+    let files = std::fs::read_dir(directory()).expect("the folder of scenarios");
     let paths = files.map(|file| file.expect("an entry of the folder").path());
     let texts = paths.filter(|path| path.extension().is_some_and(|ending| ending == "txt"));
     let named = |path: &PathBuf| path.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -118,7 +118,7 @@ fn every_scenario_matches_its_expected_output() {
     for (name, text) in scenarios() {
         match Script::parse(&text).and_then(|script| script.run(&mut World::new())) {
             Ok(got) if got == text => {}
-            Ok(got) if updating() => renew(&folder().join(&name), &got),
+            Ok(got) if updating() => renew(&directory().join(&name), &got),
             Ok(got) => wrong.push(script::difference(&name, &text, &got)),
             Err((line, problem)) => wrong.push(format!("{name}:{line}: {problem}")),
         }
@@ -142,7 +142,7 @@ fn the_index_names_every_scenario_and_every_rule_has_one() {
         let files = shown.get(rule).unwrap_or_else(|| panic!("no scenario shows {rule:?}"));
         writeln!(index, "- **{rule}**: {}", files.join("; ")).expect("a String takes all that is written");
     }
-    let path = folder().join("INDEX.md");
+    let path = directory().join("INDEX.md");
     if updating() {
         renew(&path, &index);
     }

@@ -138,12 +138,12 @@ async fn forget(fleet: &Fleet, index: usize) -> Result<(), String> {
 
 /// Truncates the newest file of the given kind, if there is one.
 fn truncate_newest(data: &Path, kind: DataFile) -> Result<(), String> {
-    let (folder, lost): (&str, fn(u64) -> u64) = match kind {
+    let (directory, lost): (&str, fn(u64) -> u64) = match kind {
         DataFile::Log => ("log/sled/db", |_| 3_000),
         DataFile::Journal => ("journal", |_| 20),
         DataFile::Snapshot => ("snapshots", |length| length / 2),
     };
-    let Some(path) = newest(&data.join(folder)) else { return Ok(()) };
+    let Some(path) = newest(&data.join(directory)) else { return Ok(()) };
     let truncated = File::options().write(true).open(&path).and_then(|file| {
         let length = file.metadata()?.len();
         file.set_len(length.saturating_sub(lost(length)))
@@ -169,16 +169,16 @@ mod tests {
 
     #[test]
     fn the_newest_file_is_truncated() {
-        let folder = std::env::temp_dir().join(format!("tollgate-torn-{}", std::process::id()));
-        let journal = folder.join("journal");
-        fs::create_dir_all(&journal).expect("a folder");
+        let directory = std::env::temp_dir().join(format!("tollgate-torn-{}", std::process::id()));
+        let journal = directory.join("journal");
+        fs::create_dir_all(&journal).expect("a directory");
         fs::write(journal.join("2"), [0; 100]).expect("a file");
         let older = File::options().write(true).create_new(true).open(journal.join("3")).expect("a file");
         older.set_modified(SystemTime::UNIX_EPOCH).expect("a time");
-        truncate_newest(&folder, DataFile::Journal).expect("a shorter file");
-        truncate_newest(&folder, DataFile::Snapshot).expect("a missing file is ignored");
+        truncate_newest(&directory, DataFile::Journal).expect("a shorter file");
+        truncate_newest(&directory, DataFile::Snapshot).expect("a missing file is ignored");
         let length = fs::metadata(journal.join("2")).expect("the file exists").len();
-        fs::remove_dir_all(&folder).expect("the directory is removed");
+        fs::remove_dir_all(&directory).expect("the directory is removed");
         assert_eq!(length, 80);
     }
 }

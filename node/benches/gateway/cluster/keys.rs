@@ -53,7 +53,7 @@ pub(crate) async fn compare(options: &Options, launcher: &Launcher) -> Result<()
 }
 
 async fn apply(nodes: &Nodes, size: usize, launcher: &Launcher) -> Result<(), String> {
-    let file = launcher.folder.join("keys.yaml");
+    let file = launcher.directory.join("keys.yaml");
     std::fs::write(&file, resources(size)).map_err(|error| format!("{}: {error}", file.display()))?;
     let mut command = Command::new(launcher.gateway.as_deref().ok_or("the tollgate binary was not found")?);
     command.args(["apply", "--in-parts", "--admin", &nodes.admins[1].to_string(), "-f"]).arg(file);

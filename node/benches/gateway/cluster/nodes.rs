@@ -38,9 +38,9 @@ pub(crate) struct Nodes {
 impl Nodes {
     pub(crate) async fn start(name: &str, manifest: &str, launcher: &Launcher) -> Result<Self, String> {
         let binary = launcher.gateway.as_deref().ok_or("the tollgate binary was not found")?;
-        let folder = launcher.folder.join(name);
-        let file = folder.join("manifest.yaml");
-        std::fs::create_dir_all(&folder)
+        let directory = launcher.directory.join(name);
+        let file = directory.join("manifest.yaml");
+        std::fs::create_dir_all(&directory)
             .and_then(|()| std::fs::write(&file, manifest))
             .map_err(|error| format!("{}: {error}", file.display()))?;
         let mut nodes = Self { clients: Vec::new(), admins: Vec::new(), processes: Vec::new(), last: None };
@@ -52,18 +52,18 @@ impl Nodes {
             let cluster = if number == 0 { first } else { free_address()? };
             command.args(["run", "--listen", &clients.to_string(), "--admin", &admin.to_string()]);
             command.args(["--cluster", &cluster.to_string(), "--node", &format!("{name}-{number}")]);
-            command.arg("--data").arg(folder.join(format!("data-{number}")));
-            command.arg("--access-log").arg(folder.join(format!("access-{number}.log")));
+            command.arg("--data").arg(directory.join(format!("data-{number}")));
+            command.arg("--access-log").arg(directory.join(format!("access-{number}.log")));
             if number == 0 {
                 command.arg("-f").arg(&file);
             } else {
                 command.args(["--join", &first.to_string()]);
-                command.arg("--join-token-file").arg(folder.join("data-0/join-token"));
+                command.arg("--join-token-file").arg(directory.join("data-0/join-token"));
             }
             let name = format!("{name}-{number}");
-            nodes.add(&name, &mut command, (clients, admin), (launcher.workers, &folder)).await?;
-            nodes.last = Some((command, folder.clone()));
-            wait_for_token(&folder.join("data-0/join-token")).await?;
+            nodes.add(&name, &mut command, (clients, admin), (launcher.workers, &directory)).await?;
+            nodes.last = Some((command, directory.clone()));
+            wait_for_token(&directory.join("data-0/join-token")).await?;
         }
         nodes.wait_until_ready().await?;
         Ok(nodes)
@@ -74,9 +74,9 @@ impl Nodes {
         name: &str,
         command: &mut Command,
         (clients, admin): (SocketAddr, SocketAddr),
-        (workers, folder): (usize, &Path),
+        (workers, directory): (usize, &Path),
     ) -> Result<(), String> {
-        let mut process = Process::start(name, with_worker_threads(command, workers), folder)?;
+        let mut process = Process::start(name, with_worker_threads(command, workers), directory)?;
         process.wait_until_listening(clients).await?;
         self.clients.push(clients);
         self.admins.push(admin);
@@ -111,9 +111,9 @@ impl Nodes {
 
     /// Stops the last node, starts it again, and waits until it is ready.
     pub(crate) async fn restart_last(&mut self) -> Result<(), String> {
-        let (command, folder) = self.last.as_mut().ok_or("there is no node")?;
+        let (command, directory) = self.last.as_mut().ok_or("there is no node")?;
         self.processes.pop();
-        self.processes.push(Process::start("restarted", command, folder)?);
+        self.processes.push(Process::start("restarted", command, directory)?);
         let start = Instant::now();
         while let Err(reason) = admin::get(self.admins[self.admins.len() - 1], "/readyz").await {
             if start.elapsed() > READY_TIMEOUT {

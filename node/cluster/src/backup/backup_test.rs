@@ -1,12 +1,12 @@
-//! Tests of what a backup contains, and of the data folder that is restored from it.
+//! Tests of what a backup contains, and of the data directory that is restored from it.
 
 use std::fs;
 
 use tollgate_ratelimit::time::Timestamp;
 
 use super::*;
-use crate::identity::folder::Folder;
-use crate::identity::node_identity::{NodeIdentity, OpenedFolder};
+use crate::identity::directory::Directory;
+use crate::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use crate::state::Proposal;
 use crate::state::archive::{Digest, Step};
 use crate::state::cluster::{Bootstrap, FORMAT, Secrets};
@@ -77,10 +77,11 @@ fn a_restored_state_belongs_to_a_new_cluster() {
     let old_secret = original.secret.clone();
     let old_key = object_key(&original.state, old_cluster, &old_secret);
     let backup = Backup::decrypt(&original.encrypt(&KEY).unwrap(), &KEY).unwrap();
-    let cluster = RestoreFolder::begin(data.path()).unwrap().finish(backup, &entry()).unwrap();
+    let cluster = RestoreDirectory::begin(data.path()).unwrap().finish(backup, &entry()).unwrap();
 
     let state = State::read(&fs::read(data.path().join("restored")).unwrap()[..], 0).unwrap().state;
-    let OpenedFolder::Existing(identity) = NodeIdentity::open(Folder::open(data.path()).unwrap()).unwrap()
+    let OpenedDirectory::Existing(identity) =
+        NodeIdentity::open(Directory::open(data.path()).unwrap()).unwrap()
     else {
         panic!("the folder has no identity");
     };
@@ -102,12 +103,12 @@ fn a_restored_state_belongs_to_a_new_cluster() {
 #[test]
 fn an_unfinished_restore_can_be_repeated_but_not_started() {
     let data = tempfile::tempdir().unwrap();
-    let start = || prepare_first_start(&Folder::open(data.path()).unwrap(), &member());
-    drop(RestoreFolder::begin(data.path()).unwrap());
+    let start = || prepare_first_start(&Directory::open(data.path()).unwrap(), &member());
+    drop(RestoreDirectory::begin(data.path()).unwrap());
     assert!(start().unwrap_err().contains("did not finish"));
-    RestoreFolder::begin(data.path()).unwrap().finish(original(), &entry()).unwrap();
+    RestoreDirectory::begin(data.path()).unwrap().finish(original(), &entry()).unwrap();
     for _ in 0..2 {
-        assert!(RestoreFolder::begin(data.path()).err().unwrap().contains("not empty"));
+        assert!(RestoreDirectory::begin(data.path()).err().unwrap().contains("not empty"));
         start().unwrap();
     }
 }

@@ -1,7 +1,7 @@
 //! Encrypted copies of the replicated state, and new clusters that start from one.
 //!
 //! ```text
-//!  replica ─ encrypt ─▶ bytes ─ Backup::decrypt ─▶ Backup ─ RestoreFolder::finish ─▶ data folder ─ first start ─▶ cluster
+//!  replica ─ encrypt ─▶ bytes ─ Backup::decrypt ─▶ Backup ─ RestoreDirectory::finish ─▶ data directory ─ first start ─▶ cluster
 //! ```
 //!
 //! A backup contains neither the cluster secret nor the CA. Encrypted resources are re-encrypted with the backup's key,
@@ -14,7 +14,7 @@ use std::str::FromStr;
 
 use ring::pbkdf2;
 
-pub use self::restore::RestoreFolder;
+pub use self::restore::RestoreDirectory;
 pub(crate) use self::restore::prepare_first_start;
 use crate::identity::ClusterId;
 use crate::identity::secret::{ClusterSecret, Purpose};

@@ -1,4 +1,4 @@
-//! Prepares a data folder from a backup.
+//! Prepares a data directory from a backup.
 //!
 //! The file `restored` is empty while the restore runs, so that no node starts from half of it. It then holds the state
 //! until the node's first start, which knows the node's name and address and turns the file into a Raft snapshot.
@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use super::Backup;
 use crate::consensus::seed;
 use crate::identity::ClusterId;
-use crate::identity::folder::Folder;
+use crate::identity::directory::Directory;
 use crate::identity::node_identity::NodeIdentity;
 use crate::state::State;
 use crate::state::history::AuditEntry;
@@ -19,26 +19,26 @@ use crate::state::nodes::{FIRST_NODE, Member};
 use crate::state::snapshot::Restored;
 
 const RESTORED: &str = "restored";
-/// A folder with only these entries counts as empty. A new file system has `lost+found`.
+/// A directory with only these entries counts as empty. A new file system has `lost+found`.
 const IGNORED: [&str; 2] = ["lock", "lost+found"];
 
-/// A locked data folder that is being restored.
-pub struct RestoreFolder(Folder);
+/// A locked data directory that is being restored.
+pub struct RestoreDirectory(Directory);
 
-impl RestoreFolder {
-    /// Locks a folder that is empty, or that holds only an unfinished restore.
+impl RestoreDirectory {
+    /// Locks a directory that is empty, or that holds only an unfinished restore.
     pub fn begin(path: &Path) -> Result<Self, String> {
         let is_unfinished = fs::metadata(path.join(RESTORED)).is_ok_and(|file| file.len() == 0);
         let mut names = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
         if !is_unfinished && names.any(|name| IGNORED.iter().all(|ignored| name != *ignored)) {
             return Err(format!("{} is not empty: restore into a new or empty directory", path.display()));
         }
-        let folder = Folder::open(path).map_err(|error| error.to_string())?;
-        folder.replace(RESTORED, &[]).map_err(|error| error.to_string())?;
-        Ok(Self(folder))
+        let directory = Directory::open(path).map_err(|error| error.to_string())?;
+        directory.replace(RESTORED, &[]).map_err(|error| error.to_string())?;
+        Ok(Self(directory))
     }
 
-    /// The folder's path.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         self.0.path()
     }
@@ -52,15 +52,15 @@ impl RestoreFolder {
         let secrets = identity.initial_secrets().map_err(|error| error.to_string())?;
         backup.reencrypt(cluster, identity.secret().clone())?;
         backup.state.move_to_cluster(cluster.bytes(), secrets, entry);
-        identity.folder().replace(RESTORED, &backup.snapshot()?).map_err(|error| error.to_string())?;
+        identity.directory().replace(RESTORED, &backup.snapshot()?).map_err(|error| error.to_string())?;
         Ok(cluster)
     }
 }
 
-/// If the folder was just restored, creates its Raft log and first snapshot. Can be repeated after a crash.
-pub(crate) fn prepare_first_start(folder: &Folder, member: &Member) -> Result<(), String> {
-    let data = folder.path();
-    let path = folder.path().join(RESTORED);
+/// If the directory was just restored, creates its Raft log and first snapshot. Can be repeated after a crash.
+pub(crate) fn prepare_first_start(directory: &Directory, member: &Member) -> Result<(), String> {
+    let data = directory.path();
+    let path = directory.path().join(RESTORED);
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let file = match File::open(&path) {
         Ok(file) => file,

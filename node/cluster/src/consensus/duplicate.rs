@@ -1,4 +1,4 @@
-//! Detects a data folder that was copied from a running node. Two nodes with the same identity could vote twice and
+//! Detects a data directory that was copied from a running node. Two nodes with the same identity could vote twice and
 //! would alternate in receiving the log, so the second node refuses to start.
 
 use std::time::Duration;

@@ -34,7 +34,7 @@ use crate::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
 use crate::raft::types::{Member, Types};
 use crate::raft::{compaction, timing};
 use crate::snapshots::SnapshotStore;
-use crate::snapshots::folder::Disk;
+use crate::snapshots::directory::Disk;
 use crate::state::State;
 use crate::transport::{Handlers, Lane, Peers, Target, rtt};
 use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
@@ -57,10 +57,10 @@ pub enum ConsensusError {
     /// The log could not be opened.
     #[error("{0}")]
     Log(OpenError),
-    /// An I/O error, with the part of the data folder in which it occurred.
+    /// An I/O error, with the part of the data directory in which it occurred.
     #[error("{0} in the data folder: {1}")]
     Disk(&'static str, io::Error),
-    /// The data folder is a copy: the node still runs somewhere else.
+    /// The data directory is a copy: the node still runs somewhere else.
     #[error(
         "this data folder belongs to node {node}, which is running at {address}: a copy cannot run as a second node. Start \
          this node with an empty --data folder and --join, or stop the other node first"
@@ -92,16 +92,16 @@ pub(crate) struct Consensus {
 }
 
 impl Consensus {
-    /// Starts the group from the data in `folder`, and registers its RPCs in `handlers`.
+    /// Starts the group from the data in `directory`, and registers its RPCs in `handlers`.
     pub(crate) async fn open(
-        folder: &Path,
+        directory: &Path,
         (name, member): (NodeName, &Member),
         peers: Peers,
         handlers: &mut Handlers,
     ) -> Result<Self, ConsensusError> {
         let failed = |error: &dyn fmt::Display| ConsensusError::Failed(error.to_string());
         let log_error = |error| ConsensusError::Disk("the log", error);
-        let engine = open_log(folder, name).map_err(ConsensusError::Log)?;
+        let engine = open_log(directory, name).map_err(ConsensusError::Log)?;
         let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
             tracing::error!(
                 index,
@@ -110,7 +110,7 @@ impl Consensus {
             Abstention::until(index)
         });
         let (log, log_thread) = writer::start(engine).map_err(log_error)?;
-        let snapshots = Disk::open(folder.join(SNAPSHOTS))
+        let snapshots = Disk::open(directory.join(SNAPSHOTS))
             .and_then(|disk| SnapshotStore::open(Arc::new(disk)))
             .map_err(|error| ConsensusError::Disk("snapshots", error))?;
 
@@ -167,17 +167,17 @@ impl Consensus {
         })
     }
 
-    /// Opens a wallet that leases from this group's ledger, with its journal in `folder`.
+    /// Opens a wallet that leases from this group's ledger, with its journal in `directory`.
     pub(crate) fn open_wallet(
         &self,
         identity: Arc<Mutex<NodeIdentity>>,
-        folder: &Path,
+        directory: &Path,
     ) -> impl Future<Output = io::Result<NodeWallet>> + use<> {
         let forward = self.forward.clone();
         let peers = self.peers.clone();
         let batcher = self.batcher.clone();
-        let folder = folder.to_owned();
-        async move { NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, &folder).await }
+        let directory = directory.to_owned();
+        async move { NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, &directory).await }
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
@@ -248,8 +248,8 @@ async fn measure_rtt(raft: Raft<Types, StateMachine>, peers: Peers) {
     }
 }
 
-/// Opens the log, or creates it on the first start. The log is created before the snapshot folder, so a missing log is
-/// an error if that folder exists.
+/// Opens the log, or creates it on the first start. The log is created before the snapshot directory, so a missing log is
+/// an error if that directory exists.
 fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
     if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {

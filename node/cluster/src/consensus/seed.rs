@@ -12,7 +12,7 @@ use crate::engine::sled::{Owner, SledEngine};
 use crate::raft::snapshot;
 use crate::raft::types::{LogPosition, Member, Memberships, SnapshotMetadata, Types};
 use crate::snapshots::SnapshotStore;
-use crate::snapshots::folder::Disk;
+use crate::snapshots::directory::Disk;
 use crate::state::State;
 use crate::state::nodes::FIRST_NODE;
 

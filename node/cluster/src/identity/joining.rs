@@ -9,7 +9,7 @@ use rustls::server::ParsedCertificate;
 use serde::{Deserialize, Serialize};
 
 use super::authority::new_key;
-use super::folder::{Folder, FolderError};
+use super::directory::{Directory, DirectoryError};
 use super::record::FileFormat;
 use super::secret::ClusterSecret;
 use super::token::{Fingerprint, JoinToken};
@@ -58,15 +58,19 @@ struct StoredRequest {
 }
 
 impl JoiningNode {
-    /// Loads the join in progress from the folder, or starts a new one.
-    pub fn load_or_create(folder: &Folder) -> Result<Self, FolderError> {
-        if let Some(StoredRequest { request, key }) = FILE.read(folder)? {
-            let key = KeyPair::try_from(key).map_err(|error| folder.corrupt(FILE.name, error.to_string()))?;
+    /// Loads the join in progress from the directory, or starts a new one.
+    pub fn load_or_create(directory: &Directory) -> Result<Self, DirectoryError> {
+        if let Some(StoredRequest { request, key }) = FILE.read(directory)? {
+            let key =
+                KeyPair::try_from(key).map_err(|error| directory.corrupt(FILE.name, error.to_string()))?;
             return Ok(Self { request, key });
         }
         let key = new_key();
         let joining = Self { request: rand::random(), key };
-        FILE.replace(folder, &StoredRequest { request: joining.request, key: joining.key.serialize_der() })?;
+        FILE.replace(
+            directory,
+            &StoredRequest { request: joining.request, key: joining.key.serialize_der() },
+        )?;
         Ok(joining)
     }
 
@@ -94,8 +98,8 @@ impl JoiningNode {
         Ok(Admitted { cluster: token.cluster, grant, key: self.key })
     }
 
-    pub(super) fn remove_file(folder: &Folder) -> Result<(), FolderError> {
-        folder.remove(FILE.name)
+    pub(super) fn remove_file(directory: &Directory) -> Result<(), DirectoryError> {
+        directory.remove(FILE.name)
     }
 }
 

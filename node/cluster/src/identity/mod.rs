@@ -1,7 +1,7 @@
-//! Node identity and authentication: cluster ID, node ID, certificates, the join token and the folder that stores them.
+//! Node identity and authentication: cluster ID, node ID, certificates, the join token and the directory that stores them.
 //!
 //! ```text
-//!  data folder (0700, one process)
+//!  data directory (0700, one process)
 //!    lock        held while a process runs; contains its PID
 //!    identity    cluster, node, incarnation, cluster secret, certificate and key; replaced atomically
 //!    joining     request ID and key of a join in progress, so that a retry is recognized as the same node
@@ -16,7 +16,7 @@
 
 pub mod authority;
 mod cluster_id;
-pub mod folder;
+pub mod directory;
 mod joining;
 mod leaf;
 mod name;

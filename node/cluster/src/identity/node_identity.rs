@@ -1,4 +1,4 @@
-//! A node's identity, as stored in its data folder.
+//! A node's identity, as stored in its data directory.
 
 use std::fmt;
 use std::path::Path;
@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, RENEW_AFTER, new_key};
-use super::folder::{Folder, FolderError};
+use super::directory::{Directory, DirectoryError};
 use super::joining::{Admitted, JoinGrant};
 use super::record::FileFormat;
 use super::secret::ClusterSecret;
@@ -21,18 +21,18 @@ use crate::state::cluster::{self, Secrets};
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
 const TOKEN: &str = "join-token";
 
-/// The result of opening a data folder.
+/// The result of opening a data directory.
 #[derive(Debug)]
-pub enum OpenedFolder {
-    /// The folder has no identity. The node must bootstrap a cluster or join one.
-    Empty(Folder),
-    /// The folder belongs to an existing node. Its incarnation has already been incremented.
+pub enum OpenedDirectory {
+    /// The directory has no identity. The node must bootstrap a cluster or join one.
+    Empty(Directory),
+    /// The directory belongs to an existing node. Its incarnation has already been incremented.
     Existing(Box<NodeIdentity>),
 }
 
-/// A node's identity and its locked data folder.
+/// A node's identity and its locked data directory.
 pub struct NodeIdentity {
-    folder: Folder,
+    directory: Directory,
     stored: StoredIdentity,
 }
 
@@ -56,51 +56,51 @@ struct StoredIdentity {
 }
 
 impl NodeIdentity {
-    /// Whether the folder already contains a node identity.
-    pub fn exists_in(folder: &Path) -> bool {
-        folder.join(FILE.name).exists()
+    /// Whether the directory already contains a node identity.
+    pub fn exists_in(directory: &Path) -> bool {
+        directory.join(FILE.name).exists()
     }
 
     /// Loads the identity, if there is one. An existing node starts a new incarnation, which is persisted before use.
-    pub fn open(folder: Folder) -> Result<OpenedFolder, FolderError> {
-        let Some(mut stored) = FILE.read::<StoredIdentity>(&folder)? else {
-            return Ok(OpenedFolder::Empty(folder));
+    pub fn open(directory: Directory) -> Result<OpenedDirectory, DirectoryError> {
+        let Some(mut stored) = FILE.read::<StoredIdentity>(&directory)? else {
+            return Ok(OpenedDirectory::Empty(directory));
         };
         stored.boot = read_boot_id();
         stored.incarnation += 1;
-        FILE.replace(&folder, &stored)?;
-        JoiningNode::remove_file(&folder)?;
-        Ok(OpenedFolder::Existing(Box::new(Self { folder, stored })))
+        FILE.replace(&directory, &stored)?;
+        JoiningNode::remove_file(&directory)?;
+        Ok(OpenedDirectory::Existing(Box::new(Self { directory, stored })))
     }
 
-    /// Creates a new cluster's first node, with the ID `node`, and writes the join token to the folder.
-    pub fn bootstrap(folder: Folder, node: u64, now: SystemTime) -> Result<Self, FolderError> {
+    /// Creates a new cluster's first node, with the ID `node`, and writes the join token to the directory.
+    pub fn bootstrap(directory: Directory, node: u64, now: SystemTime) -> Result<Self, DirectoryError> {
         let cluster = ClusterId::random();
         let secret = ClusterSecret::random();
         let authority = Authority::create(cluster, now);
         let key = new_key();
         let certificate = issue_certificate(&authority, node, &key, now);
         // Write the token first, so that it exists whenever the identity does.
-        write_token(&folder, &JoinToken::new(cluster, authority.fingerprint(), None))?;
+        write_token(&directory, &JoinToken::new(cluster, authority.fingerprint(), None))?;
         let encrypted_authority_key = Some(authority.encrypted_key(&secret));
         let authority = authority.certificate().to_vec();
         let grant = JoinGrant { node, certificate: certificate.to_vec(), authority, secret };
-        Self::create(folder, Admitted { cluster, grant, key }, encrypted_authority_key, now)
+        Self::create(directory, Admitted { cluster, grant, key }, encrypted_authority_key, now)
     }
 
     /// Stores the identity of a node that has just joined.
-    pub fn joined(folder: Folder, admitted: Admitted, now: SystemTime) -> Result<Self, FolderError> {
-        let identity = Self::create(folder, admitted, None, now)?;
-        JoiningNode::remove_file(&identity.folder)?;
+    pub fn joined(directory: Directory, admitted: Admitted, now: SystemTime) -> Result<Self, DirectoryError> {
+        let identity = Self::create(directory, admitted, None, now)?;
+        JoiningNode::remove_file(&identity.directory)?;
         Ok(identity)
     }
 
     fn create(
-        folder: Folder,
+        directory: Directory,
         admitted: Admitted,
         encrypted_authority_key: Option<Vec<u8>>,
         now: SystemTime,
-    ) -> Result<Self, FolderError> {
+    ) -> Result<Self, DirectoryError> {
         let Admitted { cluster, grant: JoinGrant { node, certificate, authority, secret }, key } = admitted;
         let key = key.serialize_der();
         let incarnation = 1;
@@ -118,8 +118,8 @@ impl NodeIdentity {
             key,
             issued_s,
         };
-        FILE.replace(&folder, &stored)?;
-        Ok(Self { folder, stored })
+        FILE.replace(&directory, &stored)?;
+        Ok(Self { directory, stored })
     }
 
     /// The node's ID and cluster.
@@ -128,9 +128,9 @@ impl NodeIdentity {
     }
 
     /// Starts a new incarnation without a restart, after the session was lost. It is persisted before use.
-    pub fn next_incarnation(&mut self) -> Result<u64, FolderError> {
+    pub fn next_incarnation(&mut self) -> Result<u64, DirectoryError> {
         self.stored.incarnation += 1;
-        FILE.replace(&self.folder, &self.stored)?;
+        FILE.replace(&self.directory, &self.stored)?;
         Ok(self.stored.incarnation)
     }
 
@@ -161,7 +161,7 @@ impl NodeIdentity {
     }
 
     /// The credentials in the first state of the cluster that this node created.
-    pub(crate) fn initial_secrets(&self) -> Result<Secrets, FolderError> {
+    pub(crate) fn initial_secrets(&self) -> Result<Secrets, DirectoryError> {
         let authority = self.encrypted_authority_key().map(|key| cluster::Authority {
             certificate: self.stored.authority.clone(),
             key: Ciphertext(key.to_vec()),
@@ -173,9 +173,9 @@ impl NodeIdentity {
         })
     }
 
-    /// The locked data folder.
-    pub(crate) const fn folder(&self) -> &Folder {
-        &self.folder
+    /// The locked data directory.
+    pub(crate) const fn directory(&self) -> &Directory {
+        &self.directory
     }
 
     /// The node's certificate from the cluster CA, with its private key.
@@ -190,20 +190,20 @@ impl NodeIdentity {
     }
 
     /// Generates a new key and issues a certificate that is valid for another year.
-    pub fn renew(&mut self, authority: &Authority, now: SystemTime) -> Result<(), FolderError> {
+    pub fn renew(&mut self, authority: &Authority, now: SystemTime) -> Result<(), DirectoryError> {
         let key = new_key();
         self.stored.certificate = issue_certificate(authority, self.stored.node, &key, now).to_vec();
         self.stored.key = key.serialize_der();
         self.stored.issued_s = unix_seconds(now);
-        FILE.replace(&self.folder, &self.stored)
+        FILE.replace(&self.directory, &self.stored)
     }
 
-    /// Reads the join token from the folder. Only the node that bootstrapped the cluster or rotated the token has one.
-    pub fn token(&self) -> Result<Option<JoinToken>, FolderError> {
-        let Some(text) = self.folder.read(TOKEN)? else { return Ok(None) };
+    /// Reads the join token from the directory. Only the node that bootstrapped the cluster or rotated the token has one.
+    pub fn token(&self) -> Result<Option<JoinToken>, DirectoryError> {
+        let Some(text) = self.directory.read(TOKEN)? else { return Ok(None) };
         let token = String::from_utf8(text).map_err(|_| "expected one line of ASCII".to_owned());
         let token = token.and_then(|text| text.parse());
-        token.map(Some).map_err(|reason| self.folder.corrupt(TOKEN, reason))
+        token.map(Some).map_err(|reason| self.directory.corrupt(TOKEN, reason))
     }
 
     /// Generates a token, which takes effect once its hash is in the replicated state. Then store it with `save_token`.
@@ -211,17 +211,17 @@ impl NodeIdentity {
         JoinToken::new(self.stored.cluster, Fingerprint::of(&self.stored.authority), expires)
     }
 
-    /// Removes the folder's token unless it matches the current hash, because a replaced token is no longer valid.
-    pub fn remove_stale_token(&self, current: Option<TokenHash>) -> Result<(), FolderError> {
+    /// Removes the directory's token unless it matches the current hash, because a replaced token is no longer valid.
+    pub fn remove_stale_token(&self, current: Option<TokenHash>) -> Result<(), DirectoryError> {
         match self.token()? {
-            Some(token) if Some(token.hash()) != current => self.folder.remove(TOKEN),
+            Some(token) if Some(token.hash()) != current => self.directory.remove(TOKEN),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Writes a token to the folder, readable only by its owner.
-    pub fn save_token(&self, token: &JoinToken) -> Result<(), FolderError> {
-        write_token(&self.folder, token)
+    /// Writes a token to the directory, readable only by its owner.
+    pub fn save_token(&self, token: &JoinToken) -> Result<(), DirectoryError> {
+        write_token(&self.directory, token)
     }
 }
 
@@ -234,8 +234,8 @@ fn issue_certificate(
     authority.issue(node, key.public_key_raw(), now).expect("generated keys are P-256")
 }
 
-fn write_token(folder: &Folder, token: &JoinToken) -> Result<(), FolderError> {
-    folder.replace(TOKEN, format!("{token}\n").as_bytes())
+fn write_token(directory: &Directory, token: &JoinToken) -> Result<(), DirectoryError> {
+    directory.replace(TOKEN, format!("{token}\n").as_bytes())
 }
 
 fn read_boot_id() -> String {

@@ -1,4 +1,4 @@
-//! Tests of persisting a node's identity and rejecting invalid data folders.
+//! Tests of persisting a node's identity and rejecting invalid data directories.
 
 use std::fs;
 use std::path::Path;
@@ -16,13 +16,13 @@ fn now() -> SystemTime {
 }
 
 fn bootstrapped(path: &Path) -> NodeIdentity {
-    NodeIdentity::bootstrap(Folder::open(path).unwrap(), 1, now()).unwrap()
+    NodeIdentity::bootstrap(Directory::open(path).unwrap(), 1, now()).unwrap()
 }
 
 fn reopened(path: &Path) -> NodeIdentity {
-    match NodeIdentity::open(Folder::open(path).unwrap()).unwrap() {
-        OpenedFolder::Existing(identity) => *identity,
-        OpenedFolder::Empty(_) => panic!("the folder forgot its node"),
+    match NodeIdentity::open(Directory::open(path).unwrap()).unwrap() {
+        OpenedDirectory::Existing(identity) => *identity,
+        OpenedDirectory::Empty(_) => panic!("the folder forgot its node"),
     }
 }
 
@@ -47,13 +47,13 @@ fn reboot_updates_the_boot_id() {
     let data = tempfile::tempdir().unwrap();
     let mut identity = bootstrapped(data.path());
     identity.stored.boot = "another".to_owned();
-    FILE.replace(&identity.folder, &identity.stored).unwrap();
+    FILE.replace(&identity.directory, &identity.stored).unwrap();
     drop(identity);
     assert_eq!(reopened(data.path()).stored.boot, read_boot_id());
 }
 
 #[test]
-fn corrupt_or_newer_folder_is_rejected_unchanged() {
+fn corrupt_or_newer_directory_is_rejected_unchanged() {
     let data = tempfile::tempdir().unwrap();
     drop(bootstrapped(data.path()));
     let file = data.path().join("identity");
@@ -70,7 +70,7 @@ fn corrupt_or_newer_folder_is_rejected_unchanged() {
     }
     for (content, expected) in cases {
         fs::write(&file, &content).unwrap();
-        let error = NodeIdentity::open(Folder::open(data.path()).unwrap()).unwrap_err().to_string();
+        let error = NodeIdentity::open(Directory::open(data.path()).unwrap()).unwrap_err().to_string();
         assert!(error.contains(expected), "expected `{expected}`: {error}");
         assert_eq!(fs::read(&file).unwrap(), content, "a refused file was written to");
     }
@@ -90,9 +90,9 @@ fn joining_node_reuses_its_key_until_admitted() {
     )
     .unwrap();
 
-    let folder = Folder::open(second.path()).unwrap();
-    let initial = JoiningNode::load_or_create(&folder).unwrap();
-    let again = JoiningNode::load_or_create(&folder).unwrap();
+    let directory = Directory::open(second.path()).unwrap();
+    let initial = JoiningNode::load_or_create(&directory).unwrap();
+    let again = JoiningNode::load_or_create(&directory).unwrap();
     assert_eq!((initial.request, initial.public_key()), (again.request, again.public_key()));
 
     let key = again.public_key().to_vec();
@@ -110,11 +110,11 @@ fn joining_node_reuses_its_key_until_admitted() {
         (admission(7, &key, &other), "does not match the fingerprint in the join token"),
     ];
     for (admission, expected) in wrong {
-        let error = JoiningNode::load_or_create(&folder).unwrap().accept(&token, admission).unwrap_err();
+        let error = JoiningNode::load_or_create(&directory).unwrap().accept(&token, admission).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
     let admitted = again.accept(&token, admission(7, &key, &authority)).unwrap();
-    let identity = NodeIdentity::joined(folder, admitted, now()).unwrap();
+    let identity = NodeIdentity::joined(directory, admitted, now()).unwrap();
     assert_eq!(identity.name(), NodeName { node: 7, cluster: token.cluster });
     assert!(!second.path().join("joining").exists());
     drop(identity);

@@ -1,9 +1,9 @@
-//! The encoding of files in the data folder: magic bytes, format version, checksum and a postcard value.
+//! The encoding of files in the data directory: magic bytes, format version, checksum and a postcard value.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::folder::{Folder, FolderError};
+use super::directory::{Directory, DirectoryError};
 
 /// Describes one type of file.
 pub(super) struct FileFormat {
@@ -17,9 +17,12 @@ const HEADER_BYTES: usize = 12;
 
 impl FileFormat {
     /// Reads and verifies the file. Returns `None` if it does not exist.
-    pub(super) fn read<T: DeserializeOwned>(&self, folder: &Folder) -> Result<Option<T>, FolderError> {
-        let Some(content) = folder.read(self.name)? else { return Ok(None) };
-        let corrupt = |reason: String| folder.corrupt(self.name, reason);
+    pub(super) fn read<T: DeserializeOwned>(
+        &self,
+        directory: &Directory,
+    ) -> Result<Option<T>, DirectoryError> {
+        let Some(content) = directory.read(self.name)? else { return Ok(None) };
+        let corrupt = |reason: String| directory.corrupt(self.name, reason);
         let Some((header, body)) = content.split_first_chunk::<HEADER_BYTES>() else {
             return Err(corrupt(format!("expected at least {HEADER_BYTES} bytes, got {}", content.len())));
         };
@@ -31,8 +34,8 @@ impl FileFormat {
         let format = read_u32(4);
         let checksum = read_u32(8);
         if format > self.format {
-            let path = folder.path().join(self.name);
-            return Err(FolderError::Newer { path, supported: self.format, got: format });
+            let path = directory.path().join(self.name);
+            return Err(DirectoryError::Newer { path, supported: self.format, got: format });
         }
         let found = self.checksum(format, body);
         if checksum != found {
@@ -45,13 +48,17 @@ impl FileFormat {
         }
     }
 
-    pub(super) fn replace<T: Serialize>(&self, folder: &Folder, value: &T) -> Result<(), FolderError> {
+    pub(super) fn replace<T: Serialize>(
+        &self,
+        directory: &Directory,
+        value: &T,
+    ) -> Result<(), DirectoryError> {
         let body = postcard::to_allocvec(value).expect("numbers, bytes and strings always serialize");
         let mut content = self.magic.to_vec();
         content.extend(self.format.to_le_bytes());
         content.extend(self.checksum(self.format, &body).to_le_bytes());
         content.extend(body);
-        folder.replace(self.name, &content)
+        directory.replace(self.name, &content)
     }
 
     fn checksum(&self, format: u32, body: &[u8]) -> u32 {

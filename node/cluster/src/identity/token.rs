@@ -212,10 +212,10 @@ mod tests {
 
     #[test]
     fn token_loads_from_a_file_or_a_variable() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let one = token(None);
         let other = token(None);
-        let path = folder.path().join("token");
+        let path = directory.path().join("token");
         fs::write(&path, format!("{one}\n")).unwrap();
         let variable = other.to_string();
         assert_eq!(JoinToken::load(Some(&variable), Some(&path)), Ok(Some(one)));
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(JoinToken::load(Some(" "), None), Ok(None));
         assert_eq!(JoinToken::load(None, None), Ok(None));
         assert!(JoinToken::load(Some("x"), None).unwrap_err().starts_with(ENV_VAR));
-        assert!(JoinToken::load(None, Some(&folder.path().join("none"))).unwrap_err().contains("none"));
+        assert!(JoinToken::load(None, Some(&directory.path().join("none"))).unwrap_err().contains("none"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use openraft::{EntryPayload, Membership};
 
 use super::super::types::{LogEntry, Member, Types};
 use super::*;
-use crate::snapshots::folder::Disk;
+use crate::snapshots::directory::Disk;
 use crate::state::Proposal;
 use crate::state::cluster::{Bootstrap, FORMAT, Secrets};
 use crate::state::nodes::Registration;
@@ -22,8 +22,8 @@ struct Node {
     events: Arc<Mutex<Vec<Event>>>,
 }
 
-fn open(folder: &Path) -> io::Result<Node> {
-    let store = SnapshotStore::open(Arc::new(Disk::open(folder.to_owned())?))?;
+fn open(directory: &Path) -> io::Result<Node> {
+    let store = SnapshotStore::open(Arc::new(Disk::open(directory.to_owned())?))?;
     let recorded = Arc::new(Mutex::new(Vec::new()));
     let events = Arc::clone(&recorded);
     let listener = Arc::new(move |event| events.lock().expect("no panic").push(event));
@@ -88,8 +88,8 @@ impl Node {
 }
 
 /// Returns the only node of a newly bootstrapped cluster.
-async fn bootstrapped(folder: &Path, cluster: u8) -> Node {
-    let mut node = open(folder).expect("a new one");
+async fn bootstrapped(directory: &Path, cluster: u8) -> Node {
+    let mut node = open(directory).expect("a new one");
     let members = Membership::new(vec![[1].into()], BTreeMap::from([(1, member("n1"))])).expect("one of one");
     node.apply(0, EntryPayload::Membership(members)).await;
     node.apply(1, EntryPayload::Blank).await;
@@ -99,8 +99,8 @@ async fn bootstrapped(folder: &Path, cluster: u8) -> Node {
 
 #[tokio::test]
 async fn starts_from_the_newest_intact_snapshot() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut node = bootstrapped(folder.path(), 7).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut node = bootstrapped(directory.path(), 7).await;
     assert!(node.current().await.is_none());
     let old = node.bytes();
     node.snapshot().await;
@@ -110,44 +110,44 @@ async fn starts_from_the_newest_intact_snapshot() {
     node.apply(4, registration(3)).await; // In the log alone.
     drop(node);
 
-    let mut node = open(folder.path()).expect("as it was left");
+    let mut node = open(directory.path()).expect("as it was left");
     assert_eq!(node.bytes(), new);
     let (last, members) = RaftStateMachine::<Types>::applied_state(&mut node.machine).await.expect("known");
     assert_eq!((last, members.voter_ids().collect::<Vec<_>>()), (Some(position(3)), vec![1]));
     assert_eq!(node.current().await.expect("there").meta.last_log_id, Some(position(3)));
     drop(node);
 
-    let newest = folder.path().join("snapshot-3-3");
+    let newest = directory.path().join("snapshot-3-3");
     let mut bytes = std::fs::read(&newest).expect("there");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&newest, bytes).expect("room");
-    let node = open(folder.path()).expect("there is an older one");
+    let node = open(directory.path()).expect("there is an older one");
     assert_eq!(node.bytes(), old);
     assert_eq!(node.damaged.iter().map(|one| one.position.index).collect::<Vec<_>>(), [3]);
-    assert!(folder.path().join("snapshot-3-3.damaged").exists(), "kept for inspection");
+    assert!(directory.path().join("snapshot-3-3.damaged").exists(), "kept for inspection");
 }
 
 #[tokio::test]
 async fn newer_snapshot_format_fails_without_fallback() {
-    let folder = tempfile::tempdir().expect("a folder");
-    bootstrapped(folder.path(), 7).await.snapshot().await;
-    let path = folder.path().join("snapshot-2-3");
+    let directory = tempfile::tempdir().expect("a directory");
+    bootstrapped(directory.path(), 7).await.snapshot().await;
+    let path = directory.path().join("snapshot-2-3");
     let mut bytes = std::fs::read(&path).expect("there");
     bytes[8] = 9; // The version of the stream.
-    std::fs::write(folder.path().join("snapshot-5-3"), bytes).expect("room");
-    let error = open(folder.path()).map(|_| ()).expect_err("newer");
+    std::fs::write(directory.path().join("snapshot-5-3"), bytes).expect("room");
+    let error = open(directory.path()).map(|_| ()).expect_err("newer");
     assert_eq!(error.to_string(), "snapshot-5-3: snapshot, byte 0: unsupported version 9, expected 1");
-    assert!(path.exists() && folder.path().join("snapshot-5-3").exists(), "nothing was moved");
+    assert!(path.exists() && directory.path().join("snapshot-5-3").exists(), "nothing was moved");
 }
 
 #[tokio::test]
 async fn snapshot_installation_is_atomic() {
-    let folders = [0; 3].map(|_| tempfile::tempdir().expect("a folder"));
-    let mut leader = bootstrapped(folders[0].path(), 7).await;
+    let directories = [0; 3].map(|_| tempfile::tempdir().expect("a directory"));
+    let mut leader = bootstrapped(directories[0].path(), 7).await;
     leader.apply(3, registration(2)).await;
-    let mut other = bootstrapped(folders[1].path(), 8).await;
-    let mut node = bootstrapped(folders[2].path(), 7).await;
+    let mut other = bootstrapped(directories[1].path(), 8).await;
+    let mut node = bootstrapped(directories[2].path(), 7).await;
     let before = node.bytes();
     node.events.lock().expect("no panic").clear();
 
@@ -167,7 +167,7 @@ async fn snapshot_installation_is_atomic() {
     assert!(error.to_string().contains("expected a snapshot of cluster 0707"), "{error}");
     assert_eq!(node.bytes(), before);
     assert_eq!(
-        std::fs::read_dir(folders[2].path()).expect("a folder").count(),
+        std::fs::read_dir(directories[2].path()).expect("a directory").count(),
         0,
         "and nothing is left of them"
     );
@@ -180,18 +180,18 @@ async fn snapshot_installation_is_atomic() {
     assert_eq!(*node.events.lock().expect("no panic"), [Event::Replaced]);
     assert_eq!(node.current().await.expect("stored").meta, meta);
     drop(node);
-    assert_eq!(open(folders[2].path()).expect("as it was left").bytes(), leader.bytes());
+    assert_eq!(open(directories[2].path()).expect("as it was left").bytes(), leader.bytes());
 }
 
 #[tokio::test]
 async fn snapshot_captures_the_state_at_request_time() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut node = bootstrapped(folder.path(), 7).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut node = bootstrapped(directory.path(), 7).await;
     let mut builder = RaftStateMachine::<Types>::get_snapshot_builder(&mut node.machine).await;
     node.apply(3, registration(2)).await;
     let snapshot = RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder).await.expect("room");
     assert_eq!(snapshot.meta.last_log_id, Some(position(2)));
     drop(node);
-    let node = open(folder.path()).expect("as it was left");
+    let node = open(directory.path()).expect("as it was left");
     assert_eq!(node.machine.replica().with_state(|state| state.nodes().all().count()), 1);
 }

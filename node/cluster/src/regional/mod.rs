@@ -40,7 +40,7 @@ use crate::transport::refusal::Leader;
 use crate::transport::{Handlers, Peers};
 use crate::wallet::NodeWallet;
 
-const FOLDER: &str = "groups";
+const DIRECTORY: &str = "groups";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before retrying a failed start.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The parts of the node that regional groups use.
 pub(crate) struct Setup {
-    /// The node's data folder.
+    /// The node's data directory.
     pub(crate) data: PathBuf,
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) member: Member,
@@ -159,15 +159,15 @@ impl Groups {
 
     async fn start(&self, id: SessionId) -> Result<(), ConsensusError> {
         let setup = Arc::clone(&self.setup);
-        let folder = self.setup.folder(id);
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        let directory = self.setup.directory(id);
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created
-            .and_then(|()| folder.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
+            .and_then(|()| directory.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
         let name = lock(&setup.identity).name();
         let mut handlers = Handlers::default();
         let peers = setup.peers.for_group(id.0);
-        let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut handlers).await?;
+        let consensus = Consensus::open(&directory, (name, &setup.member), peers, &mut handlers).await?;
         lock(&setup.handlers).insert(id.0, handlers);
         let local_group = Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() });
         let mut tasks = JoinSet::new();
@@ -210,13 +210,13 @@ impl Groups {
 }
 
 impl Setup {
-    fn folder(&self, id: SessionId) -> PathBuf {
-        self.data.join(FOLDER).join(id.0.to_string())
+    fn directory(&self, id: SessionId) -> PathBuf {
+        self.data.join(DIRECTORY).join(id.0.to_string())
     }
 
-    /// Returns the groups that have a folder from an earlier run.
+    /// Returns the groups that have a directory from an earlier run.
     fn stored_groups(&self) -> BTreeSet<SessionId> {
-        let entries = fs::read_dir(self.data.join(FOLDER)).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.data.join(DIRECTORY)).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(SessionId).collect()
     }
 }
@@ -233,9 +233,9 @@ impl LocalGroup {
         while self.with_global_record(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
             sleep(POLL_INTERVAL).await;
         }
-        let folder = self.setup.folder(self.id);
+        let directory = self.setup.directory(self.id);
         loop {
-            match self.consensus.open_wallet(Arc::clone(&self.setup.identity), &folder).await {
+            match self.consensus.open_wallet(Arc::clone(&self.setup.identity), &directory).await {
                 Ok(wallet) => return drop(self.wallet.set(wallet)),
                 Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }

@@ -20,26 +20,26 @@ use crate::sync::lock;
 use crate::transport::Handlers;
 use crate::wallet::{unreported_rows, write_until_applied};
 
-/// Recovers the rows of a group, and removes its folder. `stopped` is the group if it ran in this process.
+/// Recovers the rows of a group, and removes its directory. `stopped` is the group if it ran in this process.
 pub(super) async fn run(setup: Arc<Setup>, group: SessionId, stopped: Option<Arc<LocalGroup>>) {
     if let Some(wallet) = stopped.as_ref().and_then(|stopped| stopped.wallet.get()) {
         while wallet.leases().reservations().1 > 0 {
             sleep(POLL_INTERVAL).await; // Running requests still write their usage to the journal.
         }
     }
-    let folder = setup.folder(group);
+    let directory = setup.directory(group);
     let recovered = async {
         recover_log(&setup, group, stopped).await?;
         recover_journals(&setup, group).await?;
-        fs::remove_dir_all(&folder)
+        fs::remove_dir_all(&directory)
     };
     match Box::pin(recovered).await {
         Ok(()) => tracing::info!(group = group.0, "the regional group has ended"),
-        Err(_) if !folder.exists() => {}
+        Err(_) if !directory.exists() => {}
         Err(error) => tracing::error!(
             group = group.0,
             "cannot recover the usage of an ended regional group from {}: {error}; this is tried again at the next start",
-            folder.display()
+            directory.display()
         ),
     }
 }
@@ -71,9 +71,9 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
 async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
     let name = lock(&setup.identity).name();
     let peers = setup.peers.for_group(group.0);
-    let folder = setup.folder(group);
+    let directory = setup.directory(group);
     let mut unused = Handlers::default();
-    let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut unused)
+    let consensus = Consensus::open(&directory, (name, &setup.member), peers, &mut unused)
         .await
         .map_err(io::Error::other)?;
     consensus.stop().await;
@@ -83,9 +83,9 @@ async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
 /// Submits the rows in this node's journals that the group had not received.
 async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     let Some(EndedGroup { sessions, .. }) = wait_for_list(setup, group).await else { return Ok(()) };
-    let folder = setup.folder(group);
+    let directory = setup.directory(group);
     let boot = BootId(lock(&setup.identity).boot_id());
-    let journals = spawn_blocking(move || unreported_rows(&folder, boot, &sessions))
+    let journals = spawn_blocking(move || unreported_rows(&directory, boot, &sessions))
         .await
         .map_err(io::Error::other)??;
     for (session, parts) in journals {

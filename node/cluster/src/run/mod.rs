@@ -1,8 +1,8 @@
-//! Assembles a cluster node from a data folder and a port. The node votes, replicates, gossips and admits joining
+//! Assembles a cluster node from a data directory and a port. The node votes, replicates, gossips and admits joining
 //! nodes.
 //!
 //! ```text
-//!  settings ─▶ start: data folder, identity, log, Raft ─▶ Node ─▶ stop: transfer leadership, then shut down
+//!  settings ─▶ start: data directory, identity, log, Raft ─▶ Node ─▶ stop: transfer leadership, then shut down
 //!                                                          ├─ maintenance  membership, peer addresses, certificate
 //!                                                          └─ events       state changes, for the rest of the program
 //! ```
@@ -83,7 +83,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node stored in the data folder, or a new node if the folder is empty. Runs on the current runtime.
+    /// Starts the node stored in the data directory, or a new node if the directory is empty. Runs on the current runtime.
     ///
     /// The body of an `async fn` is compiled in each crate that polls it, with that crate's optimization level. Boxing
     /// the future compiles Raft, gossip and the transport once, in this crate.
@@ -190,7 +190,7 @@ impl Node {
         &self.member
     }
 
-    /// Locks and returns the identity stored in the data folder.
+    /// Locks and returns the identity stored in the data directory.
     pub fn identity(&self) -> std::sync::MutexGuard<'_, NodeIdentity> {
         lock(&self.identity)
     }

@@ -13,7 +13,7 @@ const MAX_BIND_RETRIES: usize = 32;
 /// The startup settings of a node.
 #[derive(Debug)]
 pub struct Settings {
-    /// The folder for the node's durable data.
+    /// The directory for the node's durable data.
     pub data: PathBuf,
     /// The listener for connections from other nodes.
     pub listener: ClusterListener,

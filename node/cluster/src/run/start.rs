@@ -1,4 +1,4 @@
-//! Starts a node from its data folder: restarts an existing member, bootstraps a new cluster, or joins one.
+//! Starts a node from its data directory: restarts an existing member, bootstraps a new cluster, or joins one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,8 +13,8 @@ use super::join_hooks::join_hooks;
 use super::settings::{MissingAdvertiseAddress, Settings};
 use crate::backup::prepare_first_start;
 use crate::consensus::{Consensus, ConsensusError};
-use crate::identity::folder::{Folder, FolderError};
-use crate::identity::node_identity::{NodeIdentity, OpenedFolder};
+use crate::identity::directory::{Directory, DirectoryError};
+use crate::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use crate::identity::{Admitted, JoiningNode};
 use crate::planted;
 use crate::raft::types::Member;
@@ -47,9 +47,9 @@ pub(super) struct Started {
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data folder cannot be used.
+    /// The data directory cannot be used.
     #[error("{0}")]
-    Folder(FolderError),
+    Directory(DirectoryError),
     /// The global Raft group did not start.
     #[error("{0}")]
     Consensus(ConsensusError),
@@ -81,10 +81,10 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         region: settings.region.clone(),
         zone: settings.zone.clone(),
     };
-    let folder = Folder::open(&settings.data).map_err(StartError::Folder)?;
-    prepare_first_start(&folder, &member).map_err(StartError::Failed)?;
-    match NodeIdentity::open(folder).map_err(StartError::Folder)? {
-        OpenedFolder::Existing(identity) => {
+    let directory = Directory::open(&settings.data).map_err(StartError::Directory)?;
+    prepare_first_start(&directory, &member).map_err(StartError::Failed)?;
+    match NodeIdentity::open(directory).map_err(StartError::Directory)? {
+        OpenedDirectory::Existing(identity) => {
             let is_bootstrap_node = identity.encrypted_authority_key().is_some();
             let started = start_services(*identity, member, settings, listener).await?;
             // The previous run may have stopped before it wrote the first entry.
@@ -93,29 +93,33 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
             }
             Ok(started)
         }
-        OpenedFolder::Empty(folder) if settings.join.is_empty() => {
-            let identity =
-                NodeIdentity::bootstrap(folder, FIRST_NODE, SystemTime::now()).map_err(StartError::Folder)?;
+        OpenedDirectory::Empty(directory) if settings.join.is_empty() => {
+            let identity = NodeIdentity::bootstrap(directory, FIRST_NODE, SystemTime::now())
+                .map_err(StartError::Directory)?;
             let started = start_services(identity, member, settings, listener).await?;
             bootstrap(&started, settings.voters).await?;
             Ok(started)
         }
-        OpenedFolder::Empty(folder) => {
-            let admitted = join_cluster(settings, &folder, &member).await?;
-            let identity =
-                NodeIdentity::joined(folder, admitted, SystemTime::now()).map_err(StartError::Folder)?;
+        OpenedDirectory::Empty(directory) => {
+            let admitted = join_cluster(settings, &directory, &member).await?;
+            let identity = NodeIdentity::joined(directory, admitted, SystemTime::now())
+                .map_err(StartError::Directory)?;
             start_services(identity, member, settings, listener).await
         }
     }
 }
 
 /// Joins the cluster. Retries until `JOIN_TIMEOUT`, because the other nodes may be starting too.
-async fn join_cluster(settings: &Settings, folder: &Folder, member: &Member) -> Result<Admitted, StartError> {
+async fn join_cluster(
+    settings: &Settings,
+    directory: &Directory,
+    member: &Member,
+) -> Result<Admitted, StartError> {
     let token = settings.token.as_ref().ok_or(StartError::NoToken)?;
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let mut last_message = String::new();
     loop {
-        let joining_node = JoiningNode::load_or_create(folder).map_err(StartError::Folder)?;
+        let joining_node = JoiningNode::load_or_create(directory).map_err(StartError::Directory)?;
         match join(&settings.join, token, joining_node, member.clone()).await {
             Ok(admitted) => return Ok(admitted),
             Err(error @ JoinError::Unavailable { .. }) if Instant::now() + JOIN_RETRY_DELAY < deadline => {
@@ -173,7 +177,7 @@ async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartErr
             format: FORMAT,
             first: member.clone(),
             voters: voters.unwrap_or(DEFAULT_VOTERS),
-            secrets: identity.initial_secrets().map_err(StartError::Folder)?,
+            secrets: identity.initial_secrets().map_err(StartError::Directory)?,
         }
     };
     let members = BTreeMap::from([(FIRST_NODE, member.clone())]);

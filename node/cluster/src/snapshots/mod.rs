@@ -1,4 +1,4 @@
-//! Stores Raft snapshots on disk. A snapshot is written under a temporary name, synced and renamed, and then the folder
+//! Stores Raft snapshots on disk. A snapshot is written under a temporary name, synced and renamed, and then the directory
 //! is synced, so a file with a final name is always complete. The newest two are kept. Unfinished files are removed at
 //! startup.
 //!
@@ -6,14 +6,14 @@
 //! begin ─▶ SnapshotWriter ─finish (sync)─▶ SnapshotFile ─commit (rename, sync, prune)─▶ stored ─snapshot─▶ SnapshotFile
 //! ```
 
-pub mod folder;
+pub mod directory;
 
 use std::fmt;
 use std::io::{self, BufReader, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use self::folder::{File, Folder};
+use self::directory::{Directory, File};
 
 /// The previous snapshot is kept as a fallback in case the newest becomes unreadable.
 const RETAINED_SNAPSHOTS: usize = 2;
@@ -24,7 +24,7 @@ const PREFIX: &str = "snapshot-";
 /// The stored snapshots of one node.
 #[derive(Clone)]
 pub struct SnapshotStore {
-    folder: Arc<dyn Folder>,
+    directory: Arc<dyn Directory>,
     next_number: Arc<AtomicU64>,
 }
 
@@ -55,19 +55,19 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotStore {
-    /// Opens the store in `folder`, and removes unfinished files.
-    pub fn open(folder: Arc<dyn Folder>) -> io::Result<Self> {
-        for name in folder.names()?.iter().filter(|name| name.ends_with(UNFINISHED_SUFFIX)) {
-            folder.remove(name)?;
+    /// Opens the store in `directory`, and removes unfinished files.
+    pub fn open(directory: Arc<dyn Directory>) -> io::Result<Self> {
+        for name in directory.names()?.iter().filter(|name| name.ends_with(UNFINISHED_SUFFIX)) {
+            directory.remove(name)?;
         }
-        Ok(Self { folder, next_number: Arc::default() })
+        Ok(Self { directory, next_number: Arc::default() })
     }
 
     /// Starts writing a snapshot.
     pub fn begin(&self) -> io::Result<SnapshotWriter> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let name = format!("{number}{UNFINISHED_SUFFIX}");
-        let file = self.folder.create(&name)?;
+        let file = self.directory.create(&name)?;
         Ok(SnapshotWriter { file: Some(file), store: self.clone(), name })
     }
 
@@ -76,18 +76,18 @@ impl SnapshotStore {
         if snapshot.is_committed {
             return Ok(()); // It is already in the store.
         }
-        self.folder.rename(&snapshot.name, &position.to_string())?;
+        self.directory.rename(&snapshot.name, &position.to_string())?;
         snapshot.is_committed = true;
-        self.folder.sync()?;
+        self.directory.sync()?;
         for older in self.list()?.into_iter().skip(RETAINED_SNAPSHOTS) {
-            self.folder.remove(&older.to_string())?;
+            self.directory.remove(&older.to_string())?;
         }
         Ok(())
     }
 
     /// Returns the snapshot as a file of this store, copying it if it belongs to another store.
     pub(crate) fn adopt(&self, mut snapshot: SnapshotFile) -> io::Result<SnapshotFile> {
-        if Arc::ptr_eq(&self.folder, &snapshot.store.folder) {
+        if Arc::ptr_eq(&self.directory, &snapshot.store.directory) {
             return Ok(snapshot);
         }
         let mut writer = self.begin()?;
@@ -97,8 +97,12 @@ impl SnapshotStore {
 
     /// Lists the stored snapshots, newest first.
     pub fn list(&self) -> io::Result<Vec<SnapshotPosition>> {
-        let mut positions: Vec<_> =
-            self.folder.names()?.iter().filter_map(|name| SnapshotPosition::from_file_name(name)).collect();
+        let mut positions: Vec<_> = self
+            .directory
+            .names()?
+            .iter()
+            .filter_map(|name| SnapshotPosition::from_file_name(name))
+            .collect();
         positions.sort_unstable_by(|one, other| other.cmp(one));
         Ok(positions)
     }
@@ -106,7 +110,7 @@ impl SnapshotStore {
     /// Opens a stored snapshot.
     pub fn snapshot(&self, position: SnapshotPosition) -> io::Result<SnapshotFile> {
         let name = position.to_string();
-        let (input, bytes) = self.folder.open(&name)?;
+        let (input, bytes) = self.directory.open(&name)?;
         let input = BufReader::new(input);
         Ok(SnapshotFile { input, bytes, name, store: self.clone(), is_committed: true })
     }
@@ -114,8 +118,8 @@ impl SnapshotStore {
     /// Renames an unreadable snapshot, so that it is no longer used but can still be inspected.
     pub fn quarantine(&self, position: SnapshotPosition) -> io::Result<()> {
         let name = position.to_string();
-        self.folder.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"))?;
-        self.folder.sync()
+        self.directory.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"))?;
+        self.directory.sync()
     }
 }
 
@@ -126,7 +130,7 @@ impl SnapshotWriter {
             file.flush()?;
             file.sync()?;
         }
-        let (input, bytes) = self.store.folder.open(&self.name)?;
+        let (input, bytes) = self.store.directory.open(&self.name)?;
         // From here on, the `SnapshotFile` is responsible for deleting the file.
         let name = std::mem::take(&mut self.name);
         let input = BufReader::new(input);
@@ -147,7 +151,7 @@ impl Write for SnapshotWriter {
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if !self.name.is_empty() {
-            _ = self.store.folder.remove(&self.name); // On failure, the next startup removes it.
+            _ = self.store.directory.remove(&self.name); // On failure, the next startup removes it.
         }
     }
 }
@@ -168,7 +172,7 @@ impl Read for SnapshotFile {
 impl Drop for SnapshotFile {
     fn drop(&mut self) {
         if !self.is_committed {
-            _ = self.store.folder.remove(&self.name); // On failure, the next startup removes it.
+            _ = self.store.directory.remove(&self.name); // On failure, the next startup removes it.
         }
     }
 }

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use super::folder::Disk;
+use super::directory::Disk;
 use super::*;
 
-fn open_store(folder: &Path) -> SnapshotStore {
-    SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a store")
+fn open_store(directory: &Path) -> SnapshotStore {
+    SnapshotStore::open(Arc::new(Disk::open(directory.to_owned()).expect("a directory"))).expect("a store")
 }
 
-fn names(folder: &Path) -> Vec<String> {
-    let names = std::fs::read_dir(folder).expect("a folder");
+fn names(directory: &Path) -> Vec<String> {
+    let names = std::fs::read_dir(directory).expect("a directory");
     let mut names: Vec<_> =
         names.map(|entry| entry.expect("an entry").file_name().into_string().expect("text")).collect();
     names.sort();
@@ -25,9 +25,9 @@ fn put(store: &SnapshotStore, index: u64) {
 
 #[test]
 fn the_last_two_are_kept() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path().join("snapshots");
-    let store = open_store(&folder);
+    let directory = tempfile::tempdir().expect("a directory");
+    let directory = directory.path().join("snapshots");
+    let store = open_store(&directory);
     for index in [5, 9, 100, 20] {
         put(&store, index);
     }
@@ -35,7 +35,7 @@ fn the_last_two_are_kept() {
         store.list().expect("names").iter().map(|position| position.index).collect::<Vec<_>>(),
         [100, 20]
     );
-    assert_eq!(names(&folder), ["snapshot-100-1", "snapshot-20-1"], "numbers are compared as numbers");
+    assert_eq!(names(&directory), ["snapshot-100-1", "snapshot-20-1"], "numbers are compared as numbers");
 
     let mut newest = store.snapshot(SnapshotPosition { index: 100, term: 1 }).expect("there");
     put(&store, 101);
@@ -47,37 +47,37 @@ fn the_last_two_are_kept() {
 
 #[test]
 fn uncommitted_snapshots_are_removed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
-    let store = open_store(folder);
+    let directory = tempfile::tempdir().expect("a directory");
+    let directory = directory.path();
+    let store = open_store(directory);
     let mut part = store.begin().expect("room");
     part.write_all(b"half").expect("room");
-    assert_eq!(names(folder), ["0.part"]);
+    assert_eq!(names(directory), ["0.part"]);
     drop(part);
-    assert_eq!(names(folder), [""; 0], "a part that is given up");
+    assert_eq!(names(directory), [""; 0], "a part that is given up");
 
     let finished = store.begin().expect("room").finish().expect("room");
-    assert_eq!(names(folder), ["1.part"]);
+    assert_eq!(names(directory), ["1.part"]);
     drop(finished);
-    assert_eq!(names(folder), [""; 0], "a snapshot that nobody installs");
+    assert_eq!(names(directory), [""; 0], "a snapshot that nobody installs");
 
     let died = store.begin().expect("room");
     std::mem::forget(died);
     put(&store, 7);
-    assert_eq!(names(folder), ["2.part", "snapshot-7-1"], "a process that died");
-    let again = super::SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder")))
+    assert_eq!(names(directory), ["2.part", "snapshot-7-1"], "a process that died");
+    let again = super::SnapshotStore::open(Arc::new(Disk::open(directory.to_owned()).expect("a directory")))
         .expect("a store");
-    assert_eq!(names(folder), ["snapshot-7-1"], "the next start cleans up");
+    assert_eq!(names(directory), ["snapshot-7-1"], "the next start cleans up");
     assert_eq!(again.list().expect("names").len(), 1);
 }
 
 #[test]
 fn quarantined_snapshots_are_not_listed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = open_store(folder.path());
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = open_store(directory.path());
     put(&store, 7);
     put(&store, 8);
     store.quarantine(SnapshotPosition { index: 8, term: 1 }).expect("renamed");
-    assert_eq!(names(folder.path()), ["snapshot-7-1", "snapshot-8-1.damaged"]);
+    assert_eq!(names(directory.path()), ["snapshot-7-1", "snapshot-8-1.damaged"]);
     assert_eq!(store.list().expect("names"), [SnapshotPosition { index: 7, term: 1 }]);
 }

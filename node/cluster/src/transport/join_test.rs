@@ -14,7 +14,7 @@ use super::super::join_service::{Applicant, JoinCredentials, JoinHooks};
 use super::super::testing::{Cluster, serve, target};
 use super::super::{Caller, Credentials, Keys, Method, Peers, Server};
 use super::*;
-use crate::identity::folder::Folder;
+use crate::identity::directory::Directory;
 use crate::identity::node_identity::NodeIdentity;
 use crate::identity::secret::ClusterSecret;
 use crate::identity::token::TokenHash;
@@ -72,26 +72,26 @@ fn member() -> Member {
     Member { name: "n2".to_owned(), address: "127.0.0.1:1".to_owned(), ..Member::default() }
 }
 
-fn empty() -> (tempfile::TempDir, Folder) {
+fn empty() -> (tempfile::TempDir, Directory) {
     let data = tempfile::tempdir().unwrap();
-    let folder = Folder::open(data.path()).unwrap();
-    (data, folder)
+    let directory = Directory::open(data.path()).unwrap();
+    (data, directory)
 }
 
 #[tokio::test]
 async fn valid_token_admits_a_node() {
     let (open, token) = JoinableCluster::with(None).await;
-    let (_data, folder) = empty();
-    let newcomer = JoiningNode::load_or_create(&folder).unwrap();
+    let (_data, directory) = empty();
+    let newcomer = JoiningNode::load_or_create(&directory).unwrap();
     let admitted = join(&open.addresses(), &token, newcomer, member()).await.unwrap();
     // A retry after a lost response gets the same node id.
-    let again = join(&open.addresses(), &token, JoiningNode::load_or_create(&folder).unwrap(), member())
+    let again = join(&open.addresses(), &token, JoiningNode::load_or_create(&directory).unwrap(), member())
         .await
         .unwrap();
     assert_eq!(again.name(), admitted.name());
     assert_eq!(open.registered.lock().unwrap().len(), 1);
 
-    let identity = NodeIdentity::joined(folder, admitted, SystemTime::now()).unwrap();
+    let identity = NodeIdentity::joined(directory, admitted, SystemTime::now()).unwrap();
     assert_eq!((identity.name().node, identity.secret()), (10, &open.secret));
     let peers = Peers::new(Keys::new(&Credentials::from_identity(&identity)).unwrap());
     let response = peers
@@ -119,10 +119,11 @@ async fn invalid_token_is_refused_with_a_reason() {
         (&other, &token,   "another cluster"),            // another cluster at that address
     ];
     for (seed, token, expected) in cases {
-        let (_data, folder) = empty();
-        let error = join(&seed.addresses(), token, JoiningNode::load_or_create(&folder).unwrap(), member())
-            .await
-            .unwrap_err();
+        let (_data, directory) = empty();
+        let error =
+            join(&seed.addresses(), token, JoiningNode::load_or_create(&directory).unwrap(), member())
+                .await
+                .unwrap_err();
         assert!(error.to_string().contains(expected), "expected `{expected}`: {error}");
         assert!(seed.registered.lock().unwrap().is_empty(), "an id was given to {error}");
     }
@@ -134,9 +135,9 @@ async fn replaced_token_is_rejected() {
     let new = JoinToken::new(old.cluster, old.fingerprint, None);
     *open.token.lock().unwrap() = new.hash();
     for (token, let_in) in [(&old, false), (&new, true)] {
-        let (_data, folder) = empty();
+        let (_data, directory) = empty();
         let joined =
-            join(&open.addresses(), token, JoiningNode::load_or_create(&folder).unwrap(), member()).await;
+            join(&open.addresses(), token, JoiningNode::load_or_create(&directory).unwrap(), member()).await;
         assert_eq!(joined.is_ok(), let_in, "{joined:?}");
     }
 }
@@ -147,12 +148,13 @@ async fn join_tries_the_next_address_on_failure() {
     let gone: SocketAddr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let plain = Cluster::new().serve(1, Handlers::default()).await;
     let addresses = [gone.to_string(), plain.address().to_string()];
-    let (_data, folder) = empty();
-    let error =
-        join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap_err();
+    let (_data, directory) = empty();
+    let error = join(&addresses, &token, JoiningNode::load_or_create(&directory).unwrap(), member())
+        .await
+        .unwrap_err();
     assert!(matches!(&error, JoinError::Unavailable { tried } if tried.len() == 2), "{error}");
     let with_one_more = [&addresses[..], &open.addresses()].concat();
-    join(&with_one_more, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();
+    join(&with_one_more, &token, JoiningNode::load_or_create(&directory).unwrap(), member()).await.unwrap();
 }
 
 #[tokio::test]
@@ -197,13 +199,14 @@ async fn unresponsive_seed_is_skipped() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut addresses = vec![silent.local_addr().unwrap().to_string()];
     addresses.extend(open.addresses());
-    let (_data, folder) = empty();
-    let alone = join(&addresses[..1], &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await;
+    let (_data, directory) = empty();
+    let alone =
+        join(&addresses[..1], &token, JoiningNode::load_or_create(&directory).unwrap(), member()).await;
     let error = alone.unwrap_err();
     let expected = CallError::TimedOut { within: HANDSHAKE_TIMEOUT };
     assert!(error.to_string().contains(&expected.to_string()), "not the short timeout: {error}");
     let admitted =
-        join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();
+        join(&addresses, &token, JoiningNode::load_or_create(&directory).unwrap(), member()).await.unwrap();
     assert_eq!(admitted.name().node, 10);
 }
 

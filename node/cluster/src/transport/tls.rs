@@ -50,7 +50,7 @@ pub(crate) struct Tls {
 }
 
 impl Credentials {
-    /// Returns the credentials stored in the node's data folder.
+    /// Returns the credentials stored in the node's data directory.
     pub fn from_identity(identity: &NodeIdentity) -> Self {
         Self { name: identity.name(), issued: identity.leaf(), authority: identity.authority() }
     }

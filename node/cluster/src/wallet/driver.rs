@@ -99,17 +99,17 @@ struct OpenLink {
 
 impl Driver {
     /// Opens a session and its journal.
-    pub(super) async fn start(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
+    pub(super) async fn start(cluster: ClusterHandles, directory: &Path) -> io::Result<Self> {
         let boot = lock(&cluster.identity).boot_id();
-        let journal_folder = folder.to_owned();
-        let previous_runs = spawn_blocking(move || PreviousJournals::read(&journal_folder, BootId(boot)))
+        let journal_directory = directory.to_owned();
+        let previous_runs = spawn_blocking(move || PreviousJournals::read(&journal_directory, BootId(boot)))
             .await
             .map_err(io::Error::other)??;
         let (opened, earlier) = cluster.open_session().await?;
-        let folder = folder.to_owned();
+        let directory = directory.to_owned();
         let number = previous_runs.next_number();
         let runtime = Handle::current();
-        let create = move || Journal::create(&folder, number, opened, runtime).map(Arc::new);
+        let create = move || Journal::create(&directory, number, opened, runtime).map(Arc::new);
         let journal = spawn_blocking(create).await.map_err(io::Error::other)??;
         tokio::spawn(recover(cluster.forward.clone(), earlier, previous_runs));
         let shared = Arc::new(Shared {
@@ -394,7 +394,7 @@ impl Link {
 }
 
 impl ClusterHandles {
-    /// Opens a session for the incarnation stored in the data folder.
+    /// Opens a session for the incarnation stored in the data directory.
     async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
         let (node, mut incarnation, boot) = {
             let identity = lock(&self.identity);
@@ -406,7 +406,7 @@ impl ClusterHandles {
                     return Ok((Opened { session, incarnation, node, boot }, earlier));
                 }
                 Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
-                    // The data folder was restored from an older copy.
+                    // The data directory was restored from an older copy.
                     tracing::warn!(
                         incarnation,
                         newest,

@@ -130,8 +130,8 @@ pub struct NodeWalletStats {
 impl NodeWallet {
     /// Opens a session for this run of the node and starts the driver. Sessions of earlier runs are settled in the
     /// background.
-    pub(crate) async fn open(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
-        let driver = Driver::start(cluster, &folder.join(JOURNAL)).await?;
+    pub(crate) async fn open(cluster: ClusterHandles, directory: &Path) -> io::Result<Self> {
+        let driver = Driver::start(cluster, &directory.join(JOURNAL)).await?;
         let shared = Arc::clone(&driver.shared);
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(driver.run(stopped));

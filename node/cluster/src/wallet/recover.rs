@@ -61,14 +61,14 @@ pub(super) async fn recover(
     }
 }
 
-/// Reads the journals in the folder of a ledger that no longer exists. Returns each session's unreported rows, in parts.
+/// Reads the journals in the directory of a ledger that no longer exists. Returns each session's unreported rows, in parts.
 /// `sessions` has the ledger's open sessions with their last batches, or is empty if they are unknown. Blocks.
 pub(crate) fn unreported_rows(
-    folder: &Path,
+    directory: &Path,
     boot: BootId,
     sessions: &BTreeMap<SessionId, u64>,
 ) -> io::Result<Vec<(SessionId, Vec<Rows>)>> {
-    let journals = PreviousJournals::read(&folder.join(JOURNAL), boot)?;
+    let journals = PreviousJournals::read(&directory.join(JOURNAL), boot)?;
     let open = journals
         .sessions()
         .into_iter()

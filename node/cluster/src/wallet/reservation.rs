@@ -281,11 +281,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_unused_amount_stays_reserved_until_the_settlement_is_in_the_journal() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let opened = Opened::default();
         let shared = Arc::new(Shared {
             wallet: Wallet::new(opened.session, Settings::default()),
-            journal: Arc::new(Journal::create(folder.path(), 1, opened, Handle::current()).unwrap()),
+            journal: Arc::new(Journal::create(directory.path(), 1, opened, Handle::current()).unwrap()),
             waiting: Mutex::default(),
 
             wake: Notify::new(),

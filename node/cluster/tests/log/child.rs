@@ -14,8 +14,8 @@ use tollgate_cluster::engine::{LogEngine, Slot};
 
 use crate::log::bodies::{OWNER, records};
 
-/// The folder of the child's log. If this variable is unset, the process is not a child.
-const FOLDER: &str = "TOLLGATE_LOG_FOLDER";
+/// The directory of the child's log. If this variable is unset, the process is not a child.
+const DIRECTORY: &str = "TOLLGATE_LOG_FOLDER";
 const BATCH: &str = "TOLLGATE_LOG_BATCH";
 const PURGE: &str = "TOLLGATE_LOG_PURGE";
 /// Makes the child rely on sled's own flush.
@@ -73,7 +73,7 @@ pub(crate) struct Running {
 }
 
 /// Starts a child that writes to an existing log. `limit` is a shell command that limits its file size.
-pub(crate) fn run(folder: &Path, mode: Mode, limit: Option<&str>) -> Running {
+pub(crate) fn run(directory: &Path, mode: Mode, limit: Option<&str>) -> Running {
     let test = env::current_exe().unwrap();
     let mut command = match limit {
         None => Command::new(test),
@@ -84,7 +84,7 @@ pub(crate) fn run(folder: &Path, mode: Mode, limit: Option<&str>) -> Running {
         }
     };
     command.args(["--exact", "log::child::writes_until_it_is_killed", "--ignored", "--nocapture"]);
-    command.env(FOLDER, folder).env(BATCH, mode.batch.to_string());
+    command.env(DIRECTORY, directory).env(BATCH, mode.batch.to_string());
     if mode.purge == Purge::Always {
         command.env(PURGE, "1");
     }
@@ -139,13 +139,13 @@ impl Running {
 #[tokio::test]
 #[ignore = "runs as a child process of other tests"]
 async fn writes_until_it_is_killed() {
-    let Some(folder) = env::var_os(FOLDER) else { return };
+    let Some(directory) = env::var_os(DIRECTORY) else { return };
     let batch: u64 = env::var(BATCH).unwrap().parse().unwrap();
     if env::var_os(BARE).is_some() {
-        return write_bare(Path::new(&folder), batch);
+        return write_bare(Path::new(&directory), batch);
     }
     let purges = env::var_os(PURGE).is_some();
-    let engine = SledEngine::open(Path::new(&folder), OWNER).unwrap();
+    let engine = SledEngine::open(Path::new(&directory), OWNER).unwrap();
     let mut next = engine.range().unwrap().map_or(1, |(_, last)| last + 1);
     let (log, _thread) = writer::start(engine).unwrap();
     let mut vote =
@@ -184,8 +184,8 @@ async fn writes_until_it_is_killed() {
     print_line(&refused.map_or_else(|error| format!("refused {error}"), |()| "accepted".to_owned()));
 }
 
-fn write_bare(folder: &Path, batch: u64) {
-    let db = sled::open(folder.join("bare")).unwrap();
+fn write_bare(directory: &Path, batch: u64) {
+    let db = sled::open(directory.join("bare")).unwrap();
     print_line("ready");
     for next in (1..).step_by(usize::try_from(batch).unwrap()) {
         let mut entries = sled::Batch::default();

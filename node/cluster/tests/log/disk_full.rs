@@ -20,8 +20,8 @@ const BALLAST_BYTES: usize = 4 << 20;
 
 #[test]
 fn file_size_limit_fails_the_log_without_data_loss() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("log");
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("log");
     // Limit files to a few MiB, and get an error instead of a signal at the limit.
     let report = fill(&log, Some("trap '' XFSZ && ulimit -f 8192"));
     assert_nothing_lost(&log, &report);

@@ -12,15 +12,15 @@ const STEPS: u64 = 600;
 fn engines_agree_on_a_random_history() {
     for seed in 0..3 {
         let mut random = Random(seed);
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let disk = MemoryDisk::default();
         let mut memory = disk.open();
-        let mut sled = SledEngine::create(folder.path(), OWNER).unwrap();
+        let mut sled = SledEngine::create(directory.path(), OWNER).unwrap();
         for step in 0..STEPS {
             if random.below(50) == 0 {
                 // Neither engine is synced first: a process exit alone loses nothing.
                 drop(sled);
-                sled = SledEngine::open(folder.path(), OWNER).unwrap();
+                sled = SledEngine::open(directory.path(), OWNER).unwrap();
                 memory = disk.open();
             } else {
                 let mut same = random.below(u64::MAX);
@@ -73,15 +73,15 @@ fn observe(engine: &dyn LogEngine, seed: u64) -> Observation {
 
 #[test]
 fn reopened_log_keeps_its_content() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut engine = SledEngine::create(directory.path(), OWNER).unwrap();
     engine.append(&records(1, 300)).unwrap();
     engine.purge(250).unwrap();
     engine.truncate_after(Some(280)).unwrap();
     engine.put(Slot::Vote, b"me").unwrap();
     drop(engine);
 
-    let engine = SledEngine::open(folder.path(), OWNER).unwrap();
+    let engine = SledEngine::open(directory.path(), OWNER).unwrap();
     assert_eq!(engine.range().unwrap(), Some((251, 280)));
     assert_eq!(engine.entries(0, u64::MAX).unwrap(), records(251, 280));
     assert_eq!(engine.read(Slot::Vote).unwrap().as_deref(), Some(&b"me"[..]));
@@ -89,23 +89,23 @@ fn reopened_log_keeps_its_content() {
 
 #[test]
 fn open_requires_a_log_and_create_rejects_a_used_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let nothing = SledEngine::open(folder.path(), OWNER).err();
+    let directory = tempfile::tempdir().unwrap();
+    let nothing = SledEngine::open(directory.path(), OWNER).err();
     assert!(matches!(nothing, Some(OpenError::Lost { expected: None, found: None, .. })), "{nothing:?}");
     // An unused log can be created again, because its creator may have crashed before recording that it exists.
-    drop(SledEngine::create(folder.path(), OWNER).unwrap());
-    let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
+    drop(SledEngine::create(directory.path(), OWNER).unwrap());
+    let mut engine = SledEngine::create(directory.path(), OWNER).unwrap();
     engine.append(&[record(1)]).unwrap();
     drop(engine);
-    let there = SledEngine::create(folder.path(), OWNER).err();
+    let there = SledEngine::create(directory.path(), OWNER).err();
     assert!(matches!(there, Some(OpenError::Exists { .. })), "{there:?}");
 }
 
 #[test]
 fn marker_is_updated_on_votes_and_when_idle() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
-    let marked = || std::fs::read_to_string(folder.path().join("marker")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut engine = SledEngine::create(directory.path(), OWNER).unwrap();
+    let marked = || std::fs::read_to_string(directory.path().join("marker")).unwrap();
     let group = |engine: &mut SledEngine, index| {
         engine.append(&[record(index)]).unwrap();
         engine.sync().unwrap();
@@ -128,9 +128,11 @@ fn marker_is_updated_on_votes_and_when_idle() {
 
 #[test]
 fn index_gap_fails_the_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let engines: [Box<dyn LogEngine>; 2] =
-        [Box::new(SledEngine::create(folder.path(), OWNER).unwrap()), Box::new(MemoryDisk::default().open())];
+    let directory = tempfile::tempdir().unwrap();
+    let engines: [Box<dyn LogEngine>; 2] = [
+        Box::new(SledEngine::create(directory.path(), OWNER).unwrap()),
+        Box::new(MemoryDisk::default().open()),
+    ];
     for mut engine in engines {
         engine.append(&records(5, 6)).unwrap();
         let error = engine.append(&[record(8)]).unwrap_err();
@@ -143,14 +145,14 @@ fn index_gap_fails_the_log() {
 
 #[test]
 fn large_entries_create_no_unsynced_blob_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut engine = SledEngine::create(directory.path(), OWNER).unwrap();
     for index in 1..100 {
         engine.append(&[Record { index, body: vec![7; 200_000] }]).unwrap();
     }
     engine.sync().unwrap();
     assert_eq!(engine.entries(50, 51).unwrap()[0].body.len(), 200_000);
-    let blobs = std::fs::read_dir(folder.path().join("sled").join("blobs")).unwrap().count();
+    let blobs = std::fs::read_dir(directory.path().join("sled").join("blobs")).unwrap().count();
     assert_eq!(blobs, 0, "sled has moved pages to files of their own");
 }
 

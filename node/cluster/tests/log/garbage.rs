@@ -18,8 +18,8 @@ const CUTS: u64 = 40;
 
 /// A log of [`LAST`] entries that was closed cleanly.
 fn log() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut engine = SledEngine::create(directory.path(), OWNER).unwrap();
     for first in (1..LAST).step_by(20) {
         engine.append(&records(first, first + 19)).unwrap();
         engine.sync().unwrap();
@@ -28,29 +28,29 @@ fn log() -> TempDir {
     engine.sync().unwrap();
     engine.sync().unwrap();
     drop(engine);
-    folder
+    directory
 }
 
 fn copy(from: &Path) -> TempDir {
     let to = tempfile::tempdir().unwrap();
-    copy_folder(from, to.path());
+    copy_directory(from, to.path());
     to
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let to = to.join(entry.file_name());
         if entry.path().is_dir() {
             fs::create_dir(&to).unwrap();
-            copy_folder(&entry.path(), &to);
+            copy_directory(&entry.path(), &to);
         } else {
             fs::copy(entry.path(), to).unwrap();
         }
     }
 }
 
-/// A description, the damage to the log's folder, a check of the error kind, and the expected message.
+/// A description, the damage to the log's directory, a check of the error kind, and the expected message.
 type Case = (&'static str, fn(&Path), fn(&OpenError) -> bool, &'static str);
 
 #[test]
@@ -145,8 +145,8 @@ fn flipped(value: &[u8]) -> Vec<u8> {
 }
 
 /// Changes the marker's text and updates its checksum.
-fn rewrite(folder: &Path, from: &str, to: &str) {
-    let marker = folder.join("marker");
+fn rewrite(directory: &Path, from: &str, to: &str) {
+    let marker = directory.join("marker");
     let text = fs::read_to_string(&marker).unwrap();
     assert!(text.contains(from), "{text}");
     let body = text.replace(from, to).split("sum").next().unwrap().to_owned();
@@ -233,8 +233,8 @@ fn a_file_cut_short_is_noticed_or_harmless() {
 }
 
 /// Asserts that the log is rejected or intact. Returns 1 if it was rejected, else 0.
-fn assert_rejected_or_intact(folder: &Path, what: &str) -> u64 {
-    match SledEngine::open(folder, OWNER) {
+fn assert_rejected_or_intact(directory: &Path, what: &str) -> u64 {
+    match SledEngine::open(directory, OWNER) {
         Err(OpenError::Lost { .. } | OpenError::Corrupt { .. }) => 1,
         Err(other) => panic!("{what}: {other}"),
         Ok(engine) => {

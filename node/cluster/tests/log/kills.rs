@@ -20,10 +20,10 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
     let mut random = Random(9);
     let mut acknowledged = 0;
     for (series, (batch, purge)) in modes.into_iter().enumerate() {
-        let folder = tempfile::tempdir().unwrap();
-        drop(SledEngine::create(folder.path(), OWNER).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        drop(SledEngine::create(directory.path(), OWNER).unwrap());
         for kill in 0..kills.div_ceil(modes.len()) {
-            let running = child::run(folder.path(), Mode { batch, purge, store: Store::Log }, None);
+            let running = child::run(directory.path(), Mode { batch, purge, store: Store::Log }, None);
             let started = Instant::now();
             while !running.report().ready {
                 assert!(started.elapsed() < START_TIMEOUT, "the child does not start");
@@ -32,7 +32,7 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
             thread::sleep(Duration::from_millis(10 + random.below(390)));
             let report = running.kill();
 
-            let engine = SledEngine::open(folder.path(), OWNER)
+            let engine = SledEngine::open(directory.path(), OWNER)
                 .unwrap_or_else(|error| panic!("series {series}, kill {kill}, {report:?}: {error}"));
             let last = verify(&engine).map_or(0, |(_, last)| last);
             assert!(last >= report.acknowledged, "series {series}, kill {kill}: {last} is left, {report:?}");

@@ -86,13 +86,13 @@ impl Cuts {
         mode: Mode,
         read_image: fn(&Path) -> Recovered,
     ) -> Vec<(ChildReport, Recovered)> {
-        let folder = self.rig.inner().join("log");
-        fs::create_dir(&folder).unwrap();
+        let directory = self.rig.inner().join("log");
+        fs::create_dir(&directory).unwrap();
         if mode.store == Store::Log {
-            drop(SledEngine::create(&folder, OWNER).unwrap());
+            drop(SledEngine::create(&directory, OWNER).unwrap());
         }
         let mut random = Random(life as u64);
-        let running = child::run(&folder, mode, None);
+        let running = child::run(&directory, mode, None);
         await_ready(&running);
         let mut images = Vec::new();
         for number in 0..CUTS_EACH {
@@ -105,7 +105,7 @@ impl Cuts {
             (report, self.rig.inspect(image, |at| read_image(&at.join("log"))))
         };
         let found = images.iter().map(|(report, image)| inspect_image((report.clone(), image))).collect();
-        fs::remove_dir_all(&folder).unwrap();
+        fs::remove_dir_all(&directory).unwrap();
         found
     }
 }
@@ -118,15 +118,15 @@ fn await_ready(running: &Running) {
     }
 }
 
-fn recover(folder: &Path) -> Recovered {
-    let engine = SledEngine::open(folder, OWNER).map_err(|error| error.to_string())?;
+fn recover(directory: &Path) -> Recovered {
+    let engine = SledEngine::open(directory, OWNER).map_err(|error| error.to_string())?;
     let last = verify(&engine).map_or(0, |(_, last)| last);
     let vote = engine.read(Slot::Vote).unwrap();
     Ok((last, vote.map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()))))
 }
 
-fn recover_bare(folder: &Path) -> Recovered {
-    let opened = std::panic::catch_unwind(|| sled::open(folder.join("bare")));
+fn recover_bare(directory: &Path) -> Recovered {
+    let opened = std::panic::catch_unwind(|| sled::open(directory.join("bare")));
     let db = opened.map_err(|_| "it panicked".to_owned())?.map_err(|error| error.to_string())?;
     // Count entries up to the first gap.
     let there = |index: &u64| db.contains_key(index.to_be_bytes()).unwrap_or(false);

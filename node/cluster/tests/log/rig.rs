@@ -26,7 +26,7 @@ const CUT: &str = r#"
     fsfreeze -f "$1/outer" || exit
     cp --sparse=always "$1/outer/inner.img" "$2"; copied=$?
     fsfreeze -u "$1/outer" && exit $copied"#;
-/// Waits for the end of its input, then removes the rig. Some of the folders may not be mounted.
+/// Waits for the end of its input, then removes the rig. Some of the directories may not be mounted.
 const CLEANUP: &str = r#"
     read -r line
     for name in inspected inner outer; do umount -l "$1/$name"; done
@@ -34,7 +34,7 @@ const CLEANUP: &str = r#"
 
 /// Both file systems, mounted.
 pub(crate) struct Rig {
-    folder: TempDir,
+    directory: TempDir,
     /// Runs `CLEANUP`, even if the test is killed.
     cleanup: Child,
     /// The input of `cleanup`. A running `CUT` also keeps it open.
@@ -47,12 +47,12 @@ impl Rig {
         if !rustix::process::geteuid().is_root() {
             return Err("root is required to mount a file system".to_owned());
         }
-        let folder =
+        let directory =
             if Path::new(MEMORY).is_dir() { tempfile::tempdir_in(MEMORY) } else { tempfile::tempdir() };
-        let folder = folder.map_err(|error| error.to_string())?;
+        let directory = directory.map_err(|error| error.to_string())?;
         let (input, in_use) = std::io::pipe().unwrap();
-        let cleanup = script(CLEANUP, folder.path()).stdin(input).stderr(Stdio::null()).spawn().unwrap();
-        let rig = Self { folder, cleanup, in_use: Some(in_use) };
+        let cleanup = script(CLEANUP, directory.path()).stdin(input).stderr(Stdio::null()).spawn().unwrap();
+        let rig = Self { directory, cleanup, in_use: Some(in_use) };
         // From here on, dropping `rig` unmounts whatever was mounted.
         make_disk(&rig.path("outer.img"), bytes + OUTER_BYTES)?;
         mount(&rig.path("outer.img"), &rig.path("outer"))?;
@@ -61,7 +61,7 @@ impl Rig {
         Ok(rig)
     }
 
-    /// Returns the folder that power cuts affect.
+    /// Returns the directory that power cuts affect.
     pub(crate) fn inner(&self) -> PathBuf {
         self.path("inner")
     }
@@ -70,7 +70,7 @@ impl Rig {
     pub(crate) fn cut(&self, number: usize) -> PathBuf {
         let image = self.path(&format!("cut-{number}.img"));
         let in_use = self.in_use.as_ref().unwrap().try_clone().unwrap();
-        let output = script(CUT, self.folder.path()).arg(&image).stdin(in_use).output().unwrap();
+        let output = script(CUT, self.directory.path()).arg(&image).stdin(in_use).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         image
     }
@@ -86,7 +86,7 @@ impl Rig {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 }
 
@@ -97,11 +97,11 @@ impl Drop for Rig {
     }
 }
 
-/// A shell script with `folder` as `$1`. It has its own process group, so that Ctrl-C does not stop it: a file system
+/// A shell script with `directory` as `$1`. It has its own process group, so that Ctrl-C does not stop it: a file system
 /// that stays frozen blocks every program that syncs.
-fn script(source: &str, folder: &Path) -> Command {
+fn script(source: &str, directory: &Path) -> Command {
     let mut shell = Command::new("sh");
-    shell.args(["-c", source, "sh"]).arg(folder).stdout(Stdio::null()).process_group(0);
+    shell.args(["-c", source, "sh"]).arg(directory).stdout(Stdio::null()).process_group(0);
     shell
 }
 
@@ -132,5 +132,5 @@ pub(crate) fn print_line(what: &str) {
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("a temporary folder has a plain name")
+    path.to_str().expect("a temporary directory has a plain name")
 }

@@ -85,10 +85,10 @@ impl StoreBuilder<Types, LogStore<Types>, Machine, (WriterThread, TempDir)> for 
     async fn build(
         &self,
     ) -> Result<((WriterThread, TempDir), LogStore<Types>, Machine), StorageError<Types>> {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let owner = Owner { cluster: 42, node: 7 };
-        let (log, thread) = writer::start(SledEngine::create(folder.path(), owner).unwrap()).unwrap();
-        Ok(((thread, folder), LogStore::open(log).await.unwrap(), Machine::default()))
+        let (log, thread) = writer::start(SledEngine::create(directory.path(), owner).unwrap()).unwrap();
+        Ok(((thread, directory), LogStore::open(log).await.unwrap(), Machine::default()))
     }
 }
 

@@ -9,8 +9,8 @@ use tokio::net::TcpListener;
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, WriterThread};
 use tollgate_cluster::identity::authority::Authority;
-use tollgate_cluster::identity::folder::Folder;
-use tollgate_cluster::identity::node_identity::{NodeIdentity, OpenedFolder};
+use tollgate_cluster::identity::directory::Directory;
+use tollgate_cluster::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use tollgate_cluster::identity::token::{JoinToken, TokenHash};
 use tollgate_cluster::identity::{ClusterId, JoiningNode};
 use tollgate_cluster::raft::abstention::Abstention;
@@ -22,7 +22,7 @@ use tollgate_cluster::raft::state_machine::{Offload, Setup as MachineSetup, Stat
 use tollgate_cluster::raft::types::{Member, Types};
 use tollgate_cluster::run::Inquiry;
 use tollgate_cluster::snapshots::SnapshotStore;
-use tollgate_cluster::snapshots::folder::Disk;
+use tollgate_cluster::snapshots::directory::Disk;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{self, Bootstrap, FORMAT, Secrets};
 use tollgate_cluster::state::nodes::{FIRST_NODE, Registration};
@@ -49,8 +49,8 @@ pub(crate) struct Node {
 
 /// Bootstraps a cluster. Returns its first node and the join token.
 pub(crate) async fn bootstrap() -> (Node, JoinToken) {
-    let (data, folder) = empty();
-    let identity = NodeIdentity::bootstrap(folder, FIRST_NODE, SystemTime::now()).unwrap();
+    let (data, directory) = empty();
+    let identity = NodeIdentity::bootstrap(directory, FIRST_NODE, SystemTime::now()).unwrap();
     let token = identity.token().unwrap().unwrap();
     let authority = cluster::Authority {
         certificate: identity.authority().to_vec(),
@@ -70,22 +70,22 @@ pub(crate) async fn bootstrap() -> (Node, JoinToken) {
 
 /// Starts a node that joins through `seed`.
 pub(crate) async fn join_at(seed: &Node, token: &JoinToken) -> Node {
-    let (data, folder) = empty();
+    let (data, directory) = empty();
     let listener = listen().await;
     let member = member(&listener);
-    let joining_node = JoiningNode::load_or_create(&folder).unwrap();
+    let joining_node = JoiningNode::load_or_create(&directory).unwrap();
     let admitted =
         join(std::slice::from_ref(&seed.member.address), token, joining_node, member).await.unwrap();
-    let identity = NodeIdentity::joined(folder, admitted, SystemTime::now()).unwrap();
+    let identity = NodeIdentity::joined(directory, admitted, SystemTime::now()).unwrap();
     start(identity, data, listener).await
 }
 
-fn empty() -> (tempfile::TempDir, Folder) {
+fn empty() -> (tempfile::TempDir, Directory) {
     let data = tempfile::tempdir().unwrap();
-    let folder = Folder::open(data.path()).unwrap();
-    match NodeIdentity::open(folder).unwrap() {
-        OpenedFolder::Empty(folder) => (data, folder),
-        OpenedFolder::Existing(identity) => panic!("an empty folder knows {identity:?}"),
+    let directory = Directory::open(data.path()).unwrap();
+    match NodeIdentity::open(directory).unwrap() {
+        OpenedDirectory::Empty(directory) => (data, directory),
+        OpenedDirectory::Existing(identity) => panic!("an empty folder knows {identity:?}"),
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) wallet: NodeWallet,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 /// Starts a cluster of `count` nodes.
@@ -41,10 +41,10 @@ pub(crate) async fn cluster(count: usize) -> Vec<Member> {
 }
 
 impl Member {
-    pub(crate) async fn start(folder: tempfile::TempDir, seed: Option<&Node>) -> Self {
+    pub(crate) async fn start(directory: tempfile::TempDir, seed: Option<&Node>) -> Self {
         let token: Option<JoinToken> = seed.map(|seed| seed.identity().token().unwrap().unwrap());
         let settings = Settings {
-            data: folder.path().to_owned(),
+            data: directory.path().to_owned(),
             listener: ClusterListener::bind("127.0.0.1:0".parse().unwrap(), None).unwrap(),
             join: seed.iter().map(|node| node.member().address.clone()).collect(),
             token,
@@ -59,8 +59,8 @@ impl Member {
             version: "test".to_owned(),
         };
         let node = Node::start(settings).await.unwrap();
-        let wallet = node.open_wallet(folder.path()).await.unwrap();
-        Self { node, wallet, folder }
+        let wallet = node.open_wallet(directory.path()).await.unwrap();
+        Self { node, wallet, directory }
     }
 
     /// Waits until this node has applied all earlier writes.
@@ -72,7 +72,7 @@ impl Member {
     pub(crate) async fn crash(self) -> tempfile::TempDir {
         self.wallet.abandon().await;
         self.node.stop().await;
-        self.folder
+        self.directory
     }
 }
 

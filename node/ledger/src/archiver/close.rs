@@ -27,7 +27,7 @@ pub(super) struct Closer {
 
 impl Closer {
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
-        let ArchiverSetup { cluster, folder, consumers, .. } = setup;
+        let ArchiverSetup { cluster, directory, consumers, .. } = setup;
         if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
             return Ok(());
         }
@@ -41,7 +41,7 @@ impl Closer {
             let is_due = cluster.with_state(|state| self.is_due(state.quota().rows(), state.quota().now()));
             return if is_due { step(Step::Seal) } else { Ok(()) };
         };
-        if let Some(volume) = closing.offered.filter(|volume| folder.verify(volume.digest).is_ok()) {
+        if let Some(volume) = closing.offered.filter(|volume| directory.verify(volume.digest).is_ok()) {
             if is_on_quorum(cluster, &volume)? {
                 step(Step::Commit(volume.digest))?;
                 tracing::info!(rows = volume.rows, "segment {} is closed", volume.digest);
@@ -50,7 +50,7 @@ impl Closer {
         }
         let Some(consumers) = consumers() else { return Ok(()) };
         let (volume, bytes) = run_low_priority(|| volume::write(&closing.rows, number, &consumers))?;
-        folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;
+        directory.offer(volume.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;
         step(Step::Offer(volume))
     }
 
@@ -68,13 +68,13 @@ impl Closer {
 
 /// On the leader, commits the offered replacements that a quorum has.
 pub(super) fn commit_replacements(setup: &ArchiverSetup) -> Result<(), String> {
-    let ArchiverSetup { cluster, folder, .. } = setup;
+    let ArchiverSetup { cluster, directory, .. } = setup;
     if !cluster.node().is_leader() {
         return Ok(());
     }
     let mut stored = Vec::new();
     for Replacement { new, .. } in setup.archive().replacing {
-        if folder.verify(new.digest).is_err() || !is_on_quorum(cluster, &new)? {
+        if directory.verify(new.digest).is_err() || !is_on_quorum(cluster, &new)? {
             break;
         }
         stored.push(new.digest);

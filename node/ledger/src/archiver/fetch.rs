@@ -9,7 +9,7 @@ use tollgate_cluster::state::archive::{Archive, Digest, Volume};
 
 use super::ArchiverSetup;
 use crate::cluster::{Cluster, LedgerRequest};
-use crate::folder::{Folder, has_checksum};
+use crate::directory::{Directory, has_checksum};
 use crate::threads::run_low_priority;
 use crate::verify::digest;
 
@@ -27,7 +27,7 @@ pub(super) struct Fetcher {
     missing: BTreeSet<usize>,
     /// The index of the volume that was verified last, and the time of that check.
     last_check: (usize, Instant),
-    /// The folder's count of damaged files at the last tick.
+    /// The directory's count of damaged files at the last tick.
     damaged_count: u64,
     /// The numbers of expired and of replaced volumes whose files were deleted.
     deleted: (usize, usize),
@@ -53,8 +53,8 @@ impl Fetcher {
 
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
         let archive = setup.archive();
-        let folder = &setup.folder;
-        let deleted = self.delete_obsolete(folder, &archive);
+        let directory = &setup.directory;
+        let deleted = self.delete_obsolete(directory, &archive);
         if self.is_lazy {
             return deleted;
         }
@@ -70,21 +70,22 @@ impl Fetcher {
             self.last_check = ((self.last_check.0 + 1) % volumes.len(), started);
             self.scanned = 0;
             let digest = volumes[self.last_check.0].digest;
-            if folder.find(digest).is_some()
-                && let Err(error) = folder.verify(digest)
+            if directory.find(digest).is_some()
+                && let Err(error) = directory.verify(digest)
             {
                 tracing::warn!("segment {digest}: {error}");
             }
-            folder.prune_checksums();
+            directory.prune_checksums();
         }
-        let damaged_count = folder.damaged_count();
+        let damaged_count = directory.damaged_count();
         if damaged_count != self.damaged_count {
             self.damaged_count = damaged_count;
             self.scanned = 0;
         }
         // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.missing.is_empty() {
-            let is_present = |digest| folder.volume(digest).exists() && has_checksum(&folder.summary(digest));
+            let is_present =
+                |digest| directory.volume(digest).exists() && has_checksum(&directory.summary(digest));
             self.missing
                 .extend((self.scanned..volumes.len()).filter(|index| !is_present(volumes[*index].digest)));
             self.scanned = volumes.len();
@@ -94,7 +95,7 @@ impl Fetcher {
             && let Some(index) = self.missing.pop_last()
         {
             let Some(volume) = volumes.get(index) else { continue };
-            if let Err(error) = fetch(setup, volume).and_then(|()| commit(folder, volume.digest)) {
+            if let Err(error) = fetch(setup, volume).and_then(|()| commit(directory, volume.digest)) {
                 outcome = Err(error);
                 self.scanned = 0;
             }
@@ -106,7 +107,7 @@ impl Fetcher {
     }
 
     /// Starts with the first such volume after a restart, because this node may have been down meanwhile.
-    fn delete_obsolete(&mut self, folder: &Folder, archive: &Archive) -> Result<(), String> {
+    fn delete_obsolete(&mut self, directory: &Directory, archive: &Archive) -> Result<(), String> {
         let expired = archive.expired.iter().skip(self.deleted.0).map(|digest| (*digest, "ledger retention"));
         let replaced =
             archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced segment"));
@@ -114,7 +115,7 @@ impl Fetcher {
             // The list of volumes has changed.
             self.missing = BTreeSet::new();
             self.scanned = 0;
-            folder
+            directory
                 .delete(digest, reason)
                 .map_err(|error| format!("{reason}: cannot delete {digest}: {error}"))?;
         }
@@ -123,8 +124,8 @@ impl Fetcher {
     }
 }
 
-fn commit(folder: &Folder, digest: Digest) -> Result<(), String> {
-    run_low_priority(|| folder.commit(digest)).map_err(|error| format!("segment {digest}: {error}"))
+fn commit(directory: &Directory, digest: Digest) -> Result<(), String> {
+    run_low_priority(|| directory.commit(digest)).map_err(|error| format!("segment {digest}: {error}"))
 }
 
 /// Removes uncommitted files. Catches up first, because a lagging replica may not know that a file counts toward a
@@ -134,22 +135,24 @@ fn remove_uncommitted(setup: &ArchiverSetup) {
         let archive = setup.archive();
         if archive.closing.is_none()
             && archive.replacing.is_empty()
-            && archive.volumes.iter().all(|volume| setup.folder.volume(volume.digest).exists())
+            && archive.volumes.iter().all(|volume| setup.directory.volume(volume.digest).exists())
         {
-            setup.folder.remove_uncommitted();
+            setup.directory.remove_uncommitted();
         }
     }
 }
 
 /// Stores a volume unless this node has it.
-fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume) -> Result<(), String> {
+fn fetch(ArchiverSetup { cluster, directory, .. }: &ArchiverSetup, volume: &Volume) -> Result<(), String> {
     let name = volume.digest;
-    if folder.find(name).is_some() || folder.recover(name).is_ok() {
+    if directory.find(name).is_some() || directory.recover(name).is_ok() {
         return Ok(());
     }
     match download(cluster, volume) {
-        Some(bytes) => folder.offer(name, &bytes).map_err(|error| format!("cannot write segment: {error}")),
-        None if folder.is_damaged(name) => {
+        Some(bytes) => {
+            directory.offer(name, &bytes).map_err(|error| format!("cannot write segment: {error}"))
+        }
+        None if directory.is_damaged(name) => {
             Err(format!("segment {name} is damaged, and no reachable node has a good copy"))
         }
         None => Err(format!("no reachable node has segment {name}")),

@@ -1,4 +1,4 @@
-//! Keeps this node's ledger folder in sync with the replicated state. On the leader, it also closes volumes.
+//! Keeps this node's ledger directory in sync with the replicated state. On the leader, it also closes volumes.
 
 mod close;
 mod fetch;
@@ -15,7 +15,7 @@ use tollgate_cluster::state::history::Record;
 pub use self::close::VOLUME_ROWS;
 pub use self::replace::Findings;
 use crate::cluster::{Cluster, LedgerRequest};
-use crate::folder::Folder;
+use crate::directory::Directory;
 use crate::store::{PART_BYTES, part_of};
 use crate::volume::Consumers;
 use crate::{rollup, threads};
@@ -33,8 +33,8 @@ const CHUNK_BYTES: usize = 512 << 10;
 pub struct ArchiverSetup {
     /// The handle to the cluster.
     pub cluster: Cluster,
-    /// The local ledger folder.
-    pub folder: Folder,
+    /// The local ledger directory.
+    pub directory: Directory,
     /// Whether to start fetching volumes only when this node first needs one.
     pub is_lazy: bool,
     /// Returns the current consumers, or `None` while no configuration is loaded.
@@ -108,25 +108,25 @@ impl Archiver {
         self.archive()
             .volumes
             .iter()
-            .take_while(|volume| self.setup.folder.find(volume.digest).is_some())
+            .take_while(|volume| self.setup.directory.find(volume.digest).is_some())
             .count()
     }
 
     /// Whether this node has an intact copy of a volume. Reads the whole file.
     pub fn has_intact(&self, digest: Digest) -> bool {
-        self.setup.folder.verify(digest).is_ok()
+        self.setup.directory.verify(digest).is_ok()
     }
 
     /// Reads a chunk of a volume for a peer. Empty if the chunk cannot be read.
     pub fn read_chunk(&self, digest: Digest, offset: u64) -> Vec<u8> {
-        self.setup.folder.read_chunk(digest, offset, CHUNK_BYTES).unwrap_or_default().into()
+        self.setup.directory.read_chunk(digest, offset, CHUNK_BYTES).unwrap_or_default().into()
     }
 
     /// Reads a part of a committed volume for a backup. If this node has no intact copy, reads it from a peer. Returns
     /// `None` if no reachable node has the volume.
     pub fn read_part(&self, digest: Digest, index: usize) -> Option<Bytes> {
         let offset = index.saturating_mul(PART_BYTES) as u64;
-        self.setup.folder.read_chunk(digest, offset, PART_BYTES).ok().or_else(|| {
+        self.setup.directory.read_chunk(digest, offset, PART_BYTES).ok().or_else(|| {
             let volume = self.archive().volumes.iter().find(|volume| volume.digest == digest).copied()?;
             Some(part_of(&Bytes::from(fetch::download(&self.setup.cluster, &volume)?), index))
         })
@@ -151,16 +151,17 @@ impl Archiver {
 
     /// Waits up to `FETCH_TIMEOUT` for `volumes` to be fetched and returns those that are still missing.
     pub(crate) fn wait_for_volumes(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
-        let folder = &self.setup.folder;
+        let directory = &self.setup.directory;
         let deadline = Instant::now() + FETCH_TIMEOUT;
         let has_peers = self.setup.cluster.with_state(|state| state.nodes().all().nth(1).is_some());
         loop {
-            volumes.retain(|volume| !folder.volume(volume.digest).exists());
+            volumes.retain(|volume| !directory.volume(volume.digest).exists());
             if volumes.is_empty() {
                 return volumes;
             }
             self.needs_rescan.store(true, Ordering::Relaxed);
-            let may_arrive = has_peers || volumes.iter().any(|volume| folder.find(volume.digest).is_some());
+            let may_arrive =
+                has_peers || volumes.iter().any(|volume| directory.find(volume.digest).is_some());
             if !may_arrive || Instant::now() >= deadline {
                 return volumes;
             }

@@ -67,7 +67,7 @@ impl Archiver {
                 archive.predecessors(old.digest).iter().chain([&old]).map(|one| one.bytes).collect();
             let (new, content) = run_low_priority(|| {
                 self.setup
-                    .folder
+                    .directory
                     .read_volume(old.digest, |file| Ok(volume::rewrite((&old, file), names, &sizes)?))
             })?;
             bytes += content.len();
@@ -88,10 +88,10 @@ impl Archiver {
         self.setup.cluster.catch_up()?;
         let replaced = self.archive().replaced;
         let deadline = Instant::now() + DELETE_TIMEOUT;
-        let folder = &self.setup.folder;
+        let directory = &self.setup.directory;
         while replaced
             .iter()
-            .any(|one| folder.find(one.old.digest).is_some() || folder.is_damaged(one.old.digest))
+            .any(|one| directory.find(one.old.digest).is_some() || directory.is_damaged(one.old.digest))
         {
             if Instant::now() >= deadline {
                 return Err("it has not deleted its old segments yet".to_owned());
@@ -106,8 +106,9 @@ impl Archiver {
         self.wait_for_volumes(volumes.to_vec());
         let mut found = Vec::new();
         for one in volumes {
-            let count =
-                || self.setup.folder.read_volume(one.digest, |file| Ok(volume::count_changes(file, names)?));
+            let count = || {
+                self.setup.directory.read_volume(one.digest, |file| Ok(volume::count_changes(file, names)?))
+            };
             match run_low_priority(count) {
                 Ok(0) => {}
                 Ok(rows) => {
@@ -129,7 +130,7 @@ impl Archiver {
             let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
             for (one, content) in copies {
                 self.setup
-                    .folder
+                    .directory
                     .offer(one.new.digest, content)
                     .map_err(|error| format!("cannot write segment: {error}"))?;
             }

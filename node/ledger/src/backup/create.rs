@@ -14,8 +14,8 @@ use crate::store::{Store, part_count, part_of};
 use crate::verify::{damage, digest, finish, is_damage};
 
 const MIN_PASSPHRASE_CHARS: usize = 16;
-/// Volumes are not encrypted, so only the owner may access a new folder.
-const FOLDER_MODE: u32 = 0o700;
+/// Volumes are not encrypted, so only the owner may access a new directory.
+const DIRECTORY_MODE: u32 = 0o700;
 
 /// Returns the encrypted state.
 type FetchState<'a> = dyn Fn(&BackupKey) -> Result<Bytes, String> + 'a;
@@ -32,7 +32,7 @@ pub struct BackupSource<'a> {
 
 /// The settings of a backup.
 pub struct BackupOptions<'a> {
-    /// A folder, or `s3://bucket/prefix`.
+    /// A directory, or `s3://bucket/prefix`.
     pub destination: &'a str,
     /// The passphrase that the state is encrypted with.
     pub passphrase: &'a str,
@@ -47,7 +47,7 @@ pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<
     if options.passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
         return Err(format!("the passphrase must have at least {MIN_PASSPHRASE_CHARS} characters"));
     }
-    let store = Store::create(options.destination, FOLDER_MODE)?;
+    let store = Store::create(options.destination, DIRECTORY_MODE)?;
     let salt = format!("{:032x}", rand::random::<u128>());
     let key = BackupKey::derive(options.passphrase, &salt);
     let id = clock::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string();
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn a_large_volume_appears_only_when_it_is_complete_and_intact() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::open(directory.path().to_str().unwrap()).unwrap();
         let bytes = Bytes::from(vec![7; PART_BYTES + 3]);
         let name = digest(&bytes);
         let size = bytes.len() as u64;

@@ -6,7 +6,7 @@ use crate::store::Store;
 
 /// The version of the backup layout and its encryption. The state has its own data format.
 pub(super) const FORMAT: u32 = 1;
-const FOLDER: &str = "manifests";
+const DIRECTORY: &str = "manifests";
 /// Enough for the maximum number of volumes.
 const MAX_BYTES: u64 = 128 << 20;
 
@@ -56,7 +56,7 @@ impl Manifest {
 
 /// The IDs of the finished backups, oldest first.
 pub(super) fn list(store: &Store) -> Result<Vec<String>, String> {
-    let names = store.list(FOLDER).map_err(|error| error.to_string())?;
+    let names = store.list(DIRECTORY).map_err(|error| error.to_string())?;
     let mut ids: Vec<String> =
         names.iter().filter_map(|name| name.strip_suffix(".json")).map(str::to_owned).collect();
     ids.sort_unstable();
@@ -64,7 +64,7 @@ pub(super) fn list(store: &Store) -> Result<Vec<String>, String> {
 }
 
 fn file_name(id: &str) -> String {
-    format!("{FOLDER}/{id}.json")
+    format!("{DIRECTORY}/{id}.json")
 }
 
 #[cfg(test)]

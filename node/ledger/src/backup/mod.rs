@@ -1,4 +1,4 @@
-//! Backups in a folder or an S3-compatible store.
+//! Backups in a directory or an S3-compatible store.
 //!
 //! ```text
 //! volumes/<digest>.parquet   shared by all backups in this location

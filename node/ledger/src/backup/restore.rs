@@ -1,18 +1,18 @@
-//! Restores a backup into an empty data folder. Every file is verified.
+//! Restores a backup into an empty data directory. Every file is verified.
 
-use tollgate_cluster::backup::{Backup, BackupKey, RestoreFolder};
+use tollgate_cluster::backup::{Backup, BackupKey, RestoreDirectory};
 use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::wallet::clock;
 
 use super::manifest::{self, Manifest};
 use super::{OnMissing, Report, read_verified, state_name, volume_name};
-use crate::folder::Folder;
+use crate::directory::Directory;
 use crate::store::Store;
 
 /// The settings of a restore.
 pub struct RestoreOptions<'a> {
-    /// A folder, or `s3://bucket/prefix`.
+    /// A directory, or `s3://bucket/prefix`.
     pub source: &'a str,
     /// The backup's ID. The default is the newest backup.
     pub id: Option<&'a str>,
@@ -24,9 +24,9 @@ pub struct RestoreOptions<'a> {
     pub on_missing: OnMissing,
 }
 
-/// Prepares the data folder of a new cluster's first node. The caller begins `target` before anything else that can fail,
+/// Prepares the data directory of a new cluster's first node. The caller begins `target` before anything else that can fail,
 /// so that no node starts as an empty cluster after a failed restore.
-pub fn restore(target: RestoreFolder, options: &RestoreOptions<'_>) -> Result<Report, String> {
+pub fn restore(target: RestoreDirectory, options: &RestoreOptions<'_>) -> Result<Report, String> {
     let store = Store::open(options.source)?;
     let id = match options.id {
         Some(id) => id.to_owned(),
@@ -40,13 +40,13 @@ pub fn restore(target: RestoreFolder, options: &RestoreOptions<'_>) -> Result<Re
     let volumes = backup.volumes();
     let mut report = Report { id, cluster, volumes: volumes.len(), copied: 0, skipped: Vec::new() };
 
-    let folder = Folder::within(target.path());
+    let directory = Directory::within(target.path());
     // An unfinished restore may have left volumes of another backup.
-    folder.clear().map_err(|error| format!("{}: {error}", target.path().display()))?;
+    directory.clear().map_err(|error| format!("{}: {error}", target.path().display()))?;
     for volume in volumes {
         let name = volume_name(volume.digest);
         let expected = (volume.bytes, volume.digest);
-        let copied = folder.import(volume.digest, |file| read_verified(&store, &name, expected, file));
+        let copied = directory.import(volume.digest, |file| read_verified(&store, &name, expected, file));
         report.add(copied, options.on_missing)?;
     }
     let entry = AuditEntry {

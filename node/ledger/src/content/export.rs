@@ -1,4 +1,4 @@
-//! Copies the entries of the ContentLogs with `export` to a folder or to S3, as gzipped JSON Lines.
+//! Copies the entries of the ContentLogs with `export` to a directory or to S3, as gzipped JSON Lines.
 //!
 //! It reads the node's own files, so nothing is lost while the destination is down, or in a restart. A file is named after
 //! its first entry, so an upload that is repeated replaces the first.
@@ -17,7 +17,7 @@ use crate::store::Store;
 /// A file ends after the entry that makes it this large.
 const FILE_BYTES: usize = 4 << 20;
 /// The files have prompts in plain text.
-const FOLDER_MODE: u32 = 0o700;
+const DIRECTORY_MODE: u32 = 0o700;
 
 /// The destination of exported content.
 pub struct ContentExport {
@@ -34,9 +34,9 @@ struct Line<'a> {
 }
 
 impl ContentExport {
-    /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
+    /// Opens a directory, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
     pub fn open(destination: &str, node: u64) -> Result<Self, String> {
-        Ok(Self { store: Store::create(destination, FOLDER_MODE)?, node })
+        Ok(Self { store: Store::create(destination, DIRECTORY_MODE)?, node })
     }
 
     /// Uploads the entries of a segment that are new.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! worker ─ push ─▶ queue ─ writer ─▶ segments ─┬─ read ─▶ any node, which decrypts them for an audited reader
-//!                                              └─ export ─▶ a folder, or S3
+//!                                              └─ export ─▶ a directory, or S3
 //! ```
 //!
 //! An entry that cannot be written is dropped, unless its ContentLog has `onFull: Refuse`. Then it may exceed the size
@@ -44,8 +44,8 @@ const MAX_HEADER_BYTES: usize = 8 << 10;
 
 /// Where the content is stored, and what the store needs to know about the cluster.
 pub struct Setup {
-    /// Its folder.
-    pub folder: PathBuf,
+    /// Its directory.
+    pub directory: PathBuf,
     /// The size of all entries.
     pub max_bytes: u64,
     /// The secret that the key is derived from. It is asked for once, at the first use.
@@ -174,7 +174,7 @@ impl ContentStore {
 
     /// Uploads what has not been exported yet.
     pub fn export(&self) -> io::Result<()> {
-        for (segment, _) in Segment::list(&self.setup.folder) {
+        for (segment, _) in Segment::list(&self.setup.directory) {
             if segment.is_exported && segment.exported().1 {
                 let missing = || {
                     io::Error::other(format!(
@@ -198,7 +198,7 @@ impl ContentStore {
     ) -> io::Result<Vec<u8>> {
         let _reported_by_the_writer = self.write(now_ms);
         let hash = Slot::hash_of(request_id);
-        let mut segments = Segment::list(&self.setup.folder);
+        let mut segments = Segment::list(&self.setup.directory);
         segments.sort_by_cached_key(|(segment, _)| std::cmp::Reverse(self.setup.retention_ms(segment)));
         let mut policy = None;
         let mut found = Vec::new();
@@ -233,7 +233,7 @@ impl ContentStore {
             queue.retain(|queued| !is_named(&queued.header));
             (before - queue.len()) as u64
         };
-        for (segment, _) in Segment::list(&self.setup.folder) {
+        for (segment, _) in Segment::list(&self.setup.directory) {
             let Some(file) = disk::unless_deleted(segment.open().map(Some))? else { continue };
             for slot in segment.slots(0)? {
                 if self

@@ -28,7 +28,7 @@ pub(super) struct Segment {
     pub(super) retention_ms: u64,
     pub(super) is_required: bool,
     pub(super) is_exported: bool,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// Where an entry is.
@@ -56,7 +56,7 @@ impl Segment {
             retention_ms: retention.map_or(0, millis),
             is_required: *is_required,
             is_exported: *is_exported,
-            folder: root.join(&**name),
+            directory: root.join(&**name),
         }
     }
 
@@ -66,8 +66,8 @@ impl Segment {
             disk::entries(&root.join(&namespace)).map(move |(name, _)| format!("{namespace}/{name}"))
         };
         let of_policy = |policy: String| {
-            let folder = root.join(&policy);
-            disk::entries(&folder).filter_map(move |(file, bytes)| {
+            let directory = root.join(&policy);
+            disk::entries(&directory).filter_map(move |(file, bytes)| {
                 let mut parts = file.strip_suffix(ENTRIES)?.strip_suffix('.')?.split('-');
                 let start_ms = parts.next()?.parse().ok()?;
                 let retention_ms = parts.next()?.parse().ok()?;
@@ -81,7 +81,7 @@ impl Segment {
                         retention_ms,
                         is_required,
                         is_exported,
-                        folder: folder.clone(),
+                        directory: directory.clone(),
                     },
                     bytes,
                 ))
@@ -98,7 +98,7 @@ impl Segment {
     }
 
     pub(super) fn create(self) -> io::Result<Appender> {
-        disk::create_folder(&self.folder)?;
+        disk::create_directory(&self.directory)?;
         let [entries, index] = [ENTRIES, INDEX].map(|part| File::create_new(self.path(part)));
         Ok(Appender { entries: entries?, index: index?, segment: self, bytes: 0 })
     }
@@ -139,7 +139,7 @@ impl Segment {
     }
 
     pub(super) fn set_exported(&self, count: usize) -> io::Result<()> {
-        let partial = self.folder.join("partial");
+        let partial = self.directory.join("partial");
         fs::write(&partial, count.to_string()).and_then(|()| fs::rename(partial, self.path(EXPORTED)))
     }
 
@@ -147,7 +147,7 @@ impl Segment {
         let flags = [(self.is_required, 'r'), (self.is_exported, 'e')]
             .into_iter()
             .filter_map(|(is, flag)| is.then_some(flag));
-        self.folder.join(format!(
+        self.directory.join(format!(
             "{}-{}-{}.{part}",
             self.start_ms,
             self.retention_ms,

@@ -46,7 +46,7 @@ impl Writer {
         }
         self.room = self.room.saturating_sub(bytes);
         let is_current = |Appender { segment, bytes, .. }: &Appender| {
-            *segment == Segment::new(&setup.folder, policy, segment.start_ms)
+            *segment == Segment::new(&setup.directory, policy, segment.start_ms)
                 && now_ms < segment.end_ms()
                 && *bytes < MAX_SEGMENT_BYTES.min(setup.max_bytes / 8)
         };
@@ -55,7 +55,7 @@ impl Writer {
             done => {
                 done.as_ref().map_or(Ok(()), Appender::sync)?;
                 self.started_ms = now_ms.max(self.started_ms + 1);
-                Segment::new(&setup.folder, policy, self.started_ms).create()?
+                Segment::new(&setup.directory, policy, self.started_ms).create()?
             }
         };
         appender.append(&header.request_id, entry)?;
@@ -79,9 +79,9 @@ impl Writer {
     /// Deletes expired segments, and then the oldest that may be lost until `needed` bytes are free.
     fn prune(&mut self, setup: &Setup, needed: u64, now_ms: u64) -> io::Result<()> {
         self.pruned_ms = now_ms;
-        let mut all = Segment::list(&setup.folder);
+        let mut all = Segment::list(&setup.directory);
         let mut used: u64 = all.iter().map(|(_, bytes)| bytes).sum();
-        let allowed = disk::allowance(&setup.folder, used, setup.max_bytes);
+        let allowed = disk::allowance(&setup.directory, used, setup.max_bytes);
         let has_expired =
             |segment: &Segment| segment.end_ms().saturating_add(setup.retention_ms(segment)) <= now_ms;
         all.sort_by_cached_key(|(segment, _)| !has_expired(segment));

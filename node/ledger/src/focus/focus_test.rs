@@ -25,12 +25,12 @@ const HEADER: [&str; 9] = [
 const FIRST_DAY: Day = 20_758;
 
 fn read_parts(parts: &[Vec<u8>]) -> Result<Vec<Export>, String> {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (part, number) in parts.iter().zip(0..) {
-        std::fs::write(folder.path().join(format!("part-{number}.csv")), part).unwrap();
+        std::fs::write(directory.path().join(format!("part-{number}.csv")), part).unwrap();
     }
-    std::fs::write(folder.path().join("manifest.json"), "{}").unwrap();
-    read(&[folder.path().to_owned(), folder.path().join("part-0.csv")])
+    std::fs::write(directory.path().join("manifest.json"), "{}").unwrap();
+    read(&[directory.path().to_owned(), directory.path().join("part-0.csv")])
 }
 
 fn one_row(changes: &[(&str, &str)]) -> Result<Vec<Export>, String> {

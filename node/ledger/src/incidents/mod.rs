@@ -160,7 +160,7 @@ impl Search {
 }
 
 impl Incidents {
-    /// Opens the store in a node's data folder and starts its writer thread.
+    /// Opens the store in a node's data directory and starts its writer thread.
     pub fn start(data: &Path) -> Result<Arc<Self>, String> {
         let incidents = Arc::new(Self::new(data));
         let shared = Arc::clone(&incidents);

@@ -20,7 +20,7 @@ use self::sums::Sums;
 pub use self::time::Period;
 use crate::archiver::Archiver;
 use crate::cluster::Cluster;
-use crate::folder::{Folder, has_checksum};
+use crate::directory::{Directory, has_checksum};
 use crate::rollup::{self, Rollup};
 use crate::threads::run_low_priority;
 use crate::verify::VerifiedFile;
@@ -179,7 +179,7 @@ impl Query {
             .collect();
         let missing = archiver.wait_for_volumes(volumes.clone());
         if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
-            let cause = if setup.folder.is_damaged(first.digest) { ", which is damaged" } else { "" };
+            let cause = if setup.directory.is_damaged(first.digest) { ", which is damaged" } else { "" };
             return Err(LedgerQueryError::Unavailable(format!(
                 "this node lacks {} segments in the time range, such as {}{cause}: retry later, query another node, or accept a partial result with partial=true (--partial)",
                 missing.len(),
@@ -188,7 +188,7 @@ impl Query {
         }
         volumes.retain(|volume| !missing.contains(volume));
         let result = run_low_priority(|| {
-            let added = self.add_files(&setup.folder, (&rollups, volumes), &mut sums);
+            let added = self.add_files(&setup.directory, (&rollups, volumes), &mut sums);
             Ok::<_, String>(added.map(|()| QueryResult {
                 is_coarse: sums.is_coarse,
                 lines: sums.lines().collect(),
@@ -201,7 +201,7 @@ impl Query {
 
     fn add_files(
         &self,
-        folder: &Folder,
+        directory: &Directory,
         (rollups, mut volumes): (&[Rollup], Vec<Volume>),
         sums: &mut Sums<'_>,
     ) -> Result<(), LedgerQueryError> {
@@ -215,18 +215,18 @@ impl Query {
         // After a failed read the sums are useless, but the query goes on to find all damaged files in one attempt.
         let mut failure = None;
         for rollup in rollups.iter().filter(|rollup| self.can_use_rollup(rollup)) {
-            let path = folder.rollup(rollup.name);
+            let path = directory.rollup(rollup.name);
             if !has_checksum(&path) {
                 continue;
             }
-            if let Err(cause) = folder.read_derived(&path, |file| Ok(volume::scan(file, self, sums)?)) {
+            if let Err(cause) = directory.read_derived(&path, |file| Ok(volume::scan(file, self, sums)?)) {
                 failure = Some(format!("cannot read rollup {}: {cause}", rollup.name));
             }
             volumes.retain(|volume| !rollup.volumes.contains(&volume.digest));
             check(sums)?;
         }
         for volume in &volumes {
-            if let Err(cause) = self.add_volume(folder, volume, sums) {
+            if let Err(cause) = self.add_volume(directory, volume, sums) {
                 failure = Some(format!("cannot read segment {}: {cause}", volume.digest));
             }
             check(sums)?;
@@ -250,13 +250,13 @@ impl Query {
         Some((sums, archive))
     }
 
-    fn add_volume(&self, folder: &Folder, volume: &Volume, sums: &mut Sums<'_>) -> io::Result<()> {
-        let summary = folder.summary(volume.digest);
+    fn add_volume(&self, directory: &Directory, volume: &Volume, sums: &mut Sums<'_>) -> io::Result<()> {
+        let summary = directory.summary(volume.digest);
         let scan = |file: &VerifiedFile| volume::scan(file, self, sums).map_err(io::Error::from);
         if !self.is_personal() && has_checksum(&summary) {
-            folder.read_derived(&summary, scan)
+            directory.read_derived(&summary, scan)
         } else {
-            folder.read_volume(volume.digest, scan)
+            directory.read_volume(volume.digest, scan)
         }
     }
 

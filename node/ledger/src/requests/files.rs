@@ -1,4 +1,4 @@
-//! The log's folder: one open file that batches of rows are appended to, and the segments that earlier ones became.
+//! The log's directory: one open file that batches of rows are appended to, and the segments that earlier ones became.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -18,9 +18,9 @@ const MAX_OPEN_BYTES: u64 = 8 << 20;
 const STEPS: u64 = 8;
 const PRUNE_INTERVAL_MS: u64 = 10_000;
 
-/// The only writer of the folder.
+/// The only writer of the directory.
 pub(super) struct Files {
-    folder: PathBuf,
+    directory: PathBuf,
     limits: Limits,
     open: Option<OpenFile>,
     pruned_ms: u64,
@@ -35,8 +35,8 @@ struct OpenFile {
 }
 
 impl Files {
-    pub(super) const fn new(folder: PathBuf, limits: Limits) -> Self {
-        Self { folder, limits, open: None, pruned_ms: 0, has_room: true }
+    pub(super) const fn new(directory: PathBuf, limits: Limits) -> Self {
+        Self { directory, limits, open: None, pruned_ms: 0, has_room: true }
     }
 
     /// Appends rows as one batch: its length, the format, a checksum and the rows.
@@ -68,11 +68,12 @@ impl Files {
         }
         self.pruned_ms = now_ms;
         let sealed = if self.open.is_none() { self.seal() } else { Ok(()) };
-        let mut used: u64 = disk::entries(&self.folder).map(|(_, bytes)| bytes).sum();
-        let allowed = disk::allowance(&self.folder, used, max_bytes - MAX_OPEN_BYTES.min(max_bytes / STEPS));
-        for (name, bytes) in segments(&self.folder).into_iter().rev() {
+        let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
+        let allowed =
+            disk::allowance(&self.directory, used, max_bytes - MAX_OPEN_BYTES.min(max_bytes / STEPS));
+        for (name, bytes) in segments(&self.directory).into_iter().rev() {
             if used > allowed || name.last_ms < now_ms.saturating_sub(retention_ms) {
-                disk::unless_deleted(fs::remove_file(name.within(&self.folder)))?;
+                disk::unless_deleted(fs::remove_file(name.within(&self.directory)))?;
                 used -= bytes.min(used);
             }
         }
@@ -83,33 +84,34 @@ impl Files {
     /// Turns the open file, and those that a crash or an error has left, into segments.
     pub(super) fn seal(&mut self) -> io::Result<()> {
         self.open = None;
-        for (number, path) in open_files(&self.folder) {
-            segment::write(&self.folder, number, rows(&fs::read(&path)?))?;
+        for (number, path) in open_files(&self.directory) {
+            segment::write(&self.directory, number, rows(&fs::read(&path)?))?;
             fs::remove_file(path)?;
         }
         Ok(())
     }
 
     fn create(&self, now_ms: u64) -> io::Result<OpenFile> {
-        disk::create_folder(&self.folder)?;
-        let file = File::create_new(self.folder.join(format!("{}{OPEN_EXTENSION}", rand::random::<u64>())))?;
+        disk::create_directory(&self.directory)?;
+        let file =
+            File::create_new(self.directory.join(format!("{}{OPEN_EXTENSION}", rand::random::<u64>())))?;
         Ok(OpenFile { file, started_ms: now_ms, bytes: 0 })
     }
 }
 
 /// The segments and their sizes, newest first.
-pub(super) fn segments(folder: &Path) -> Vec<(Name, u64)> {
+pub(super) fn segments(directory: &Path) -> Vec<(Name, u64)> {
     let mut all: Vec<_> =
-        disk::entries(folder).filter_map(|(file, bytes)| Some((Name::parse(&file)?, bytes))).collect();
+        disk::entries(directory).filter_map(|(file, bytes)| Some((Name::parse(&file)?, bytes))).collect();
     all.sort_unstable_by(|one, other| other.cmp(one));
     all
 }
 
-pub(super) fn open_files(folder: &Path) -> Vec<(u64, PathBuf)> {
+pub(super) fn open_files(directory: &Path) -> Vec<(u64, PathBuf)> {
     let numbered = |(file, _): (String, u64)| {
-        Some((file.strip_suffix(OPEN_EXTENSION)?.parse().ok()?, folder.join(file)))
+        Some((file.strip_suffix(OPEN_EXTENSION)?.parse().ok()?, directory.join(file)))
     };
-    disk::entries(folder).filter_map(numbered).collect()
+    disk::entries(directory).filter_map(numbered).collect()
 }
 
 /// The rows of an open file's intact batches.

@@ -50,7 +50,7 @@ pub struct Limits {
 pub struct RequestLog {
     /// If false, nothing is recorded. Earlier records can still be found and pseudonymized, and expire.
     pub is_on: bool,
-    folder: PathBuf,
+    directory: PathBuf,
     limits: Limits,
     shards: [Mutex<Vec<u8>>; SHARDS],
     /// With an empty buffer that replaces a shard's.
@@ -59,11 +59,11 @@ pub struct RequestLog {
 }
 
 impl RequestLog {
-    /// Opens the log in a node's data folder.
+    /// Opens the log in a node's data directory.
     pub fn new(data: &Path, limits: Limits) -> Self {
-        let folder = data.join("requests");
-        let files = Mutex::new((Files::new(folder.clone(), limits), Vec::new()));
-        Self { is_on: true, folder, limits, shards: Default::default(), files, dropped: AtomicU64::new(0) }
+        let directory = data.join("requests");
+        let files = Mutex::new((Files::new(directory.clone(), limits), Vec::new()));
+        Self { is_on: true, directory, limits, shards: Default::default(), files, dropped: AtomicU64::new(0) }
     }
 
     /// Starts its writer thread.
@@ -114,8 +114,8 @@ impl RequestLog {
         let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
         let (open, segments): (Vec<_>, _) = {
             let _nothing_is_sealed = lock(&self.files);
-            let open = files::open_files(&self.folder).into_iter().map(|(_, path)| File::open(path));
-            (open.collect(), files::segments(&self.folder))
+            let open = files::open_files(&self.directory).into_iter().map(|(_, path)| File::open(path));
+            (open.collect(), files::segments(&self.directory))
         };
         let mut note = |result: io::Result<()>| {
             if let Err(error) = disk::unless_deleted(result) {
@@ -129,7 +129,10 @@ impl RequestLog {
             if started.elapsed() > SEARCH_TIMEOUT {
                 return page.finish(Some("the search timed out: use a shorter time range".to_owned()));
             } else if page.wants(name.first_ms, name.last_ms) {
-                note(Segment::open(&name.within(&self.folder)).and_then(|segment| segment.search(&mut page)));
+                note(
+                    Segment::open(&name.within(&self.directory))
+                        .and_then(|segment| segment.search(&mut page)),
+                );
             }
         }
         let incomplete =
@@ -142,14 +145,14 @@ impl RequestLog {
         self.write(clock::unix_ms())?;
         lock(&self.files).0.seal()?;
         let mut changed = 0;
-        for (name, _) in files::segments(&self.folder) {
+        for (name, _) in files::segments(&self.directory) {
             let _nothing_is_deleted = lock(&self.files);
             changed += match self.rewrite(name, names) {
                 // It is unknown whom a damaged segment names.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
                 {
-                    std::fs::remove_file(name.within(&self.folder)).map(|()| 0)?
+                    std::fs::remove_file(name.within(&self.directory)).map(|()| 0)?
                 }
                 result => disk::unless_deleted(result)?,
             };
@@ -158,7 +161,7 @@ impl RequestLog {
     }
 
     fn rewrite(&self, name: Name, names: &Pseudonymizer) -> io::Result<u64> {
-        let segment = Segment::open(&name.within(&self.folder))?;
+        let segment = Segment::open(&name.within(&self.directory))?;
         let mut is_named = false;
         for column in ["consumer", "key", "user", "end_user"] {
             is_named = is_named || segment.has(column, |value| names.may_be_named_by(value))?;
@@ -173,7 +176,7 @@ impl RequestLog {
             changed += u64::from(names.request(&mut request));
             request.write(&mut rows);
         }
-        segment::write(&self.folder, name.number, record::split(&rows)).map(|()| changed)
+        segment::write(&self.directory, name.number, record::split(&rows)).map(|()| changed)
     }
 }
 

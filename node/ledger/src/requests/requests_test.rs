@@ -83,7 +83,7 @@ fn searches_find_what_a_list_would_across_segments_and_restarts() {
             assert_eq!(all(&log, search.clone(), now_ms), wanted, "{search:?}");
         }
     }
-    assert_eq!(files::segments(&log.folder).len(), 4);
+    assert_eq!(files::segments(&log.directory).len(), 4);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn the_oldest_records_go_when_the_log_is_too_large_or_too_old() {
     let data = tempfile::tempdir().unwrap();
     let max_bytes = 200 << 10;
     let log = RequestLog::new(data.path(), Limits { max_bytes, ..LIMITS });
-    let size = || disk::entries(&log.folder).map(|(_, bytes)| bytes).sum::<u64>();
+    let size = || disk::entries(&log.directory).map(|(_, bytes)| bytes).sum::<u64>();
     for number in 0..20_000 {
         log.record(&request(number, number));
         if number % 100 == 0 {
@@ -119,7 +119,7 @@ fn damage_loses_only_its_part_and_never_changes_a_record() {
             }
             log.write(0).and_then(|()| log.write(now_ms)).unwrap();
         }
-        let path = log.folder.join(disk::entries(&log.folder).nth(rng.random_range(0..2)).unwrap().0);
+        let path = log.directory.join(disk::entries(&log.directory).nth(rng.random_range(0..2)).unwrap().0);
         let mut bytes = std::fs::read(&path).unwrap();
         let at = rng.random_range(0..bytes.len());
         if rng.random() {

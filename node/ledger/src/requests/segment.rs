@@ -60,13 +60,17 @@ impl Name {
         Some(Self { first_ms: next()?, last_ms: next()?, number: next()? })
     }
 
-    pub(super) fn within(self, folder: &Path) -> PathBuf {
-        folder.join(format!("{}-{}-{}.{EXTENSION}", self.first_ms, self.last_ms, self.number))
+    pub(super) fn within(self, directory: &Path) -> PathBuf {
+        directory.join(format!("{}-{}-{}.{EXTENSION}", self.first_ms, self.last_ms, self.number))
     }
 }
 
 /// Creates or replaces a segment atomically, unless there are no rows.
-pub(super) fn write<'r>(folder: &Path, number: u64, rows: impl Iterator<Item = &'r [u8]>) -> io::Result<()> {
+pub(super) fn write<'r>(
+    directory: &Path,
+    number: u64,
+    rows: impl Iterator<Item = &'r [u8]>,
+) -> io::Result<()> {
     let mut rows = rows.map(|row| Ok((Keys::read(row)?, row))).collect::<io::Result<Vec<_>>>()?;
     rows.sort_by(|(one, _), (other, _)| one.position().cmp(&other.position()));
     let Some(((first, _), (last, _))) = rows.first().zip(rows.last()) else { return Ok(()) };
@@ -95,11 +99,11 @@ pub(super) fn write<'r>(folder: &Path, number: u64, rows: impl Iterator<Item = &
     }
     let (_, length) = add(&encode(&footer))?;
     bytes.extend(u32::try_from(length).map_err(damaged)?.to_le_bytes().into_iter().chain([FORMAT]));
-    let partial = folder.join("partial");
+    let partial = directory.join("partial");
     let mut file = File::create(&partial)?;
     file.write_all(&bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&partial)))?;
-    fs::rename(&partial, Name { first_ms: first.time_ms, last_ms: last.time_ms, number }.within(folder))?;
-    File::open(folder)?.sync_all()
+    fs::rename(&partial, Name { first_ms: first.time_ms, last_ms: last.time_ms, number }.within(directory))?;
+    File::open(directory)?.sync_all()
 }
 
 fn columns<'a>(rows: impl Iterator<Item = &'a Keys<'a>>) -> impl Iterator<Item = Column<'a>> {

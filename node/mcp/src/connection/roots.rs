@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn a_root_can_only_narrow_the_directories() {
-        let folder = tempfile::tempdir().unwrap();
-        let top = folder.path().canonicalize().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path().canonicalize().unwrap();
         for name in ["docs/my notes", "docs2"] {
             std::fs::create_dir_all(top.join(name)).unwrap();
         }

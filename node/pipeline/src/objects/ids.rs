@@ -97,7 +97,7 @@ impl ObjectCipher {
 
     /// Returns the ID that clients see. Of a path or URL, only the last segment is replaced.
     pub fn encrypt(&self, origin: Origin, provider_id: &str) -> String {
-        let (folder, segment) = split_last_segment(provider_id);
+        let (directory, segment) = split_last_segment(provider_id);
         let prefix = PREFIXES.into_iter().find(|prefix| segment.starts_with(prefix)).unwrap_or_default();
         let rest = &segment.as_bytes()[prefix.len()..];
         let mut data =
@@ -109,12 +109,12 @@ impl ObjectCipher {
             &mut data,
         );
         result.expect("an ID is far below the cipher's max length");
-        [folder, prefix, ID_MARKER, &BASE32.encode(&[&nonce, &data[..]].concat())].concat()
+        [directory, prefix, ID_MARKER, &BASE32.encode(&[&nonce, &data[..]].concat())].concat()
     }
 
     /// Returns an object's origin and the provider's ID. `None` unless this cluster issued `id`.
     pub fn decrypt(&self, id: &str) -> Option<(Origin, String)> {
-        let (folder, segment) = split_last_segment(id);
+        let (directory, segment) = split_last_segment(id);
         let (prefix, encoded) = segment.split_once(ID_MARKER)?;
         let mut bytes = BASE32.decode(encoded.as_bytes()).ok()?;
         let (nonce, data) = bytes.split_first_chunk_mut()?;
@@ -128,7 +128,7 @@ impl ObjectCipher {
             account: ProviderAccount::from_bytes(*account),
             has_unowned: *flags != 0,
         };
-        Some((origin, [folder, prefix, std::str::from_utf8(rest).ok()?].concat()))
+        Some((origin, [directory, prefix, std::str::from_utf8(rest).ok()?].concat()))
     }
 
     /// The prefix for the name of an object that is listed. Providers know nothing else that could mark its owner.
@@ -206,7 +206,7 @@ fn split_tag<'a>(text: &'a str, marker: &str) -> Option<([u8; 10], &'a str)> {
 }
 
 fn split_last_segment(id: &str) -> (&str, &str) {
-    let is_path = ["files/", "cachedContents/", "batches/"].iter().any(|folder| id.contains(folder));
+    let is_path = ["files/", "cachedContents/", "batches/"].iter().any(|directory| id.contains(directory));
     id.split_at(id.rfind('/').filter(|_| is_path).map_or(0, |slash| slash + 1))
 }
 

@@ -71,8 +71,8 @@ fn shown(found: &AwsCredentials) -> (&str, &str, Option<&str>, Option<u64>) {
 const CREDENTIALS_JSON: &str = r#"{"Code":"Success","AccessKeyId":"ASIA1","SecretAccessKey":"s1","Token":"t1","Expiration":"2030-01-01T00:00:00Z"}"#;
 const UNTIL_S: u64 = 1_893_456_000;
 
-fn write(folder: &Path, name: &str, text: &str) -> String {
-    let path = folder.join(name);
+fn write(directory: &Path, name: &str, text: &str) -> String {
+    let path = directory.join(name);
     std::fs::write(&path, text).unwrap();
     path.to_str().unwrap().to_owned()
 }
@@ -82,17 +82,17 @@ type Case<'c> = (Vec<(&'c str, &'c str)>, Result<&'c str, &'c str>);
 
 #[tokio::test]
 async fn environment_and_files() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let credentials = write(
-        folder.path(),
+        directory.path(),
         "credentials",
         "[default]\naws_access_key_id=A1\naws_secret_access_key=s1\n[work]\nregion=x\n",
     );
     let config =
-        write(folder.path(), "config", "[profile work]\naws_access_key_id=A2\naws_secret_access_key=s2\n");
-    std::fs::create_dir(folder.path().join(".aws")).unwrap();
-    std::fs::copy(&credentials, folder.path().join(".aws/credentials")).unwrap();
-    let home = folder.path().to_str().unwrap();
+        write(directory.path(), "config", "[profile work]\naws_access_key_id=A2\naws_secret_access_key=s2\n");
+    std::fs::create_dir(directory.path().join(".aws")).unwrap();
+    std::fs::copy(&credentials, directory.path().join(".aws/credentials")).unwrap();
+    let home = directory.path().to_str().unwrap();
     let id = ("AWS_ACCESS_KEY_ID", "A0");
     let secret = ("AWS_SECRET_ACCESS_KEY", "s0");
     let files = [("AWS_SHARED_CREDENTIALS_FILE", &*credentials), ("AWS_CONFIG_FILE", &*config)];
@@ -121,8 +121,8 @@ async fn environment_and_files() {
 
 #[tokio::test]
 async fn assumes_a_role_with_web_identity() {
-    let folder = tempfile::tempdir().unwrap();
-    let token = write(folder.path(), "token", "ey.J.x+y\n");
+    let directory = tempfile::tempdir().unwrap();
+    let token = write(directory.path(), "token", "ey.J.x+y\n");
     let xml = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>ASIA1</AccessKeyId><SecretAccessKey>s/1+</SecretAccessKey><SessionToken>t1==</SessionToken><Expiration>2030-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
     let (url, served) = server(
         vec![
@@ -154,8 +154,8 @@ async fn assumes_a_role_with_web_identity() {
 
 #[tokio::test]
 async fn reads_container_credentials() {
-    let folder = tempfile::tempdir().unwrap();
-    let token = write(folder.path(), "token", "pod-token\n");
+    let directory = tempfile::tempdir().unwrap();
+    let token = write(directory.path(), "token", "pod-token\n");
     let (url, served) =
         server(vec![("200 OK", CREDENTIALS_JSON.to_owned()), ("200 OK", "{}".to_owned())], "authorization");
     let full = format!("{url}/v1/credentials");

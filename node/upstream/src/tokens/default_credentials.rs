@@ -108,9 +108,9 @@ pub(super) async fn token(egress: &Egress) -> Result<TokenResponse, String> {
         let text = std::fs::read_to_string(&path).map_err(|error| with_context(error.to_string()))?;
         return token_from_file(&text, MAX_IMPERSONATION_DEPTH, egress).await.map_err(with_context);
     }
-    let folder =
+    let directory =
         path_var(CONFIG_DIR_VAR).or_else(|| path_var("HOME").map(|home| home.join(".config/gcloud")));
-    if let Some(path) = folder.map(|folder| folder.join(GCLOUD_FILE))
+    if let Some(path) = directory.map(|directory| directory.join(GCLOUD_FILE))
         && let Ok(text) = std::fs::read_to_string(&path)
     {
         return token_from_file(&text, MAX_IMPERSONATION_DEPTH, egress)

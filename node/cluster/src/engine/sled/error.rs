@@ -32,7 +32,7 @@ pub enum OpenError {
         .found.map_or("no usable log".to_owned(), describe_progress)
     )]
     Lost {
-        /// The log's folder.
+        /// The log's directory.
         path: PathBuf,
         /// The minimum that the log must contain. `None` if the marker is missing.
         expected: Option<LogProgress>,
@@ -42,7 +42,7 @@ pub enum OpenError {
     /// The stored data is corrupt.
     #[error("{path}: the Raft log is corrupt: {detail}")]
     Corrupt {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The location, and the expected and actual values.
         detail: String,
@@ -72,13 +72,13 @@ pub enum OpenError {
     /// A new log cannot be created because one already exists.
     #[error("{path}: cannot create a Raft log because one already exists")]
     Exists {
-        /// The log's folder.
+        /// The log's directory.
         path: PathBuf,
     },
     /// An I/O operation failed.
     #[error("{path}: {source}")]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The underlying error.
         source: io::Error,

@@ -9,7 +9,7 @@
 //!
 //! `chain` is a checksum of the index, the body and the previous chain, so an entry that is missing, moved or from
 //! another history is detected. Bodies are split because sled moves any page (about 20 values) over 128 KiB to a
-//! separate file, in a folder that is never synced.
+//! separate file, in a directory that is never synced.
 
 use bytes::Buf as _;
 

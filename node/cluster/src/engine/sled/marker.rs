@@ -73,8 +73,8 @@ pub(super) fn store(path: &Path, owner: Owner, progress: LogProgress) -> io::Res
     file.write_all(render(owner, progress).as_bytes())?;
     file.sync_all()?;
     fs::rename(&next, path)?;
-    let folder = path.parent().ok_or_else(|| io::Error::other("the marker has no parent folder"))?;
-    File::open(folder)?.sync_all()
+    let directory = path.parent().ok_or_else(|| io::Error::other("the marker has no parent folder"))?;
+    File::open(directory)?.sync_all()
 }
 
 fn render(owner: Owner, progress: LogProgress) -> String {

@@ -5,7 +5,7 @@
 //! | sled 0.34.7 | Workaround |
 //! | --- | --- |
 //! | `flush` writes pages but does not sync them | [`sync`](LogEngine::sync) also calls `fdatasync` on a separate descriptor |
-//! | Configuration and folders are never synced | They are synced once, when the log is created |
+//! | Configuration and directories are never synced | They are synced once, when the log is created |
 //! | An unreadable file may open as an empty store | A marker file, and a checksum chain over all entries |
 //! | Large pages go to files that are never synced | Bodies are split into small parts |
 //! | Some corruption causes a panic | Caught on open, and afterwards by the writer |
@@ -48,7 +48,7 @@ use super::{LogEngine, Record, Slot, check_follows};
 /// Maximum entries removed per batch. sled keeps a batch in memory and blocks readers while it applies the batch.
 const REMOVE_BATCH_SIZE: u64 = 256;
 
-/// A log stored in a dedicated folder.
+/// A log stored in a dedicated directory.
 pub struct SledEngine {
     db: Db,
     /// A second descriptor for the file that `db` writes. The kernel reports a disk error once per descriptor, so this
@@ -181,7 +181,7 @@ impl LogEngine for SledEngine {
 }
 
 impl Drop for SledEngine {
-    /// The next engine for this folder must be the marker's only writer.
+    /// The next engine for this directory must be the marker's only writer.
     fn drop(&mut self) {
         let _only_detects_loss = self.finish_marking();
     }

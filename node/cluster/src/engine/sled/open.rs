@@ -16,7 +16,7 @@ use super::scan::{corruption_error, from_sled_error, scan};
 use super::tip::Tip;
 use super::{LogProgress, OpenError, Owner, SledEngine, StoreSummary, marker};
 
-/// sled's folder, and its data file in that folder.
+/// sled's directory, and its data file in that directory.
 const STORE: &str = "sled";
 const STORE_FILE: &str = "db";
 const MARKER: &str = "marker";
@@ -29,32 +29,32 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 impl SledEngine {
     /// Creates the log of a new node. Reuses an empty log left by an interrupted call.
-    pub fn create(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
-        let io_error = |source| OpenError::Io { path: folder.to_owned(), source };
+    pub fn create(directory: &Path, owner: Owner) -> Result<Self, OpenError> {
+        let io_error = |source| OpenError::Io { path: directory.to_owned(), source };
         // The log contains key hashes and spending data, so only the owner may access it.
-        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io_error)?;
-        let exists = OpenError::Exists { path: folder.to_owned() };
-        let marked = marker::load(&folder.join(MARKER), owner)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(io_error)?;
+        let exists = OpenError::Exists { path: directory.to_owned() };
+        let marked = marker::load(&directory.join(MARKER), owner)?;
         if marked.is_some_and(|marked| marked != LogProgress::default()) {
             return Err(exists);
         }
-        let mut engine = open_engine(folder, owner)?;
+        let mut engine = open_engine(directory, owner)?;
         if engine.summary.progress() != LogProgress::default() {
             return Err(exists);
         }
-        engine.sync_new_store(folder).map_err(io_error)?;
+        engine.sync_new_store(directory).map_err(io_error)?;
         Ok(engine)
     }
 
     /// Opens an existing log and reads all of it. Fails if it is corrupt, belongs to another node or has lost data.
-    pub fn open(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
-        let expected = marker::load(&folder.join(MARKER), owner)?;
-        let lost = |found| OpenError::Lost { path: folder.to_owned(), expected, found };
+    pub fn open(directory: &Path, owner: Owner) -> Result<Self, OpenError> {
+        let expected = marker::load(&directory.join(MARKER), owner)?;
+        let lost = |found| OpenError::Lost { path: directory.to_owned(), expected, found };
         // Check that the file exists, because sled would create a new one.
-        let Some(marked) = expected.filter(|_| folder.join(STORE).join(STORE_FILE).exists()) else {
+        let Some(marked) = expected.filter(|_| directory.join(STORE).join(STORE_FILE).exists()) else {
             return Err(lost(None));
         };
-        let mut engine = open_engine(folder, owner)?;
+        let mut engine = open_engine(directory, owner)?;
         let found = engine.summary.progress();
         if !found.covers(marked) {
             return Err(lost(Some(found)));
@@ -62,38 +62,40 @@ impl SledEngine {
         engine.marked = marked;
         // After a process crash, the data may be only in the page cache. Sync it, because it counts as durable from now
         // on.
-        engine.sync().map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
+        engine.sync().map_err(|source| OpenError::Io { path: directory.to_owned(), source })?;
         Ok(engine)
     }
 
     /// Like `open`, but accepts a log that has all its votes and lacks only its newest entries, which other nodes have.
     /// [`lost_up_to`](Self::lost_up_to) reports the loss until they are replicated again.
-    pub fn open_for_repair(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
-        match Self::open(folder, owner) {
+    pub fn open_for_repair(directory: &Path, owner: Owner) -> Result<Self, OpenError> {
+        match Self::open(directory, owner) {
             Err(OpenError::Lost { expected: Some(expected), found: Some(found), path })
                 if found.index.is_some() && found.votes >= expected.votes =>
             {
-                Tip::open(&folder.join(TIP))
+                Tip::open(&directory.join(TIP))
                     .and_then(|mut tip| tip.set_durably(tip.index().max(expected.index.unwrap_or(0))))
-                    .and_then(|()| marker::store(&folder.join(MARKER), owner, found))
+                    .and_then(|()| marker::store(&directory.join(MARKER), owner, found))
                     .map_err(|source| OpenError::Io { path, source })?;
-                Self::open(folder, owner)
+                Self::open(directory, owner)
             }
             opened => opened,
         }
     }
 
     /// Syncs the files that sled does not sync, then writes the marker, which records that the log exists.
-    fn sync_new_store(&mut self, folder: &Path) -> io::Result<()> {
+    fn sync_new_store(&mut self, directory: &Path) -> io::Result<()> {
         // A relative path may have no parent component.
-        let folder = folder.canonicalize()?;
-        let store = folder.join(STORE);
+        let directory = directory.canonicalize()?;
+        let store = directory.join(STORE);
         self.db.flush().map_err(from_sled_error)?;
         for file in fs::read_dir(&store)? {
             File::open(file?.path())?.sync_all()?;
         }
-        for folder in [Some(store.as_path()), Some(folder.as_path()), folder.parent()].into_iter().flatten() {
-            File::open(folder)?.sync_all()?;
+        for directory in
+            [Some(store.as_path()), Some(directory.as_path()), directory.parent()].into_iter().flatten()
+        {
+            File::open(directory)?.sync_all()?;
         }
         marker::store(&self.marker, self.owner, LogProgress::default())?;
         self.unsynced = false;
@@ -107,8 +109,8 @@ pub(super) fn read_slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)
     bytes.map(|bytes| frame::parse_slot(slot, &bytes).map_err(corruption_error)).transpose()
 }
 
-fn open_engine(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
-    let store = folder.join(STORE);
+fn open_engine(directory: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
+    let store = directory.join(STORE);
     // sled panics on some corruption instead of returning an error.
     let opened = catch_unwind(AssertUnwindSafe(|| {
         let db = open_store(&store)?;
@@ -119,9 +121,9 @@ fn open_engine(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
     let opened =
         opened.unwrap_or_else(|_| Err(corruption_error("sled panicked while opening the file".to_owned())));
     let (db, summary, file) = opened.map_err(|source| open_error(store.join(STORE_FILE), source))?;
-    let marker = folder.join(MARKER);
-    let tip =
-        Tip::open(&folder.join(TIP)).map_err(|source| OpenError::Io { path: folder.join(TIP), source })?;
+    let marker = directory.join(MARKER);
+    let tip = Tip::open(&directory.join(TIP))
+        .map_err(|source| OpenError::Io { path: directory.join(TIP), source })?;
     Ok(SledEngine {
         tip,
         db,

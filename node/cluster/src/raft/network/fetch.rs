@@ -154,7 +154,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::snapshots::folder::Disk;
+    use crate::snapshots::directory::Disk;
     use crate::transport::testing::{Cluster, target};
 
     #[tokio::test]

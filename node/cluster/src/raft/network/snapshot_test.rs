@@ -8,7 +8,7 @@ use openraft::alias::SnapshotMetaOf;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::snapshots::folder::Disk;
+use crate::snapshots::directory::Disk;
 use crate::transport::envelope::pack;
 use crate::transport::testing::{Cluster, target};
 use crate::transport::{Handlers, Peers, Server, Target};
@@ -60,8 +60,8 @@ impl Receiver {
     }
 }
 
-fn open_store(folder: &Path) -> SnapshotStore {
-    SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).unwrap())).unwrap()
+fn open_store(directory: &Path) -> SnapshotStore {
+    SnapshotStore::open(Arc::new(Disk::open(directory.to_owned()).unwrap())).unwrap()
 }
 
 fn vote() -> VoteOf<Types> {
@@ -163,8 +163,8 @@ async fn transfer_to_an_unresponsive_node_times_out() {
     handlers.streaming(Method::Snapshot, async |_, _: Messages| std::future::pending().await);
     let server = cluster.serve(1, handlers).await;
     let client = RaftClient { peers: cluster.peers(2), target: target(1, server.address()) };
-    let folder = tempfile::tempdir().unwrap();
-    let (_content, file) = snapshot(&open_store(folder.path()), 10_000_000);
+    let directory = tempfile::tempdir().unwrap();
+    let (_content, file) = snapshot(&open_store(directory.path()), 10_000_000);
     let snapshot = SnapshotOf::<Types, _> { meta: SnapshotMetaOf::<Types>::default(), snapshot: file };
     let sent = send(&client, vote(), snapshot, RPCOption::new(Duration::from_millis(400))).await;
     assert!(matches!(sent, Err(StreamingError::Timeout(_))), "{sent:?}");

@@ -57,7 +57,7 @@ impl Journal {
         let mut frames = Vec::new();
         let mut writer = Writer::begin(old + 1, &mut frames);
         writer.checkpoint(state, &mut frames).map_err(io::Error::other)?;
-        let draft = Draft::create(&self.folder, old + 1, &frames)?;
+        let draft = Draft::create(&self.directory, old + 1, &frames)?;
 
         let mut file = lock(&self.file);
         let appended = self.lock().switch_writer(writer, &mut frames)?;
@@ -75,9 +75,9 @@ impl Journal {
         self.lock().since_checkpoint = None;
         self.write();
 
-        file::sync_folder(&self.folder)?;
+        file::sync_directory(&self.directory)?;
         // If the removal fails, replay uses the file with the higher number.
-        file::remove_or_warn(&file::path(&self.folder, old));
+        file::remove_or_warn(&file::path(&self.directory, old));
         Ok(())
     }
 }

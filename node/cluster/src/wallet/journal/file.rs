@@ -27,8 +27,8 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    pub(super) fn create(folder: &Path, number: u64, content: &[u8]) -> io::Result<Self> {
-        let path = path(folder, number);
+    pub(super) fn create(directory: &Path, number: u64, content: &[u8]) -> io::Result<Self> {
+        let path = path(directory, number);
         let draft = path.with_extension("new");
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
         file.write_all(content)?;
@@ -43,7 +43,7 @@ impl Draft {
         })
     }
 
-    /// Appends `frames`, and supersedes the files with lower numbers. That is durable after [`sync_folder`].
+    /// Appends `frames`, and supersedes the files with lower numbers. That is durable after [`sync_directory`].
     pub(super) fn publish(mut self, frames: &[u8]) -> io::Result<JournalFile> {
         self.file.buffer.extend_from_slice(frames);
         self.file.write_buffer()?;
@@ -71,12 +71,12 @@ impl JournalFile {
     }
 }
 
-pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
-pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{number:016}"))
+pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number:016}"))
 }
 
 pub(super) fn remove_or_warn(path: &Path) {

@@ -12,10 +12,10 @@ use tollgate_ratelimit::{RowKey, Usage};
 use super::*;
 
 fn journal() -> (tempfile::TempDir, Arc<Journal>) {
-    let folder = tempfile::tempdir().unwrap();
-    let journal = Journal::create(folder.path(), 1, Opened::default(), Handle::current()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let journal = Journal::create(directory.path(), 1, Opened::default(), Handle::current()).unwrap();
     journal.lock().was_slow = false;
-    (folder, Arc::new(journal))
+    (directory, Arc::new(journal))
 }
 
 fn reserve(journal: &Arc<Journal>, hold: u64) -> PendingWrite {
@@ -27,7 +27,7 @@ fn reserve(journal: &Arc<Journal>, hold: u64) -> PendingWrite {
 
 /// The session and the number of open reservations that a restart would find.
 fn after_a_crash(journal: &Journal) -> (u32, usize) {
-    let files = fs::read_dir(&journal.folder).unwrap().map(|entry| entry.unwrap().path());
+    let files = fs::read_dir(&journal.directory).unwrap().map(|entry| entry.unwrap().path());
     let newest = files.filter(|path| path.extension().is_none()).max().unwrap();
     let replayed = replay(&fs::read(newest).unwrap(), Opened::default().boot).unwrap();
     assert_eq!(replayed.truncation, None);
@@ -40,7 +40,7 @@ fn poll(write: &PendingWrite) -> Poll<Result<(), JournalFailed>> {
 
 #[tokio::test]
 async fn requests_that_are_ready_together_share_a_write() {
-    let (_folder, journal) = journal();
+    let (_directory, journal) = journal();
     (0..4).for_each(|hold| drop(reserve(&journal, hold)));
     assert_eq!(after_a_crash(&journal).1, 4, "a dropped write happens at once");
     let request = async |hold| {
@@ -52,7 +52,7 @@ async fn requests_that_are_ready_together_share_a_write() {
 
 #[tokio::test]
 async fn a_worker_does_not_write_during_a_flush() {
-    let (_folder, journal) = journal();
+    let (_directory, journal) = journal();
     let write = journal.while_flushing(Flush::Periodic, || {
         let _blocked = lock(&journal.file);
         let write = reserve(&journal, 1);
@@ -66,7 +66,7 @@ async fn a_worker_does_not_write_during_a_flush() {
 
 #[tokio::test]
 async fn records_during_a_checkpoint_are_in_both_files() {
-    let (folder, journal) = journal();
+    let (directory, journal) = journal();
     drop(reserve(&journal, 1));
     let mut unwritten = None;
     journal.checkpoint(|| {
@@ -79,12 +79,12 @@ async fn records_during_a_checkpoint_are_in_both_files() {
     });
     assert_eq!((poll(&unwritten.unwrap()), after_a_crash(&journal).1), (Poll::Ready(Ok(())), 3));
     reserve(&journal, 4).grouped().await.unwrap();
-    assert_eq!((after_a_crash(&journal).1, fs::read_dir(folder.path()).unwrap().count()), (4, 1));
+    assert_eq!((after_a_crash(&journal).1, fs::read_dir(directory.path()).unwrap().count()), (4, 1));
 }
 
 #[tokio::test]
 async fn a_checkpoint_stores_what_ended_while_the_disk_failed() {
-    let (_folder, journal) = journal();
+    let (_directory, journal) = journal();
     reserve(&journal, 1).grouped().await.unwrap();
     journal.set_failure(&io::ErrorKind::StorageFull.into());
     drop(journal.append_and_write(journal.lock(), Record::Released { hold: 1 }));
@@ -95,9 +95,9 @@ async fn a_checkpoint_stores_what_ended_while_the_disk_failed() {
 
 #[tokio::test]
 async fn a_new_session_that_cannot_be_stored_refuses_requests_until_it_can() {
-    let (folder, journal) = journal();
+    let (directory, journal) = journal();
     reserve(&journal, 1).grouped().await.unwrap();
-    let obstacle = file::path(folder.path(), 2).with_extension("new");
+    let obstacle = file::path(directory.path(), 2).with_extension("new");
     fs::create_dir(&obstacle).unwrap();
     journal.resume(Opened { session: SessionId(7), ..Opened::default() }, LastBatch::Refused);
     assert_eq!(reserve(&journal, 2).grouped().await, Err(JournalFailed));

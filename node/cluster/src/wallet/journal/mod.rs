@@ -1,4 +1,4 @@
-//! Stores the records of `tollgate_ratelimit::journal` in files in this node's data folder.
+//! Stores the records of `tollgate_ratelimit::journal` in files in this node's data directory.
 //!
 //! ```text
 //!  append ─▶ Log (memory) ── write ──▶ <data>/journal/<number> ── flush ──▶ disk
@@ -40,7 +40,7 @@ const SLOW_FLUSH: Duration = Duration::from_millis(50);
 /// The journal of the current session. Its locks are taken in the order of the fields.
 #[derive(Debug)]
 pub(super) struct Journal {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Runs the writes that a worker must not wait for.
     runtime: Handle,
     /// Flushes share this lock, and a checkpoint takes it alone. Otherwise a checkpoint could supersede a file with
@@ -91,14 +91,14 @@ pub(super) enum Flush {
 
 impl Journal {
     /// Creates the journal of a new session. Blocks.
-    pub(super) fn create(folder: &Path, number: u64, opened: Opened, runtime: Handle) -> io::Result<Self> {
+    pub(super) fn create(directory: &Path, number: u64, opened: Opened, runtime: Handle) -> io::Result<Self> {
         let mut state = JournalState::default();
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(number, &mut bytes);
         writer.append(&Record::Opened(opened), &mut bytes).map_err(io::Error::other)?;
         state.apply(Record::Opened(opened)).map_err(order_error)?;
-        let file = Draft::create(folder, number, &bytes)?.publish(&[])?;
-        file::sync_folder(folder)?;
+        let file = Draft::create(directory, number, &bytes)?.publish(&[])?;
+        file::sync_directory(directory)?;
         let log = Log {
             writer,
             state,
@@ -111,7 +111,7 @@ impl Journal {
             is_write_scheduled: false,
         };
         Ok(Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             runtime,
             flushing: RwLock::new(()),
             bytes: AtomicU64::new(file.bytes),
@@ -229,7 +229,7 @@ impl Journal {
 
     /// Removes the file after the session was closed.
     pub(super) fn remove(&self) {
-        file::remove_or_warn(&file::path(&self.folder, self.number.load(Ordering::Relaxed)));
+        file::remove_or_warn(&file::path(&self.directory, self.number.load(Ordering::Relaxed)));
     }
 
     /// Returns the file size in bytes.
@@ -254,14 +254,14 @@ impl Journal {
 
     fn set_failure(&self, error: &io::Error) {
         if !self.is_broken.swap(true, Ordering::AcqRel) {
-            tracing::error!("the journal in {} failed: {error}; refusing requests", self.folder.display());
+            tracing::error!("the journal in {} failed: {error}; refusing requests", self.directory.display());
         }
         *lock(&self.failure) = Some(error.to_string());
     }
 
     fn clear_failure(&self) {
         if self.is_broken.swap(false, Ordering::AcqRel) {
-            tracing::info!("the journal in {} is writable again", self.folder.display());
+            tracing::info!("the journal in {} is writable again", self.directory.display());
         }
         *lock(&self.failure) = None;
     }

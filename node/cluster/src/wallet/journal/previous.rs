@@ -26,13 +26,13 @@ struct PreviousJournal {
 }
 
 impl PreviousJournals {
-    /// Reads all journal files, and creates the folder if it is missing. An unreadable file is set aside, and its
+    /// Reads all journal files, and creates the directory if it is missing. An unreadable file is set aside, and its
     /// leases are forfeited.
-    pub(in crate::wallet) fn read(folder: &Path, boot: BootId) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    pub(in crate::wallet) fn read(directory: &Path, boot: BootId) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let mut found = Self { sessions: BTreeMap::new(), next_number: 1 };
         let mut numbered = BTreeMap::new();
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(directory)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if let Ok(number) = name.parse::<u64>() {

@@ -7,8 +7,8 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-/// A flat folder of files.
-pub trait Folder: Send + Sync + 'static {
+/// A flat directory of files.
+pub trait Directory: Send + Sync + 'static {
     /// Lists the file names in any order.
     fn names(&self) -> io::Result<Vec<String>>;
 
@@ -24,7 +24,7 @@ pub trait Folder: Send + Sync + 'static {
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes the folder's entries durable.
+    /// Makes the directory's entries durable.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -34,14 +34,14 @@ pub trait File: Write + Send {
     fn sync(&mut self) -> io::Result<()>;
 }
 
-/// A folder on disk.
+/// A directory on disk.
 #[derive(Debug)]
 pub struct Disk {
     path: PathBuf,
 }
 
 impl Disk {
-    /// Opens the folder, creating it if necessary.
+    /// Opens the directory, creating it if necessary.
     pub fn open(path: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&path)?;
         let disk = Self { path };
@@ -53,7 +53,7 @@ impl Disk {
     }
 }
 
-impl Folder for Disk {
+impl Directory for Disk {
     fn names(&self) -> io::Result<Vec<String>> {
         let names = fs::read_dir(&self.path)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
         names.filter_map(Result::transpose).collect()

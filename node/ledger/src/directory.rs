@@ -1,7 +1,7 @@
 //! The volumes on this node's disk. All reads are verified.
 //!
 //! ```text
-//! ledger/volumes/<digest>.parquet     committed volumes only, so that external tools can sum the whole folder
+//! ledger/volumes/<digest>.parquet     committed volumes only, so that external tools can sum the whole directory
 //! ledger/volumes/<digest>.damaged     a damaged volume, kept until a good copy replaces it
 //! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `volumes`
 //! ledger/summaries/<digest>.parquet   derived locally from one volume, rebuilt if missing or damaged
@@ -32,16 +32,16 @@ const CHECKSUM: &str = "sha256";
 /// The temporary file of the thread that writes everything but rollups.
 const PARTIAL: &str = "partial";
 
-/// The ledger folder. One thread writes rollups, and one other at a time writes all other files.
+/// The ledger directory. One thread writes rollups, and one other at a time writes all other files.
 #[derive(Clone, Debug)]
-pub struct Folder {
+pub struct Directory {
     root: PathBuf,
     verifier: Arc<Verifier>,
     damaged_count: Arc<AtomicU64>,
 }
 
-impl Folder {
-    /// The ledger folder inside a node's data folder.
+impl Directory {
+    /// The ledger directory inside a node's data directory.
     pub fn within(data: &Path) -> Self {
         Self { root: data.join("ledger"), verifier: Arc::default(), damaged_count: Arc::default() }
     }
@@ -51,7 +51,7 @@ impl Folder {
         // Check `VOLUMES` twice, because a commit may move the file between the checks.
         [VOLUMES, OFFERED, VOLUMES]
             .into_iter()
-            .map(|subfolder| self.path(subfolder, digest))
+            .map(|subdirectory| self.path(subdirectory, digest))
             .find(|path| path.exists())
     }
 
@@ -126,7 +126,7 @@ impl Folder {
         self.write_atomically(PARTIAL, &self.volume(digest), content)
     }
 
-    /// Deletes the whole folder.
+    /// Deletes the whole directory.
     pub(crate) fn clear(&self) -> io::Result<()> {
         if self.root.exists() { fs::remove_dir_all(&self.root) } else { Ok(()) }
     }
@@ -212,8 +212,8 @@ impl Folder {
         self.volume(digest).with_extension("damaged")
     }
 
-    fn path(&self, subfolder: &str, digest: Digest) -> PathBuf {
-        self.root.join(subfolder).join(format!("{digest}.parquet"))
+    fn path(&self, subdirectory: &str, digest: Digest) -> PathBuf {
+        self.root.join(subdirectory).join(format!("{digest}.parquet"))
     }
 
     /// Writes a derived file, and then its checksum.
@@ -251,9 +251,9 @@ pub(crate) fn has_checksum(derived: &Path) -> bool {
     derived.exists() && derived.with_extension(CHECKSUM).exists()
 }
 
-/// Renames a file and syncs its parent folders up to the data folder, because they may be new.
+/// Renames a file and syncs its parent directories up to the data directory, because they may be new.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::rename(from, to)?;
-    to.ancestors().skip(1).take(3).try_for_each(|folder| File::open(folder)?.sync_all())
+    to.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())
 }

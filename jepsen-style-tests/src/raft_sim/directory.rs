@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tollgate_cluster::snapshots::folder::{File, Folder};
+use tollgate_cluster::snapshots::directory::{Directory, File};
 
 use crate::sim::rng::Rng;
 
 /// A directory whose contents survive restarts of its machine.
 #[derive(Clone, Default)]
-pub(super) struct MemoryFolder {
+pub(super) struct MemoryDirectory {
     files: Arc<Mutex<Files>>,
 }
 
@@ -38,15 +38,15 @@ struct Contents {
 /// The directory as one run of a machine sees it. After a crash, every operation fails.
 #[derive(Clone)]
 struct Mounted {
-    folder: MemoryFolder,
+    directory: MemoryDirectory,
     /// The value of `Files::crashes` when the directory was mounted.
     boot: u64,
 }
 
-impl MemoryFolder {
-    pub(super) fn mount(&self) -> Arc<dyn Folder> {
+impl MemoryDirectory {
+    pub(super) fn mount(&self) -> Arc<dyn Directory> {
         let boot = self.files().crashes;
-        Arc::new(Mounted { folder: self.clone(), boot })
+        Arc::new(Mounted { directory: self.clone(), boot })
     }
 
     /// Plants a fault: every sync is ignored.
@@ -76,7 +76,7 @@ impl MemoryFolder {
 
 impl Mounted {
     fn files(&self) -> io::Result<MutexGuard<'_, Files>> {
-        let files = self.folder.files();
+        let files = self.directory.files();
         if files.crashes == self.boot {
             return Ok(files);
         }
@@ -84,7 +84,7 @@ impl Mounted {
     }
 }
 
-impl Folder for Mounted {
+impl Directory for Mounted {
     fn names(&self) -> io::Result<Vec<String>> {
         Ok(self.files()?.names.keys().cloned().collect())
     }
@@ -153,7 +153,7 @@ impl Write for OpenFile {
 
 impl File for OpenFile {
     fn sync(&mut self) -> io::Result<()> {
-        if self.mounted.folder.files().ignores_syncs {
+        if self.mounted.directory.files().ignores_syncs {
             return Ok(());
         }
         self.change(|contents| contents.durable = contents.bytes.len())

@@ -1,4 +1,4 @@
-//! The data folder. One process uses it at a time, and its files are replaced atomically and readable only by their
+//! The data directory. One process uses it at a time, and its files are replaced atomically and readable only by their
 //! owner.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -6,9 +6,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// A data folder that stays locked until this value is dropped.
+/// A data directory that stays locked until this value is dropped.
 #[derive(Debug)]
-pub struct Folder {
+pub struct Directory {
     path: PathBuf,
     /// The operating system releases the lock however the process exits.
     _lock: File,
@@ -18,10 +18,10 @@ const LOCK: &str = "lock";
 /// The size limit for reading a file. Tollgate never writes a larger one.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-impl Folder {
-    /// Locks the folder, creating it if necessary.
-    pub fn open(path: &Path) -> Result<Self, FolderError> {
-        let io_error = |action| move |source| FolderError::io(action, path, source);
+impl Directory {
+    /// Locks the directory, creating it if necessary.
+    pub fn open(path: &Path) -> Result<Self, DirectoryError> {
+        let io_error = |action| move |source| DirectoryError::io(action, path, source);
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error("create"))?;
         let file = path.join(LOCK);
         let options =
@@ -33,9 +33,9 @@ impl Folder {
                 let mut pid = String::new();
                 // Best effort: the PID only helps to find the other process.
                 let _unread = lock.read_to_string(&mut pid);
-                return Err(FolderError::InUse { path: path.to_owned(), pid: pid.trim().parse().ok() });
+                return Err(DirectoryError::InUse { path: path.to_owned(), pid: pid.trim().parse().ok() });
             }
-            Err(TryLockError::Error(source)) => return Err(FolderError::io("lock", path, source)),
+            Err(TryLockError::Error(source)) => return Err(DirectoryError::io("lock", path, source)),
         }
         let pid = format!("{}\n", std::process::id());
         lock.set_len(0)
@@ -44,22 +44,22 @@ impl Folder {
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    /// The folder's path.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Reads a file. Returns `None` if it does not exist.
-    pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, FolderError> {
+    pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, DirectoryError> {
         let path = self.path.join(name);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(FolderError::io("read", &path, source)),
+            Err(source) => return Err(DirectoryError::io("read", &path, source)),
         };
         let mut content = Vec::new();
         let read = file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content);
-        read.map_err(|source| FolderError::io("read", &path, source))?;
+        read.map_err(|source| DirectoryError::io("read", &path, source))?;
         if content.len() as u64 > MAX_FILE_BYTES {
             return Err(self.corrupt(name, format!("the file is larger than {MAX_FILE_BYTES} bytes")));
         }
@@ -67,7 +67,7 @@ impl Folder {
     }
 
     /// Replaces a file atomically. The new content is durable when this returns.
-    pub(crate) fn replace(&self, name: &str, content: &[u8]) -> Result<(), FolderError> {
+    pub(crate) fn replace(&self, name: &str, content: &[u8]) -> Result<(), DirectoryError> {
         let path = self.path.join(name);
         let temporary = self.path.join(format!("{name}.new"));
         let write = || {
@@ -78,34 +78,34 @@ impl Folder {
             fs::rename(&temporary, &path)?;
             File::open(&self.path)?.sync_all()
         };
-        write().map_err(|source| FolderError::io("write", &path, source))
+        write().map_err(|source| DirectoryError::io("write", &path, source))
     }
 
     /// Removes a file if it exists.
-    pub(crate) fn remove(&self, name: &str) -> Result<(), FolderError> {
+    pub(crate) fn remove(&self, name: &str) -> Result<(), DirectoryError> {
         let path = self.path.join(name);
         match fs::remove_file(&path) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(source) => Err(FolderError::io("remove", &path, source)),
+            Err(source) => Err(DirectoryError::io("remove", &path, source)),
         }
     }
 
-    pub(crate) fn corrupt(&self, name: &str, reason: impl Into<String>) -> FolderError {
-        FolderError::Corrupt { path: self.path.join(name), reason: reason.into() }
+    pub(crate) fn corrupt(&self, name: &str, reason: impl Into<String>) -> DirectoryError {
+        DirectoryError::Corrupt { path: self.path.join(name), reason: reason.into() }
     }
 }
 
-/// An error from using a data folder. The folder's contents are unchanged.
+/// An error from using a data directory. The directory's contents are unchanged.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
-    /// Another process has locked the folder.
+pub enum DirectoryError {
+    /// Another process has locked the directory.
     #[error(
         "{path}: the data folder is in use by {}",
         .pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
     )]
     InUse {
-        /// The folder's path.
+        /// The directory's path.
         path: PathBuf,
         /// The other process's ID, if known.
         pid: Option<u32>,
@@ -115,7 +115,7 @@ pub enum FolderError {
     Io {
         /// The operation, as a verb.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The underlying error.
         source: io::Error,
@@ -144,7 +144,7 @@ pub enum FolderError {
     },
 }
 
-impl FolderError {
+impl DirectoryError {
     fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { action, path: path.to_owned(), source }
     }
@@ -157,28 +157,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folder_is_locked_by_one_process() {
+    fn directory_is_locked_by_one_process() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
-        let folder = Folder::open(&path).unwrap();
-        let error = Folder::open(&path).unwrap_err().to_string();
+        let directory = Directory::open(&path).unwrap();
+        let error = Directory::open(&path).unwrap_err().to_string();
         assert!(error.contains(&format!("in use by process {}", std::process::id())), "{error}");
-        drop(folder);
-        Folder::open(&path).unwrap();
+        drop(directory);
+        Directory::open(&path).unwrap();
     }
 
     #[test]
     fn only_the_owner_has_access() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("a/b");
-        let folder = Folder::open(&path).unwrap();
-        folder.replace("x", b"1").unwrap();
-        folder.replace("x", b"2").unwrap();
+        let directory = Directory::open(&path).unwrap();
+        directory.replace("x", b"1").unwrap();
+        directory.replace("x", b"2").unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(&path.join("x")), mode(&path.join(LOCK))), (0o700, 0o600, 0o600));
-        assert_eq!(folder.read("x").unwrap().unwrap(), b"2");
-        folder.remove("x").unwrap();
-        folder.remove("x").unwrap();
-        assert_eq!(folder.read("x").unwrap(), None);
+        assert_eq!(directory.read("x").unwrap().unwrap(), b"2");
+        directory.remove("x").unwrap();
+        directory.remove("x").unwrap();
+        assert_eq!(directory.read("x").unwrap(), None);
     }
 }
