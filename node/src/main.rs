@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         Command::Token(args) => commands::token::run(&args),
         Command::Prices(command) => commands::prices::run(&command),
         Command::Ledger(args) => commands::ledger::run(&args),
-        Command::Volume(command) => commands::ledger::volumes(&command),
+        Command::Segment(command) => commands::ledger::segments(&command),
         Command::Doctor(args) => commands::doctor::run(&args),
         Command::Offboard(args) => commands::offboard::run(&args),
         Command::Reconcile(args) => commands::reconcile::run(&args),

@@ -36,8 +36,8 @@ pub(crate) use import::{ImportCommand, LitellmArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{
-    AuditArgs, Explain, HistoryArgs, InvoiceArgs, LedgerArgs, PseudonymizeArgs, ReconcileArgs, StatementArgs,
-    TimeRange, VolumeCommand,
+    AuditArgs, Explain, HistoryArgs, InvoiceArgs, LedgerArgs, PseudonymizeArgs, ReconcileArgs,
+    SegmentCommand, StatementArgs, TimeRange,
 };
 pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
@@ -124,7 +124,7 @@ pub(crate) enum Command {
     Ledger(Box<LedgerArgs>),
     /// Manage ledger segments, the Parquet files that hold older usage.
     #[command(subcommand, name = "segment", alias = "volume")]
-    Volume(VolumeCommand),
+    Segment(SegmentCommand),
     /// Check the cluster against a checklist for production. Exits with 1 if there are findings.
     Doctor(DoctorArgs),
     /// End a person's sessions, tokens and keys on all nodes.

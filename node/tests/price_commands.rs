@@ -204,7 +204,7 @@ async fn assert_only_the_unlisted_model_is_provisional(node: &Gateway) {
     for (model, provisional) in [("acme-1", 1), ("gpt-5", 0)] {
         let row = node.ledger_row(model, 1).await;
         assert_eq!(row["provisional_requests"], provisional, "{row}");
-        // Once the rows are in a volume, this query reads its summary.
+        // Once the rows are in a segment, this query reads its summary.
         let (_, table) = run_cli(node, &format!("ledger --model {model} --group-by model")).await;
         assert_eq!(table.contains("(provisional)"), provisional > 0, "{table}");
     }

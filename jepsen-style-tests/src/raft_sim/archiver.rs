@@ -1,7 +1,7 @@
-//! A client that moves the ledger's rows into volumes, replaces them and changes their retention. Its steps are
+//! A client that moves the ledger's rows into segments, replaces them and changes their retention. Its steps are
 //! retried, so the log also has late duplicates of them.
 
-use tollgate_cluster::state::archive::{Digest, Replacement, Step, Volume};
+use tollgate_cluster::state::archive::{Digest, Replacement, Segment, Step};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::state::retention::MIN_DAYS;
 use tollgate_cluster::state::{Proposal, State};
@@ -11,10 +11,10 @@ use super::editor::linearizable_read;
 use super::world::{World, sleep};
 use crate::properties::Violation;
 
-/// The max age of a volume, and the longest retention.
+/// The max age of a segment, and the longest retention.
 const MAX_DAYS: u32 = 3 * MIN_DAYS;
 
-/// Closes volumes until the run ends.
+/// Closes segments until the run ends.
 pub(super) async fn run(world: World) {
     for number in 0..=u8::MAX {
         sleep(world.with_rng(|rng| rng.delay_ms(1_000))).await;
@@ -24,9 +24,9 @@ pub(super) async fn run(world: World) {
     }
 }
 
-/// Closes one volume, and then sets or advances the retention. Returns `None` once the run has found a violation.
+/// Closes one segment, and then sets or advances the retention. Returns `None` once the run has found a violation.
 async fn close(world: &World, number: u8) -> Option<()> {
-    let step = |step| Record::Volume(number.into(), step);
+    let step = |step| Record::Segment(number.into(), step);
     record(world, step(Step::Seal)).await?;
     let (closing, now) = loop {
         if let Some(leader) = linearizable_read(world).await {
@@ -44,12 +44,12 @@ async fn close(world: &World, number: u8) -> Option<()> {
         return None;
     };
     let end_hour = now.hour().saturating_sub(24 * random_days(world, 0));
-    let volume = Volume { digest: Digest([number; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour };
-    world.with(|world| world.truth.archive(volume, &closing.rows));
-    record(world, step(Step::Offer(volume))).await?;
-    record(world, step(Step::Commit(volume.digest))).await?;
+    let segment = Segment { digest: Digest([number; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour };
+    world.with(|world| world.truth.archive(segment, &closing.rows));
+    record(world, step(Step::Offer(segment))).await?;
+    record(world, step(Step::Commit(segment.digest))).await?;
     if number.is_multiple_of(2) {
-        replace(world, volume).await?;
+        replace(world, segment).await?;
     }
 
     if world.with_rng(|rng| rng.chance(1, 2)) {
@@ -60,9 +60,9 @@ async fn close(world: &World, number: u8) -> Option<()> {
     record(world, Record::Retention(Some(random_days(world, MIN_DAYS)), entry)).await
 }
 
-/// Replaces the newest volume. A late duplicate of a retention may make it expire first.
-async fn replace(world: &World, old: Volume) -> Option<()> {
-    let mut new = Volume { bytes: 2, ..old };
+/// Replaces the newest segment. A late duplicate of a retention may make it expire first.
+async fn replace(world: &World, old: Segment) -> Option<()> {
+    let mut new = Segment { bytes: 2, ..old };
     new.digest.0[0] ^= 1;
     record(world, Record::OfferReplacements(vec![Replacement { old, new }])).await?;
     record(world, Record::Replace(vec![new.digest])).await?;
@@ -78,20 +78,20 @@ fn random_days(world: &World, min: u32) -> u32 {
     u32::try_from(world.with_rng(|rng| rng.between(min.into(), MAX_DAYS.into()))).unwrap_or(min)
 }
 
-/// Checks at the end that each volume is either kept or has expired, and that no recent volume has expired.
+/// Checks at the end that each segment is either kept or has expired, and that no recent segment has expired.
 pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
     let archive = &state.history().archive;
-    let (expired, kept): (Vec<Volume>, Vec<Volume>) = world.with(|world| {
+    let (expired, kept): (Vec<Segment>, Vec<Segment>) = world.with(|world| {
         world.stats.expired = archive.expired.len() as u64;
-        let current = world.truth.volumes.iter().map(|volume| {
-            let replacement = world.truth.replacements.iter().find(|one| one.old == *volume);
-            replacement.filter(|_| !archive.expired.contains(&volume.digest)).map_or(*volume, |one| one.new)
+        let current = world.truth.segments.iter().map(|segment| {
+            let replacement = world.truth.replacements.iter().find(|one| one.old == *segment);
+            replacement.filter(|_| !archive.expired.contains(&segment.digest)).map_or(*segment, |one| one.new)
         });
-        current.partition(|volume| archive.expired.contains(&volume.digest))
+        current.partition(|segment| archive.expired.contains(&segment.digest))
     });
     let first_kept_hour = 24 * state.quota().now().day().saturating_sub(MIN_DAYS);
-    let are_old = expired.iter().all(|volume| volume.end_hour <= first_kept_hour);
-    if *archive.volumes == kept && archive.expired.len() == expired.len() && are_old {
+    let are_old = expired.iter().all(|segment| segment.end_hour <= first_kept_hour);
+    if *archive.segments == kept && archive.expired.len() == expired.len() && are_old {
         return Ok(());
     }
     Err(Violation::new(

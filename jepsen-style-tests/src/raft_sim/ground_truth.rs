@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_cluster::state::archive::{Replacement, Volume};
+use tollgate_cluster::state::archive::{Replacement, Segment};
 use tollgate_ratelimit::budget::BudgetId;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
@@ -22,10 +22,10 @@ pub(super) struct GroundTruth {
     reported: BTreeMap<String, Row>,
     /// The values of the acknowledged edits of each resource.
     pub(super) edits: BTreeMap<&'static str, BTreeSet<u64>>,
-    /// The volumes that were closed, in order.
-    pub(super) volumes: Vec<Volume>,
+    /// The segments that were closed, in order.
+    pub(super) segments: Vec<Segment>,
     pub(super) replacements: Vec<Replacement>,
-    /// The rows of those volumes.
+    /// The rows of those segments.
     archived: Rows,
 }
 
@@ -56,9 +56,9 @@ impl GroundTruth {
         Err(Violation::new("no lost update", format!("two edits set {name} to {number}")))
     }
 
-    /// Records a volume and the rows that it took from the ledger.
-    pub(super) fn archive(&mut self, volume: Volume, rows: &Rows) {
-        self.volumes.push(volume);
+    /// Records a segment and the rows that it took from the ledger.
+    pub(super) fn archive(&mut self, segment: Segment, rows: &Rows) {
+        self.segments.push(segment);
         self.archived.merge(rows);
     }
 

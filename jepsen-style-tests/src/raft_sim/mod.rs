@@ -1,6 +1,6 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires ledger volumes.
+//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires ledger segments.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -99,7 +99,7 @@ pub struct RunStats {
     pub installed: u64,
     /// Nodes replaced after a disk loss.
     pub replaced: u64,
-    /// Ledger volumes that expired.
+    /// Ledger segments that expired.
     pub expired: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The node's side of `tollgate backup`: an encrypted copy of the state, and the volumes in parts. The client writes
+//! The node's side of `tollgate backup`: an encrypted copy of the state, and the segments in parts. The client writes
 //! them to the destination, so the node needs no access to it.
 
 use axum::response::Response;
@@ -15,7 +15,7 @@ use tollgate_cluster::wallet::clock;
 use super::reply::{ApiError, Content, Reply, response};
 use super::route::Call;
 
-/// The path of the state. The paths of volumes start with it.
+/// The path of the state. The paths of segments start with it.
 pub const PATH: &str = "/v1/backup";
 const OCTET_STREAM: &str = "application/octet-stream";
 
@@ -62,8 +62,8 @@ pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Bi
     Ok(Binary(bytes.into()))
 }
 
-/// Returns one part of a volume, from this node or from another.
-pub(super) async fn volume(Call { admin, path, .. }: Call) -> Result<Binary, ApiError> {
+/// Returns one part of a segment, from this node or from another.
+pub(super) async fn segment(Call { admin, path, .. }: Call) -> Result<Binary, ApiError> {
     let [digest, part] = &path[..] else { return Err(ApiError::bad_request("expected a digest and a part")) };
     let digest = digest.parse::<Digest>().map_err(ApiError::bad_request)?;
     let index = part

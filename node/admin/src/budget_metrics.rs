@@ -1,4 +1,4 @@
-//! Budget, volume and reconciliation metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
+//! Budget, segment and reconciliation metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
 //! among the most used.
 
 #![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
@@ -13,7 +13,8 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_telemetry::metrics::{
     BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CONTENT_DROPPED, FILES_DAMAGED,
     INCIDENTS_DROPPED, LEDGER_ROWS, METADATA, RECONCILIATION_BILLED, RECONCILIATION_DIFFERENCE,
-    RECONCILIATION_SUCCESS, REQUESTS_DROPPED, VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
+    RECONCILIATION_SUCCESS, REQUESTS_DROPPED, SEGMENTS, SEGMENTS_MISSING, SEGMENTS_UNEXPORTED,
+    WARNINGS_WAITING,
 };
 
 /// Renders the metrics in the Prometheus text format.
@@ -62,16 +63,16 @@ pub(crate) fn render(
     let (rows, waiting) =
         cluster.with_state(|state| (state.quota().rows().count(), state.history().warnings.pending.len()));
     let missing = archive
-        .volumes
+        .segments
         .iter()
-        .filter(|volume| !setup.is_lazy && setup.directory.find(volume.digest).is_none());
+        .filter(|segment| !setup.is_lazy && setup.directory.find(segment.digest).is_none());
     let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
     for (metric, count) in [
         (WARNINGS_WAITING, waiting),
         (LEDGER_ROWS, rows + archive.closing.map_or(0, |closing| closing.rows.count())),
-        (VOLUMES, archive.volumes.len()),
-        (VOLUMES_MISSING, missing.count()),
-        (VOLUMES_UNEXPORTED, archive.volumes.len().saturating_sub(exported)),
+        (SEGMENTS, archive.segments.len()),
+        (SEGMENTS_MISSING, missing.count()),
+        (SEGMENTS_UNEXPORTED, archive.segments.len().saturating_sub(exported)),
     ] {
         set(metric, &[], count as f64);
     }

@@ -46,6 +46,7 @@ mod router;
 mod routes;
 mod schemas;
 mod secrets;
+mod segments;
 mod selection;
 pub mod sign_in;
 mod spending;
@@ -53,7 +54,6 @@ pub mod starting;
 mod status;
 pub mod tls;
 mod tokens;
-mod volumes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -57,7 +57,8 @@ pub(super) struct PseudonymizeReport {
     consumers: BTreeSet<String>,
     /// The ledger rows that named the person, and the volumes that had some.
     rows: u64,
-    volumes: usize,
+    #[serde(rename = "volumes")]
+    segments: usize,
     /// The incidents that named the person. Null without `confirm`.
     incidents: Option<u64>,
     /// The records of the request log that named the person. Null without `confirm`.
@@ -94,7 +95,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
     let own = consumers
         .filter(|one| person.claim_consumer(&one.full_name, one.user.as_deref().unwrap_or_default()));
     let configured = own.map(|one| one.full_name.clone()).collect();
-    let Findings { rows, volumes, unreadable } = if confirm {
+    let Findings { rows, segments, unreadable } = if confirm {
         audit(history, operator, &pseudonyms)?;
         history.archiver.pseudonymize(&mut person)
     } else {
@@ -112,7 +113,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
         pseudonyms,
         consumers: person.found_consumers,
         rows,
-        volumes,
+        segments,
         incidents,
         requests: logs.map(|[requests, _]| requests),
         content: logs.map(|[_, content]| content),

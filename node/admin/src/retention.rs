@@ -11,7 +11,7 @@ use tollgate_ratelimit::time::Timestamp;
 
 use super::reply::{ApiError, JsonResult};
 use super::route::Call;
-use super::volumes::{self, VolumeList};
+use super::segments::{self, SegmentList};
 
 /// A change of the ledger's retention.
 #[derive(Deserialize, JsonSchema)]
@@ -31,7 +31,7 @@ struct InvalidRetention {
 }
 
 /// Handles `/v1/volumes/retention`.
-pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<VolumeList> {
+pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<SegmentList> {
     let RetentionChange { keep, confirm } = body.json().await?;
     let days = parse(&keep).map_err(ApiError::bad_request)?;
     let history = &admin.gateway.history;
@@ -56,7 +56,7 @@ pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<
     };
     let written = cluster.record(Record::Retention(days, entry));
     written.and_then(|()| cluster.catch_up()).map_err(ApiError::unavailable)?;
-    Ok(volumes::describe(history))
+    Ok(segments::describe(history))
 }
 
 /// Formats a retention as operators write it.
@@ -77,9 +77,9 @@ fn parse(text: &str) -> Result<Option<u32>, InvalidRetention> {
 fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option<String> {
     let next = archive.retention.with_days(days, now);
     let days = days?;
-    let expiring = || archive.volumes.iter().filter(|volume| next.expires(volume.end_hour));
+    let expiring = || archive.segments.iter().filter(|segment| next.expires(segment.end_hour));
     let count = expiring().count();
-    let rows = expiring().map(|volume| volume.rows).sum::<u64>();
+    let rows = expiring().map(|segment| segment.rows).sum::<u64>();
     let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
     (count > 0 || archive.retention.days.is_none_or(|current| days < current)).then(|| {
         format!(

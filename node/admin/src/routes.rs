@@ -10,7 +10,7 @@ use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, incidents, keys,
     kubernetes, listing, models, nodes, offboard, openapi, principal, pseudonymize, reconciliation, refusals,
-    regions, requests, resources, retention, secrets, sign_in, spending, status, tokens, volumes,
+    regions, requests, resources, retention, secrets, segments, sign_in, spending, status, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -69,8 +69,8 @@ fn usage() -> Vec<Route> {
         Route::new(Method::POST, reconciliation::PATH, Readers, reconciliation::with_exports, "Compare the ledger with the sums of billing exports. Changes nothing.")
             .kind(Kind::LedgerQuery).query(reconciliation::EXPORT_PARAMETERS).body([Content::of::<reconciliation::Exports>(JSON)]),
         Route::new(Method::GET, "/v1/reconciliation/daily", Readers, reconciliation::daily, "Get the totals of the latest daily comparisons."),
-        Route::new(Method::GET, "/v1/volumes", Readers, volumes::list, "List the files that hold older ledger rows."),
-        Route::new(Method::POST, "/v1/volumes/close", Admins, volumes::close, "Write all current ledger rows to a segment.")
+        Route::new(Method::GET, "/v1/volumes", Readers, segments::list, "List the files that hold older ledger rows."),
+        Route::new(Method::POST, "/v1/volumes/close", Admins, segments::close, "Write all current ledger rows to a segment.")
             .audited(),
         Route::new(Method::POST, "/v1/volumes/retention", Admins, retention::set, "Set how long the cluster keeps segments.")
             .body([Content::of::<retention::RetentionChange>(JSON)]),
@@ -158,7 +158,7 @@ fn cluster() -> Vec<Route> {
             .audited(),
         Route::new(Method::POST, backup::PATH, Admins, backup::state, "Get an encrypted copy of the replicated state.")
             .kind(Kind::LedgerQuery).body([Content::of::<backup::BackupRequest>(JSON)]),
-        Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::volume, "Get 6 MiB of a segment. The first part is 0.")
+        Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::segment, "Get 6 MiB of a segment. The first part is 0.")
             .kind(Kind::LedgerQuery),
         Route::new(Method::POST, "/v1/snapshot", Admins, nodes::snapshot, "Write a Raft snapshot on this node."),
     ]

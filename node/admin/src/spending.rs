@@ -20,7 +20,7 @@ use super::missing_regions::{self, MissingRegion};
 use super::nodes::catch_up;
 use super::reply::{ApiError, Content, JSON, Reply, response};
 use super::route::Call;
-use super::volumes::format_hour;
+use super::segments::format_hour;
 
 /// The maximum size of a response body.
 const MAX_RESPONSE_BYTES: usize = 250 << 20;

@@ -1,7 +1,7 @@
 //! Creates a data directory with a large ledger for `tollgate run --data FOLDER`. Usage: `fill DIRECTORY DAYS USERS`.
 //!
 //! Each user has one row per day. The last day is recorded in batches through Raft and closed by the archiver. For
-//! speed, earlier days are written directly as volumes and registered in the replicated state with the same steps.
+//! speed, earlier days are written directly as segments and registered in the replicated state with the same steps.
 
 use std::error::Error;
 use std::path::Path;
@@ -13,10 +13,10 @@ use tollgate_cluster::state::archive::Step;
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock::stamp;
-use tollgate_ledger::archiver::{Archiver, ArchiverSetup, VOLUME_ROWS};
+use tollgate_ledger::archiver::{Archiver, ArchiverSetup, SEGMENT_ROWS};
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::directory::Directory;
-use tollgate_ledger::volume::{self, Consumers};
+use tollgate_ledger::segment::{self, Consumers};
 use tollgate_ratelimit::ledger::command::{Batch, Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::Outcome;
 use tollgate_ratelimit::ledger::rows::Rows;
@@ -48,18 +48,18 @@ fn main() -> FillResult {
     let directory = Directory::within(data);
     let mut number = 0;
     for day in today.saturating_sub(days)..today - 1 {
-        for first in (0..users).step_by(VOLUME_ROWS) {
+        for first in (0..users).step_by(SEGMENT_ROWS) {
             let mut rows = Rows::default();
             rows.archive();
-            for (key, row) in (first..users).take(VOLUME_ROWS).map(|index| row(day, index, users)) {
+            for (key, row) in (first..users).take(SEGMENT_ROWS).map(|index| row(day, index, users)) {
                 rows.add(&key, &row);
             }
-            let (volume, bytes) = volume::write(&rows, number, &Consumers::default())?;
-            directory.offer(volume.digest, &bytes)?;
-            for step in [Step::Seal, Step::Offer(volume), Step::Commit(volume.digest)] {
-                cluster.record(Record::Volume(number, step))?;
+            let (segment, bytes) = segment::write(&rows, number, &Consumers::default())?;
+            directory.offer(segment.digest, &bytes)?;
+            for step in [Step::Seal, Step::Offer(segment), Step::Commit(segment.digest)] {
+                cluster.record(Record::Segment(number, step))?;
             }
-            directory.commit(volume.digest)?;
+            directory.commit(segment.digest)?;
             number += 1;
         }
     }

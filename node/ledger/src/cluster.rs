@@ -36,15 +36,15 @@ pub struct Cluster {
 /// A ledger request to a peer. An older version responds with an error or an unrelated response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum LedgerRequest {
-    /// Asks whether the peer has this volume on disk.
+    /// Asks whether the peer has this segment on disk.
     Has(Digest),
-    /// Asks how many consecutive volumes the peer has, starting with the first.
+    /// Asks how many consecutive segments the peer has, starting with the first.
     Holds,
-    /// Asks for a chunk of a volume, starting at an offset. The response is empty if the peer lacks the file.
+    /// Asks for a chunk of a segment, starting at an offset. The response is empty if the peer lacks the file.
     Piece(Digest, u64),
     /// Searches the peer's incidents.
     Incidents(Search),
-    /// Pseudonymizes the peer's incidents, and waits until it has deleted replaced volumes. The response is the number
+    /// Pseudonymizes the peer's incidents, and waits until it has deleted replaced segments. The response is the number
     /// of changed incidents, or an error.
     Pseudonymize(Person),
     /// Pseudonymizes the peer's request log, and erases the person's content. The response is the numbers of both, or an

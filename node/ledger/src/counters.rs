@@ -1,4 +1,4 @@
-//! A ledger row's counters as a flat array, which queries sum. The array has the numeric columns of a volume, followed
+//! A ledger row's counters as a flat array, which queries sum. The array has the numeric columns of a segment, followed
 //! by one derived counter.
 
 use tollgate_ratelimit::ledger::rows::Change;

@@ -1,14 +1,14 @@
-//! The volumes on this node's disk. All reads are verified.
+//! The segments on this node's disk. All reads are verified.
 //!
 //! ```text
-//! ledger/volumes/<digest>.parquet     committed volumes only, so that external tools can sum the whole directory
-//! ledger/volumes/<digest>.damaged     a damaged volume, kept until a good copy replaces it
-//! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `volumes`
-//! ledger/summaries/<digest>.parquet   derived locally from one volume, rebuilt if missing or damaged
-//! ledger/rollups/<digest>.parquet     derived locally from a month's volumes, rebuilt if missing or damaged
+//! ledger/volumes/<digest>.parquet     committed segments only, so that external tools can sum the whole directory
+//! ledger/volumes/<digest>.damaged     a damaged segment, kept until a good copy replaces it
+//! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `segments`
+//! ledger/summaries/<digest>.parquet   derived locally from one segment, rebuilt if missing or damaged
+//! ledger/rollups/<digest>.parquet     derived locally from a month's segments, rebuilt if missing or damaged
 //! ```
 //!
-//! A volume's name is its SHA-256. A derived file has its SHA-256 in `<digest>.sha256`, and is not used without it.
+//! A segment's name is its SHA-256. A derived file has its SHA-256 in `<digest>.sha256`, and is not used without it.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -20,10 +20,10 @@ use bytes::Bytes;
 use tollgate_cluster::state::archive::Digest;
 
 use crate::rollup::{PART_ROWS, Rollup};
+use crate::segment;
 use crate::verify::{VerifiedFile, Verifier, damage, digest_of_file, is_damage};
-use crate::volume;
 
-const VOLUMES: &str = "volumes";
+const SEGMENTS: &str = "volumes";
 const OFFERED: &str = "offered";
 const SUMMARIES: &str = "summaries";
 const ROLLUPS: &str = "rollups";
@@ -46,18 +46,18 @@ impl Directory {
         Self { root: data.join("ledger"), verifier: Arc::default(), damaged_count: Arc::default() }
     }
 
-    /// The path of a committed or offered volume, if this node has it.
+    /// The path of a committed or offered segment, if this node has it.
     pub fn find(&self, digest: Digest) -> Option<PathBuf> {
-        // Check `VOLUMES` twice, because a commit may move the file between the checks.
-        [VOLUMES, OFFERED, VOLUMES]
+        // Check `SEGMENTS` twice, because a commit may move the file between the checks.
+        [SEGMENTS, OFFERED, SEGMENTS]
             .into_iter()
             .map(|subdirectory| self.path(subdirectory, digest))
             .find(|path| path.exists())
     }
 
-    /// The path of a committed volume.
-    pub fn volume(&self, digest: Digest) -> PathBuf {
-        self.path(VOLUMES, digest)
+    /// The path of a committed segment.
+    pub fn segment(&self, digest: Digest) -> PathBuf {
+        self.path(SEGMENTS, digest)
     }
 
     pub(crate) fn summary(&self, digest: Digest) -> PathBuf {
@@ -68,7 +68,7 @@ impl Directory {
         self.path(ROLLUPS, name)
     }
 
-    /// Whether this node's only copy of a volume is damaged.
+    /// Whether this node's only copy of a segment is damaged.
     pub fn is_damaged(&self, digest: Digest) -> bool {
         self.damaged(digest).exists() && self.find(digest).is_none()
     }
@@ -79,14 +79,14 @@ impl Directory {
     }
 
     pub(crate) fn roll_up(&self, rollup: &Rollup) -> io::Result<()> {
-        let volumes =
-            rollup.volumes.iter().map(|digest| self.verify(*digest)).collect::<io::Result<Vec<_>>>()?;
+        let segments =
+            rollup.segments.iter().map(|digest| self.verify(*digest)).collect::<io::Result<Vec<_>>>()?;
         self.write_derived("partial-rollup", &self.rollup(rollup.name), |file| {
-            Ok(volume::rollup(&volumes, PART_ROWS, file)?)
+            Ok(segment::rollup(&segments, PART_ROWS, file)?)
         })
     }
 
-    /// Removes all rollups except `wanted`. A month's rollup is superseded when another week completes or a volume
+    /// Removes all rollups except `wanted`. A month's rollup is superseded when another week completes or a segment
     /// is added or expires.
     pub(crate) fn retain_rollups(&self, wanted: &[Rollup]) {
         let files =
@@ -98,32 +98,32 @@ impl Directory {
         }
     }
 
-    /// Durably stores an uncommitted volume. The file survives a power failure once this returns.
+    /// Durably stores an uncommitted segment. The file survives a power failure once this returns.
     pub fn offer(&self, digest: Digest, bytes: &[u8]) -> io::Result<()> {
         self.write_atomically(PARTIAL, &self.path(OFFERED, digest), |mut file| file.write_all(bytes))
     }
 
-    /// Moves a committed volume from `offered` to `volumes`, verifies it and writes its summary.
+    /// Moves a committed segment from `offered` to `segments`, verifies it and writes its summary.
     pub fn commit(&self, digest: Digest) -> io::Result<()> {
-        if !self.volume(digest).exists() {
-            rename(&self.path(OFFERED, digest), &self.volume(digest))?;
+        if !self.segment(digest).exists() {
+            rename(&self.path(OFFERED, digest), &self.segment(digest))?;
         }
-        let volume = self.verify(digest)?;
+        let segment = self.verify(digest)?;
         let _may_not_exist = fs::remove_file(self.damaged(digest));
         if !has_checksum(&self.summary(digest)) {
-            let summary = volume::summary(&volume)?;
+            let summary = segment::summary(&segment)?;
             self.write_derived(PARTIAL, &self.summary(digest), |mut file| file.write_all(&summary))?;
         }
         Ok(())
     }
 
-    /// Durably stores a committed volume from a backup, unless `content` fails.
+    /// Durably stores a committed segment from a backup, unless `content` fails.
     pub(crate) fn import(
         &self,
         digest: Digest,
         content: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<()> {
-        self.write_atomically(PARTIAL, &self.volume(digest), content)
+        self.write_atomically(PARTIAL, &self.segment(digest), content)
     }
 
     /// Deletes the whole directory.
@@ -131,17 +131,18 @@ impl Directory {
         if self.root.exists() { fs::remove_dir_all(&self.root) } else { Ok(()) }
     }
 
-    /// Offers a damaged volume again if it is intact now, because the read error was transient or the file was repaired.
+    /// Offers a damaged segment again if it is intact now, because the read error was transient or the file was repaired.
     pub(crate) fn recover(&self, digest: Digest) -> io::Result<()> {
         self.verifier.verify(&self.damaged(digest), digest)?;
         rename(&self.damaged(digest), &self.path(OFFERED, digest))
     }
 
-    /// Deletes all files of a volume. `reason` is for the log.
+    /// Deletes all files of a segment. `reason` is for the log.
     pub(crate) fn delete(&self, digest: Digest, reason: &str) -> io::Result<()> {
         let summary = self.summary(digest);
         let checksum = summary.with_extension(CHECKSUM);
-        for path in [self.path(OFFERED, digest), self.volume(digest), self.damaged(digest), checksum, summary]
+        for path in
+            [self.path(OFFERED, digest), self.segment(digest), self.damaged(digest), checksum, summary]
         {
             match fs::remove_file(&path) {
                 Ok(()) => tracing::info!("{reason}: deleted {}", path.display()),
@@ -162,14 +163,14 @@ impl Directory {
         self.verifier.prune();
     }
 
-    /// Opens a volume and compares all of it with its digest. A damaged file is set aside, so that it is fetched again.
+    /// Opens a segment and compares all of it with its digest. A damaged file is set aside, so that it is fetched again.
     pub(crate) fn verify(&self, digest: Digest) -> io::Result<VerifiedFile> {
         let path = self.find(digest).ok_or(io::ErrorKind::NotFound)?;
         self.verifier.verify(&path, digest).inspect_err(|error| self.set_aside(&path, digest, error))
     }
 
-    /// Passes a volume to `read`. A damaged file is set aside, so that it is fetched again.
-    pub(crate) fn read_volume<T>(
+    /// Passes a segment to `read`. A damaged file is set aside, so that it is fetched again.
+    pub(crate) fn read_segment<T>(
         &self,
         digest: Digest,
         read: impl FnOnce(&VerifiedFile) -> io::Result<T>,
@@ -178,9 +179,9 @@ impl Directory {
         self.verifier.read(&path, digest, read).inspect_err(|error| self.set_aside(&path, digest, error))
     }
 
-    /// Reads up to `max_bytes` of a volume.
+    /// Reads up to `max_bytes` of a segment.
     pub(crate) fn read_chunk(&self, digest: Digest, offset: u64, max_bytes: usize) -> io::Result<Bytes> {
-        self.read_volume(digest, |file| file.read_at(offset, max_bytes))
+        self.read_segment(digest, |file| file.read_at(offset, max_bytes))
     }
 
     /// Passes a summary or a rollup to `read`. A file that cannot be read is removed, so that it is rebuilt.
@@ -209,7 +210,7 @@ impl Directory {
     }
 
     fn damaged(&self, digest: Digest) -> PathBuf {
-        self.volume(digest).with_extension("damaged")
+        self.segment(digest).with_extension("damaged")
     }
 
     fn path(&self, subdirectory: &str, digest: Digest) -> PathBuf {

@@ -1,5 +1,5 @@
-//! Copies volumes to a directory or an S3-compatible store. Files are named by digest, so any number of nodes can export
-//! to the same destination, and no state has to survive a restart. A volume that has replaced another one overwrites
+//! Copies segments to a directory or an S3-compatible store. Files are named by digest, so any number of nodes can export
+//! to the same destination, and no state has to survive a restart. A segment that has replaced another one overwrites
 //! it under the original name, so that its rows are never there twice.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tollgate_cluster::state::archive::{Archive, Digest, Volume};
+use tollgate_cluster::state::archive::{Archive, Digest, Segment};
 
 use crate::archiver::Archiver;
 use crate::directory::Directory;
@@ -18,7 +18,7 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Other programs read the directory, so only the umask restricts it.
 const DIRECTORY_MODE: u32 = 0o777;
 
-/// The destination of exported volumes.
+/// The destination of exported segments.
 pub struct Export(Store);
 
 impl Export {
@@ -27,7 +27,7 @@ impl Export {
         Store::create(destination, DIRECTORY_MODE).map(Self)
     }
 
-    /// Starts the export thread. Returns a counter of the unexpired volumes known to be at the destination.
+    /// Starts the export thread. Returns a counter of the unexpired segments known to be at the destination.
     pub fn start(self, archiver: Arc<Archiver>) -> Result<Arc<AtomicUsize>, String> {
         let exported = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&exported);
@@ -35,16 +35,16 @@ impl Export {
         threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
             let archive = archiver.archive();
             let directory = &archiver.setup.directory;
-            let Archive { volumes, expired, replaced, .. } = &archive;
+            let Archive { segments, expired, replaced, .. } = &archive;
             for digest in expired.iter().chain(replaced.iter().map(|one| &one.old.digest)) {
                 done.remove(digest);
             }
             count.store(done.len(), Ordering::Relaxed);
-            for volume in volumes.iter() {
-                if !done.contains(&volume.digest) && directory.volume(volume.digest).exists() {
-                    let original = archive.predecessors(volume.digest).pop().unwrap_or(*volume);
-                    self.copy(directory, volume, original.digest)?;
-                    done.insert(volume.digest);
+            for segment in segments.iter() {
+                if !done.contains(&segment.digest) && directory.segment(segment.digest).exists() {
+                    let original = archive.predecessors(segment.digest).pop().unwrap_or(*segment);
+                    self.copy(directory, segment, original.digest)?;
+                    done.insert(segment.digest);
                     count.store(done.len(), Ordering::Relaxed);
                 }
             }
@@ -53,13 +53,13 @@ impl Export {
         Ok(exported)
     }
 
-    fn copy(&self, directory: &Directory, volume: &Volume, original: Digest) -> Result<(), String> {
+    fn copy(&self, directory: &Directory, segment: &Segment, original: Digest) -> Result<(), String> {
         let name = format!("{original}.parquet");
-        if self.0.has(&name, volume.bytes) {
+        if self.0.has(&name, segment.bytes) {
             return Ok(());
         }
         let copied =
-            directory.read_chunk(volume.digest, 0, usize::MAX).and_then(|bytes| self.0.put(&name, bytes));
+            directory.read_chunk(segment.digest, 0, usize::MAX).and_then(|bytes| self.0.put(&name, bytes));
         copied.map_err(|error| format!("{name}: {error}"))
     }
 }

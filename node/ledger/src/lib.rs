@@ -1,7 +1,7 @@
 //! The parts of the ledger outside the replicated state: files, queries, exports, backups and notifications.
 //!
 //! ```text
-//!  state ─▶ archiver ─▶ volume ─▶ directory ─┬▶ other nodes
+//!  state ─▶ archiver ─▶ segment ─▶ directory ─┬▶ other nodes
 //!    │                                    ├▶ export      a directory, or S3
 //!    ├────────────────────────────────────┼▶ backup      a directory, or S3
 //!    ├────────────────────────────────────┴▶ query       usage and cost
@@ -30,12 +30,12 @@ pub mod query;
 pub mod reconcile;
 pub mod requests;
 mod rollup;
+pub mod segment;
 pub mod spikes;
 pub mod spreadsheet;
 mod store;
 pub mod survey;
 pub mod threads;
 mod verify;
-pub mod volume;
 pub mod warn;
 pub mod webhook;

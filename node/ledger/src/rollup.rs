@@ -1,5 +1,5 @@
-//! Rollups sum a month's volumes over time, so that a query by caller reads one row per user and month instead of one
-//! per hour. Each node builds its own, and query results are the same without them. Volumes near a month boundary are
+//! Rollups sum a month's segments over time, so that a query by caller reads one row per user and month instead of one
+//! per hour. Each node builds its own, and query results are the same without them. Segments near a month boundary are
 //! excluded, so that a rollup lies within the month in every time zone.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use tollgate_cluster::state::archive::{Digest, Volume};
+use tollgate_cluster::state::archive::{Digest, Segment};
 
 use crate::archiver::Archiver;
 use crate::directory::{Directory, has_checksum};
@@ -22,21 +22,21 @@ pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
 const WEEK_HOURS: u32 = 7 * 24;
 const BUILD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time range and the volumes that one rollup file covers.
+/// The time range and the segments that one rollup file covers.
 pub(crate) struct Rollup {
-    /// The digest of the volumes' digests.
+    /// The digest of the segments' digests.
     pub(crate) name: Digest,
     pub(crate) hours: (u32, u32),
-    pub(crate) volumes: BTreeSet<Digest>,
+    pub(crate) segments: BTreeSet<Digest>,
 }
 
-/// The rollups that should exist for `volumes`: one per large month. For an unfinished month, it covers only complete
+/// The rollups that should exist for `segments`: one per large month. For an unfinished month, it covers only complete
 /// weeks.
-pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
-    let newest = volumes.iter().map(|volume| volume.end_hour).max().unwrap_or(0);
+pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
+    let newest = segments.iter().map(|segment| segment.end_hour).max().unwrap_or(0);
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
-    for volume in volumes {
-        let (first, end) = Period::Month.bounds(volume.first_hour, &TimeZone::UTC);
+    for segment in segments {
+        let (first, end) = Period::Month.bounds(segment.first_hour, &TimeZone::UTC);
         let first = first.saturating_add(MAX_ZONE_OFFSETS.0);
         let end = end.saturating_sub(MAX_ZONE_OFFSETS.1);
         let end = if end < newest {
@@ -44,16 +44,17 @@ pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
         } else {
             first + newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS * WEEK_HOURS
         };
-        if first <= volume.first_hour && volume.end_hour <= end {
+        if first <= segment.first_hour && segment.end_hour <= end {
             let (rows, digests) = months.entry((first, end)).or_default();
-            *rows += volume.rows;
-            digests.insert(volume.digest);
+            *rows += segment.rows;
+            digests.insert(segment.digest);
         }
     }
     let large = months.into_iter().filter(|(_, (rows, _))| *rows >= PART_ROWS as u64);
-    let name =
-        |volumes: &BTreeSet<Digest>| digest(&volumes.iter().flat_map(|volume| volume.0).collect::<Vec<_>>());
-    large.map(|(hours, (_, volumes))| Rollup { name: name(&volumes), hours, volumes }).collect()
+    let name = |segments: &BTreeSet<Digest>| {
+        digest(&segments.iter().flat_map(|segment| segment.0).collect::<Vec<_>>())
+    };
+    large.map(|(hours, (_, segments))| Rollup { name: name(&segments), hours, segments }).collect()
 }
 
 /// Starts the thread that builds rollups.
@@ -62,13 +63,13 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
     spawn_periodic("rollups", BUILD_INTERVAL, move || {
         let directory = &archiver.setup.directory;
         let archive = archiver.archive();
-        let mut all = expected(&archive.volumes);
+        let mut all = expected(&archive.segments);
         // No query covers all of a month that has begun to expire.
         all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);
         directory.retain_rollups(&all);
         for rollup in all.iter().rev().filter(|rollup| rollup.is_due(directory)) {
             if !failed.contains(&rollup.name) {
-                // A damaged volume is fetched again. Any other failure is retried only after a restart.
+                // A damaged segment is fetched again. Any other failure is retried only after a restart.
                 run_low_priority(|| {
                     directory.roll_up(rollup).inspect_err(|error| {
                         if !is_damage(error) {
@@ -86,6 +87,6 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
 impl Rollup {
     fn is_due(&self, directory: &Directory) -> bool {
         !has_checksum(&directory.rollup(self.name))
-            && self.volumes.iter().all(|digest| directory.volume(*digest).exists())
+            && self.segments.iter().all(|digest| directory.segment(*digest).exists())
     }
 }

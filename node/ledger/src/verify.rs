@@ -1,7 +1,7 @@
 //! Verifies every byte that is read from a ledger file.
 //!
 //! The first read of a file compares all of it with its SHA-256, and keeps a CRC-32 of each block in memory. Later
-//! reads compare only the blocks that they touch, so a query that decodes a small part of each volume stays cheap.
+//! reads compare only the blocks that they touch, so a query that decodes a small part of each segment stays cheap.
 
 use std::collections::HashMap;
 use std::fs::File;

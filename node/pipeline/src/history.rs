@@ -16,8 +16,8 @@ use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_ledger::reconcile::daily::{self, Checks};
 use tollgate_ledger::requests::{self, RequestLog};
+use tollgate_ledger::segment::Consumers;
 use tollgate_ledger::spikes::{self, SessionSpend, SpikeRule};
-use tollgate_ledger::volume::Consumers;
 use tollgate_ledger::warn;
 use tollgate_ledger::webhook::Webhook;
 use tollgate_member::Member;
@@ -38,7 +38,7 @@ pub struct History {
     /// Set if spend alerts are on.
     pub sessions: Option<Arc<SessionSpend>>,
     pub(crate) exhausted: Arc<ExhaustedBuckets>,
-    /// The number of exported volumes, if this node exports them.
+    /// The number of exported segments, if this node exports them.
     pub exported: Option<Arc<AtomicUsize>>,
     /// Caches whether the cluster's data format allows all ledger columns, so that requests need not read the
     /// replicated state.
@@ -128,7 +128,7 @@ impl History {
         Pseudonymizer::new(&self.cluster.node().object_key(), person)
     }
 
-    /// Removes a person from this node's files, after the volumes were replaced. Returns the number of their incidents.
+    /// Removes a person from this node's files, after the segments were replaced. Returns the number of their incidents.
     pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, HistoryError> {
         let changed = self.incidents.pseudonymize(names).map_err(HistoryError::Incidents)?;
         self.archiver.wait_for_deletion().map(|()| changed).map_err(HistoryError::Archive)
@@ -170,7 +170,7 @@ impl History {
             LedgerRequest::Alerted(subject) => {
                 json!(self.sessions.as_ref().map(|table| table.set_alerted(subject)))
             }
-            LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
+            LedgerRequest::Holds => json!(self.archiver.local_segment_count()),
             LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
             LedgerRequest::Pseudonymize(person) => {
                 json!(self.pseudonymize_files(&self.pseudonymizer(person)).map_err(|error| error.to_string()))

@@ -12,7 +12,7 @@ use tollgate_ledger::cluster::{LedgerRequest, PREFIX};
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// A query for volumes or incidents. Encoded as [`PREFIX`] followed by JSON.
+    /// A query for segments or incidents. Encoded as [`PREFIX`] followed by JSON.
     #[serde(skip)]
     Ledger(LedgerRequest),
     /// An MCP client's response to a server's request, sent to the node that waits for it. The receiving node replies

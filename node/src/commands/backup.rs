@@ -71,13 +71,13 @@ fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
     ))
 }
 
-/// Also prints a warning for each skipped volume.
-fn summarize(Report { id, cluster, volumes, copied, skipped }: &Report) -> String {
+/// Also prints a warning for each skipped segment.
+fn summarize(Report { id, cluster, segments, copied, skipped }: &Report) -> String {
     for cause in skipped {
         eprintln!("tollgate: warning: {cause}");
     }
     format!(
-        "backup {id} of cluster {cluster}: {volumes} segments, {copied} copied, {} skipped",
+        "backup {id} of cluster {cluster}: {segments} segments, {copied} copied, {} skipped",
         skipped.len()
     )
 }

@@ -11,7 +11,7 @@ use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
 use super::inspect::{escape_query, format_value, print_warnings, show, table, usd};
 use super::print;
-use crate::settings::{LedgerArgs, VolumeCommand};
+use crate::settings::{LedgerArgs, SegmentCommand};
 
 /// The response of `/v1/ledger`. Older nodes send only `rows`.
 #[derive(Default, Deserialize)]
@@ -103,11 +103,11 @@ fn format_report(response: &LedgerResponse) -> String {
     table(&flat.collect(), &columns)
 }
 
-pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
+pub(crate) fn segments(command: &SegmentCommand) -> ExitCode {
     let (args, changed) = match command {
-        VolumeCommand::List(args) => (args, Ok(String::new())),
-        VolumeCommand::Close(args) => (args, call_admin(&args.target, Method::POST, "/v1/volumes/close")),
-        VolumeCommand::Retention { keep, confirm, query_args: args } => {
+        SegmentCommand::List(args) => (args, Ok(String::new())),
+        SegmentCommand::Close(args) => (args, call_admin(&args.target, Method::POST, "/v1/volumes/close")),
+        SegmentCommand::Retention { keep, confirm, query_args: args } => {
             let body = json!({"keep": keep, "confirm": confirm}).to_string().into();
             let body = Some(RequestBody { content_type: "application/json", body });
             (args, call_admin_with_body(&args.target, Method::POST, "/v1/volumes/retention", body))

@@ -44,9 +44,9 @@ fn pseudonymize(
 }
 
 fn lines(report: &Value) -> Vec<String> {
-    let [rows, volumes, incidents] = format_fields(report, ["rows", "volumes", "incidents"]);
+    let [rows, segments, incidents] = format_fields(report, ["rows", "volumes", "incidents"]);
     let mut lines = vec![if report["confirmed"] == true {
-        format!("Changed {rows} ledger rows in {volumes} segments, and {incidents} incidents.")
+        format!("Changed {rows} ledger rows in {segments} segments, and {incidents} incidents.")
     } else {
         format!(
             "Would change {rows} ledger rows, and the person's incidents, logged requests and content. To proceed, add --confirm."

@@ -182,7 +182,7 @@ pub(crate) struct StatementArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum VolumeCommand {
+pub(crate) enum SegmentCommand {
     /// List all segments and whether the node has a copy.
     List(QueryArgs),
     /// Write all rows recorded so far to a new segment.

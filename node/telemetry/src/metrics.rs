@@ -55,10 +55,10 @@ pub const BUDGET_FORECAST: (&str, &str) =
 pub const WARNINGS_WAITING: (&str, &str) =
     ("tollgate.budget.warnings_waiting", "Budget warnings not yet delivered to the webhook.");
 pub const LEDGER_ROWS: (&str, &str) = ("tollgate.ledger.rows", "Ledger rows held in memory.");
-pub const VOLUMES: (&str, &str) = ("tollgate.ledger.volumes", "Closed ledger volumes in the cluster.");
-pub const VOLUMES_MISSING: (&str, &str) =
+pub const SEGMENTS: (&str, &str) = ("tollgate.ledger.volumes", "Closed ledger volumes in the cluster.");
+pub const SEGMENTS_MISSING: (&str, &str) =
     ("tollgate.ledger.volumes_missing", "Ledger volumes that are missing on this node.");
-pub const VOLUMES_UNEXPORTED: (&str, &str) =
+pub const SEGMENTS_UNEXPORTED: (&str, &str) =
     ("tollgate.ledger.volumes_unexported", "Ledger volumes that this node has not exported yet.");
 pub const RECONCILIATION_SUCCESS: (&str, &str) = (
     "tollgate.reconciliation.success",

@@ -44,7 +44,7 @@ async fn a_restored_cluster_has_the_ledger_keys_secrets_and_remaining_budgets() 
     let left = r#"budget="default/trial",bucket="everybody",unit="requests",kind="quota"} 7"#;
     until("the balance", async || company.node(0).metrics().await.contains(left).then_some(())).await;
 
-    // A learner has no volumes, so it reads them from another node.
+    // A learner has no segments, so it reads them from another node.
     company.cluster.add_learner().await;
     let directory = tempfile::tempdir().unwrap();
     let store = directory.path().join("store");
@@ -110,13 +110,13 @@ async fn backups_are_incremental_and_damage_is_reported() {
     let (code, text) = Process::run(&restore, &[(PASSPHRASE.0, "another long passphrase")]).await;
     assert!(code == 1 && text.contains("passphrase is wrong"), "{text}");
 
-    let volume = files(&store.join("volumes")).remove(0);
-    flip_a_bit(&volume);
+    let segment = files(&store.join("volumes")).remove(0);
+    flip_a_bit(&segment);
     check(&restore, 1, "SHA-256 does not match").await;
     check(&[&backup[..], &["--verify"]].concat(), 0, "1 segments, 1 copied").await;
 
     // Without a good copy anywhere, a backup fails and adds no manifest.
-    fs::remove_file(&volume).unwrap();
+    fs::remove_file(&segment).unwrap();
     flip_a_bit(&files(&own.join("ledger/volumes"))[0]);
     check(&backup, 1, "no reachable node has segment").await;
     assert_eq!(eventually(&node, "ledger --group-by user", "which is damaged").await.0, 1);

@@ -5,8 +5,8 @@ mod explain;
 mod monitoring;
 mod pseudonymize;
 mod retention;
+mod segments;
 mod spikes;
-mod volumes;
 pub(crate) mod warnings;
 
 use std::sync::{Arc, Mutex};

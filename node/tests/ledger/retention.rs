@@ -1,4 +1,4 @@
-//! Ledger retention on real nodes. The old volume comes from a run with the clock set back.
+//! Ledger retention on real nodes. The old segment comes from a run with the clock set back.
 
 use std::path::Path;
 
@@ -21,24 +21,24 @@ async fn stop(mut node: Gateway) {
     node.process.exited().await;
 }
 
-/// Sends one request and writes its row to a volume. `requests` is the ledger's total afterwards.
-async fn add_volume(node: &Gateway, requests: u64) {
+/// Sends one request and writes its row to a segment. `requests` is the ledger's total afterwards.
+async fn add_segment(node: &Gateway, requests: u64) {
     let request = TestRequest::chat("tollgate-demo").with("max_tokens", 1);
     until("a response", async || (node.send(&request).await.status == 200).then_some(())).await;
     eventually(node, "ledger --group-by model", &format!("tollgate-demo {requests} ")).await;
     eventually(node, "volume close", " 0 rows in memory").await;
 }
 
-async fn wait_for_files(data: &Path, volumes: usize) {
+async fn wait_for_files(data: &Path, segments: usize) {
     let count = |directory: &str| std::fs::read_dir(data.join(directory)).map_or(0, Iterator::count);
-    until(&format!("{volumes} segments with their summaries and checksums"), async || {
-        (count("ledger/volumes") == volumes && count("ledger/summaries") == 2 * volumes).then_some(())
+    until(&format!("{segments} segments with their summaries and checksums"), async || {
+        (count("ledger/volumes") == segments && count("ledger/summaries") == 2 * segments).then_some(())
     })
     .await;
 }
 
 #[tokio::test]
-async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
+async fn expired_segments_leave_queries_and_the_disk_of_a_node_that_was_away() {
     let Some(faketime) = faketime() else {
         return skip("an old segment needs a clock that is set back", "libfaketime");
     };
@@ -51,11 +51,11 @@ async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
     let one = directory.path().join("one");
     let two = directory.path().join("two");
     let first = start(&one, &[], &past).await;
-    add_volume(&first, 1).await;
+    add_segment(&first, 1).await;
     stop(first).await;
 
     let mut first = start(&one, &[], &[]).await;
-    add_volume(&first, 2).await;
+    add_segment(&first, 2).await;
     let address = first.process.announced("cluster on ").await;
     let token = one.join("join-token");
     let join = ["--join", address.trim_end_matches(','), "--join-token-file", token.to_str().unwrap()];
@@ -81,7 +81,7 @@ async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
 
     let _second = start(&two, &join, &[]).await;
     wait_for_files(&two, 1).await;
-    add_volume(&first, 2).await;
+    add_segment(&first, 2).await;
     wait_for_files(&one, 2).await;
     until("the end of the budget, which still counts the expired request", async || {
         let status = first.send(&TestRequest::chat("tollgate-demo")).await.status;

@@ -196,7 +196,7 @@ impl Ledger {
         self.rows.archive();
     }
 
-    /// Removes and returns all rows, to write them to a volume. Later usage for the same hours creates new rows.
+    /// Removes and returns all rows, to write them to a segment. Later usage for the same hours creates new rows.
     pub fn take_rows(&mut self) -> Rows {
         let rows = std::mem::take(&mut self.rows);
         self.rows.archive();

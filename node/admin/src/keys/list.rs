@@ -16,7 +16,7 @@ use crate::listing::Listing;
 use crate::reply::{Json, JsonResult};
 use crate::route::Call;
 
-/// The search for each key's last use goes back through the newest volumes until it has covered this many rows.
+/// The search for each key's last use goes back through the newest segments until it has covered this many rows.
 const SEARCHED_ROWS: u64 = 1_000_000;
 
 #[derive(Serialize, JsonSchema)]
@@ -93,9 +93,9 @@ fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -
 fn last_used(admin: &Admin, scope: Option<Filter>) -> Result<HashMap<String, String>, LedgerQueryError> {
     let archiver = &admin.gateway.history.archiver;
     let mut rows = 0;
-    let too_old = archiver.archive().volumes.iter().rev().find_map(|volume| {
-        rows += volume.rows;
-        (rows > SEARCHED_ROWS).then_some(volume.first_hour)
+    let too_old = archiver.archive().segments.iter().rev().find_map(|segment| {
+        rows += segment.rows;
+        (rows > SEARCHED_ROWS).then_some(segment.first_hour)
     });
     let query = Query {
         hours: (too_old.unwrap_or(0), u32::MAX),

@@ -25,7 +25,7 @@ fn resource() -> ResourceKey {
     ResourceKey { group, kind, namespace, name }
 }
 
-/// A state with a gossip key, an encrypted resource and a volume that is being closed.
+/// A state with a gossip key, an encrypted resource and a segment that is being closed.
 fn original() -> Backup {
     let cluster = ClusterId::random();
     let secret = ClusterSecret::random();
@@ -35,12 +35,12 @@ fn original() -> Backup {
     let name = resource().to_string();
     let text = secret.encrypt_named(cluster, Purpose::Resources, (&b"sk-1"[..], name.as_str()));
     let manifest = Some(Manifest::Encrypted(Ciphertext(text)));
-    let volume = Volume { digest: Digest([1; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour: 1 };
+    let segment = Segment { digest: Digest([1; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour: 1 };
     let proposals = [
         Proposal::Bootstrap(Box::new(bootstrap)),
         Proposal::Edit(vec![Edit { key: resource(), expects: Expected::Any, manifest }]),
-        Proposal::Record(Record::Volume(0, Step::Seal)),
-        Proposal::Record(Record::Volume(0, Step::Offer(volume))),
+        Proposal::Record(Record::Segment(0, Step::Seal)),
+        Proposal::Record(Record::Segment(0, Step::Offer(segment))),
     ];
     let mut state = State::new(0);
     for (index, proposal) in (2..).zip(&proposals) {

@@ -20,7 +20,7 @@ use crate::identity::ClusterId;
 use crate::identity::secret::{ClusterSecret, Purpose};
 use crate::raft::replica::Replica;
 use crate::state::State;
-use crate::state::archive::Volume;
+use crate::state::archive::Segment;
 use crate::state::ciphertext::Ciphertext;
 use crate::state::snapshot::Restored;
 
@@ -107,9 +107,9 @@ impl Backup {
         self.cluster
     }
 
-    /// The volumes that complete the state. The rows of a volume that was being closed are in the state itself.
-    pub fn volumes(&self) -> &[Volume] {
-        &self.state.history().archive.volumes
+    /// The segments that complete the state. The rows of a segment that was being closed are in the state itself.
+    pub fn segments(&self) -> &[Segment] {
+        &self.state.history().archive.segments
     }
 
     fn encrypt(mut self, key: &BackupKey) -> Result<Vec<u8>, String> {

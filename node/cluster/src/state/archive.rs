@@ -1,14 +1,14 @@
-//! Tracks the archiving of ledger rows into volumes (immutable Parquet files). Each row is in exactly one of three
+//! Tracks the archiving of ledger rows into segments (immutable Parquet files). Each row is in exactly one of three
 //! locations:
 //!
 //! ```text
-//!  the ledger's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a volume
+//!  the ledger's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a segment
 //! ```
 //!
-//! Each step names its volume number. Duplicate steps and steps from a deposed leader are ignored. Expired volumes
+//! Each step names its segment number. Duplicate steps and steps from a deposed leader are ignored. Expired segments
 //! keep their numbers.
 //!
-//! A committed volume can be replaced by a file with the same totals, which is also offered first and then committed.
+//! A committed segment can be replaced by a file with the same totals, which is also offered first and then committed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,8 +20,8 @@ use tollgate_ratelimit::ledger::rows::Rows;
 
 use super::retention::Retention;
 
-/// Enough for ten volumes per day for 270 years.
-const MAX_VOLUMES: usize = 1_000_000;
+/// Enough for ten segments per day for 270 years.
+const MAX_SEGMENTS: usize = 1_000_000;
 
 /// The max number of replacements that are offered at once.
 pub const MAX_REPLACING: usize = 32;
@@ -32,7 +32,7 @@ pub struct Digest(pub [u8; 32]);
 
 /// An immutable file of ledger rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Volume {
+pub struct Segment {
     /// The digest, which is also the file's name.
     pub digest: Digest,
     /// The file size.
@@ -45,45 +45,45 @@ pub struct Volume {
     pub end_hour: u32,
 }
 
-/// A step in closing a volume.
+/// A step in closing a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Freezes the ledger's rows and starts a new table.
     Seal,
     /// The leader has written the rows to this file.
-    Offer(Volume),
+    Offer(Segment),
     /// A quorum has the file on disk, so the rows are removed from the state.
     Commit(Digest),
 }
 
-/// A file that takes the place of a volume.
+/// A file that takes the place of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replacement {
-    /// The volume.
-    pub old: Volume,
+    /// The segment.
+    pub old: Segment,
     /// The file. It has the same number of rows and covers the same hours.
-    pub new: Volume,
+    pub new: Segment,
 }
 
-/// Frozen rows that are being written to a volume.
+/// Frozen rows that are being written to a segment.
 #[derive(Clone, Debug, Default)]
 pub struct Closing {
     /// The rows, shared so that they can be read without locking the state.
     pub rows: Arc<Rows>,
     /// Their file, once it is written.
-    pub offered: Option<Volume>,
+    pub offered: Option<Segment>,
 }
 
-/// The committed volumes and the volume being closed. Cheap to clone.
+/// The committed segments and the segment being closed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Archive {
-    /// The committed volumes that have not expired, ordered by volume number.
-    pub volumes: Arc<Vec<Volume>>,
-    /// The next volume, if one is being closed.
+    /// The committed segments that have not expired, ordered by segment number.
+    pub segments: Arc<Vec<Segment>>,
+    /// The next segment, if one is being closed.
     pub closing: Option<Closing>,
-    /// The volumes that have expired, in the order of their expiry. Nodes delete exactly these files.
+    /// The segments that have expired, in the order of their expiry. Nodes delete exactly these files.
     pub expired: Arc<Vec<Digest>>,
-    /// How long volumes are kept.
+    /// How long segments are kept.
     pub retention: Retention,
     /// The replacements that are waiting to be stored by a quorum.
     pub replacing: Vec<Replacement>,
@@ -92,9 +92,9 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// The number of volumes committed so far, including expired ones. It is also the number of the next volume.
+    /// The number of segments committed so far, including expired ones. It is also the number of the next segment.
     pub fn committed(&self) -> usize {
-        self.expired.len() + self.volumes.len()
+        self.expired.len() + self.segments.len()
     }
 
     /// The number of tables sealed so far.
@@ -102,32 +102,32 @@ impl Archive {
         self.committed() + usize::from(self.closing.is_some())
     }
 
-    /// The volume that is waiting to be stored by a quorum.
-    pub fn offered(&self) -> Option<Volume> {
+    /// The segment that is waiting to be stored by a quorum.
+    pub fn offered(&self) -> Option<Segment> {
         self.closing.as_ref()?.offered
     }
 
     pub(super) fn step(&mut self, ledger: &mut Ledger, number: usize, step: Step) {
-        if number != self.committed() || number >= MAX_VOLUMES {
+        if number != self.committed() || number >= MAX_SEGMENTS {
             return;
         }
         match (step, &mut self.closing) {
             (Step::Seal, None) => {
                 self.closing = Some(Closing { rows: Arc::new(ledger.take_rows()), offered: None });
             }
-            (Step::Offer(volume), Some(closing)) => closing.offered = Some(volume),
-            (Step::Commit(digest), Some(Closing { offered: Some(volume), .. }))
-                if volume.digest == digest =>
+            (Step::Offer(segment), Some(closing)) => closing.offered = Some(segment),
+            (Step::Commit(digest), Some(Closing { offered: Some(segment), .. }))
+                if segment.digest == digest =>
             {
-                Arc::make_mut(&mut self.volumes).push(*volume);
+                Arc::make_mut(&mut self.segments).push(*segment);
                 self.closing = None;
             }
             (Step::Seal | Step::Offer(_) | Step::Commit(_), _) => {}
         }
     }
 
-    /// The files that a volume has replaced, directly or not. The original comes last.
-    pub fn predecessors(&self, mut digest: Digest) -> Vec<Volume> {
+    /// The files that a segment has replaced, directly or not. The original comes last.
+    pub fn predecessors(&self, mut digest: Digest) -> Vec<Segment> {
         let chain = self.replaced.iter().rev().filter(|one| {
             let is_next = one.new.digest == digest;
             digest = if is_next { one.old.digest } else { digest };
@@ -136,41 +136,41 @@ impl Archive {
         chain.map(|one| one.old).collect()
     }
 
-    /// Ignores invalid replacements. A late duplicate, whose volumes are gone, leaves the current offer alone.
+    /// Ignores invalid replacements. A late duplicate, whose segments are gone, leaves the current offer alone.
     pub(super) fn offer_replacements(&mut self, offered: &[Replacement]) {
         let is_valid = |Replacement { old, new }: &&Replacement| {
-            let mut known = self.volumes.iter().chain(self.replaced.iter().map(|one| &one.old));
-            self.volumes.contains(old)
-                && *old == Volume { digest: old.digest, bytes: old.bytes, ..*new }
-                && known.all(|volume| volume.digest != new.digest)
+            let mut known = self.segments.iter().chain(self.replaced.iter().map(|one| &one.old));
+            self.segments.contains(old)
+                && *old == Segment { digest: old.digest, bytes: old.bytes, ..*new }
+                && known.all(|segment| segment.digest != new.digest)
         };
         let valid: Vec<_> = offered.iter().take(MAX_REPLACING).filter(is_valid).copied().collect();
-        if !valid.is_empty() && self.replaced.len() < MAX_VOLUMES {
+        if !valid.is_empty() && self.replaced.len() < MAX_SEGMENTS {
             self.replacing = valid;
         }
     }
 
     pub(super) fn replace(&mut self, digests: &[Digest]) {
         for replacement in self.replacing.extract_if(.., |one| digests.contains(&one.new.digest)) {
-            let mut volumes = Arc::make_mut(&mut self.volumes).iter_mut();
-            if let Some(volume) = volumes.find(|volume| **volume == replacement.old) {
-                *volume = replacement.new;
+            let mut segments = Arc::make_mut(&mut self.segments).iter_mut();
+            if let Some(segment) = segments.find(|segment| **segment == replacement.old) {
+                *segment = replacement.new;
                 Arc::make_mut(&mut self.replaced).push(replacement);
             }
         }
     }
 
-    /// Replaces the retention, and removes the volumes that expire under it.
+    /// Replaces the retention, and removes the segments that expire under it.
     pub(super) fn expire(&mut self, mut retention: Retention) {
-        Arc::make_mut(&mut self.volumes).retain(|volume| {
-            let expires = retention.expires(volume.end_hour);
+        Arc::make_mut(&mut self.segments).retain(|segment| {
+            let expires = retention.expires(segment.end_hour);
             if expires {
-                retention.first_hour = retention.first_hour.max(volume.end_hour);
-                Arc::make_mut(&mut self.expired).push(volume.digest);
+                retention.first_hour = retention.first_hour.max(segment.end_hour);
+                Arc::make_mut(&mut self.expired).push(segment.digest);
             }
             !expires
         });
-        self.replacing.retain(|one| self.volumes.contains(&one.old));
+        self.replacing.retain(|one| self.segments.contains(&one.old));
         self.retention = retention;
     }
 }

@@ -46,7 +46,7 @@ impl State {
             closing.offered = None; // A backup has the rows but not the file, so the new leader writes it again.
         }
         self.history.archive.replacing.clear(); // A backup lacks these files too.
-        // The backup may be old, so the operator gets time to keep its oldest volumes.
+        // The backup may be old, so the operator gets time to keep its oldest segments.
         self.history.archive.retention.pause(entry.at);
         if self.keeps_history() {
             self.history.audit(entry);

@@ -1,4 +1,4 @@
-//! The historical part of the replicated state: volumes, the audit log and budget warnings. It exists since data format
+//! The historical part of the replicated state: segments, the audit log and budget warnings. It exists since data format
 //! 2. An empty history writes no snapshot sections, so older versions can still read snapshots of format 1.
 
 use std::collections::VecDeque;
@@ -11,14 +11,14 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
-use super::archive::{Archive, Digest, Replacement, Step, Volume};
+use super::archive::{Archive, Digest, Replacement, Segment, Step};
 use super::refused::Refused;
 use super::retention::{self, Retention};
 use super::warnings::{BucketWindow, Level, Warning, Warnings};
 
 /// The first data format that has a history.
 pub const SINCE_FORMAT: u32 = 2;
-/// The first data format in which volumes can be replaced, and exhaustion can be reported more than once.
+/// The first data format in which segments can be replaced, and exhaustion can be reported more than once.
 const REPLACEMENT_FORMAT: u32 = 7;
 /// The size of the audit log. The oldest entries are evicted.
 const MAX_AUDIT_ENTRIES: usize = 10_000;
@@ -26,7 +26,7 @@ const MAX_AUDIT_ENTRIES: usize = 10_000;
 const MAX_TEXT_BYTES: usize = 600;
 
 /// Snapshot section numbers, which must never change.
-const VOLUMES: u8 = 106;
+const SEGMENTS: u8 = 106;
 const CLOSING: u8 = 107;
 const AUDIT: u8 = 108;
 const SPENDING: u8 = 109;
@@ -36,14 +36,14 @@ const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
 const REPLACING: u8 = 114;
 const REPLACED: u8 = 115;
-/// Added to the ledger's section numbers for the rows of the closing volume, which therefore use sections 120 to 123.
+/// Added to the ledger's section numbers for the rows of the closing segment, which therefore use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
 /// An update to the history. Add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
-    /// A step for the volume with this number.
-    Volume(usize, Step),
+    /// A step for the segment with this number.
+    Segment(usize, Step),
     /// An operator action other than a resource edit.
     Audit(AuditEntry),
     /// The amounts that buckets have spent so far.
@@ -52,13 +52,13 @@ pub enum Record {
     Levels(Vec<Level>),
     /// All warnings up to and including this ID were delivered.
     Delivered((u64, u32)),
-    /// Sets the number of days for which volumes are kept, and expires older ones. Since format 4.
+    /// Sets the number of days for which segments are kept, and expires older ones. Since format 4.
     Retention(Option<u32>, AuditEntry),
-    /// Expires the volumes of one more day, if that is due. Since format 4.
+    /// Expires the segments of one more day, if that is due. Since format 4.
     Expire,
-    /// Offers files to replace volumes, instead of those offered before. Since format 7.
+    /// Offers files to replace segments, instead of those offered before. Since format 7.
     OfferReplacements(Vec<Replacement>),
-    /// A quorum has these offered files on disk, so they take the place of their volumes. Since format 7.
+    /// A quorum has these offered files on disk, so they take the place of their segments. Since format 7.
     Replace(Vec<Digest>),
     /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded up. Since
     /// format 7.
@@ -80,7 +80,7 @@ pub struct AuditEntry {
     pub detail: String,
 }
 
-/// The archived volumes, the audit log and the budget warnings.
+/// The archived segments, the audit log and the budget warnings.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// Rows that were moved out of the ledger's table.
@@ -102,7 +102,7 @@ impl Record {
             {
                 Err(Refused::invalid("format", &format!("data format {REPLACEMENT_FORMAT} or newer"), format))
             }
-            Self::Volume(..)
+            Self::Segment(..)
             | Self::Audit(_)
             | Self::Samples(_)
             | Self::Levels(_)
@@ -130,7 +130,7 @@ impl AuditEntry {
 impl History {
     pub(super) fn record(&mut self, index: u64, ledger: &mut Ledger, record: &Record) {
         match record {
-            Record::Volume(number, step) => self.archive.step(ledger, *number, *step),
+            Record::Segment(number, step) => self.archive.step(ledger, *number, *step),
             Record::Audit(change) => self.audit(change),
             Record::Samples(samples) => self.warnings.sample(ledger.now(), samples),
             Record::Levels(levels) => self.warnings.record_levels(index, ledger.now(), levels),
@@ -159,12 +159,12 @@ impl History {
 
     pub(super) fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
         let Self {
-            archive: Archive { volumes, closing, expired, retention, replacing, replaced },
+            archive: Archive { segments, closing, expired, retention, replacing, replaced },
             audit,
             warnings,
         } = self;
         let Warnings { spending, pending, crossed } = warnings;
-        volumes.iter().try_for_each(|volume| out.item(VOLUMES, volume))?;
+        segments.iter().try_for_each(|segment| out.item(SEGMENTS, segment))?;
         if let Some(closing) = closing {
             out.item(CLOSING, &closing.offered)?;
             closing.rows.write_shifted(out, ROWS_SHIFT)?;
@@ -182,11 +182,11 @@ impl History {
     }
 
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        let Archive { volumes, closing, expired, retention, replacing, replaced } = &mut self.archive;
+        let Archive { segments, closing, expired, retention, replacing, replaced } = &mut self.archive;
         match chunk.section {
-            VOLUMES => Arc::make_mut(volumes).extend(chunk.items::<Volume>()?),
+            SEGMENTS => Arc::make_mut(segments).extend(chunk.items::<Segment>()?),
             CLOSING => {
-                closing.get_or_insert_default().offered = chunk.items::<Option<Volume>>()?.pop().flatten();
+                closing.get_or_insert_default().offered = chunk.items::<Option<Segment>>()?.pop().flatten();
             }
             RETENTION => *retention = chunk.items::<Retention>()?.pop().unwrap_or_default(),
             EXPIRED => Arc::make_mut(expired).extend(chunk.items::<Digest>()?),

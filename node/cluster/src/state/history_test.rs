@@ -1,4 +1,4 @@
-//! Tests of archive volumes, retention and budget warnings. The state is restored from a snapshot after each step.
+//! Tests of archive segments, retention and budget warnings. The state is restored from a snapshot after each step.
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -43,20 +43,20 @@ fn row(id: &str) -> Proposal {
 #[test]
 fn format_1_stays_readable_by_older_versions() {
     let mut state = bootstrapped(1);
-    let refused = apply(&mut state, 3, &Proposal::Record(Record::Volume(0, Step::Seal)));
+    let refused = apply(&mut state, 3, &Proposal::Record(Record::Segment(0, Step::Seal)));
     assert!(matches!(refused, Applied::Refused(_)));
     let snapshot = bytes(&state);
     let mut reader = Reader::begin(&*snapshot).unwrap();
     while let Some(chunk) = reader.chunk().unwrap() {
-        assert!(chunk.section < VOLUMES);
+        assert!(chunk.section < SEGMENTS);
     }
 }
 
 #[test]
 fn archiving_never_loses_or_duplicates_rows() {
-    let step = |number, step| Proposal::Record(Record::Volume(number, step));
+    let step = |number, step| Proposal::Record(Record::Segment(number, step));
     let offer = |name| {
-        Step::Offer(Volume { digest: Digest([name; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour: 1 })
+        Step::Offer(Segment { digest: Digest([name; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour: 1 })
     };
     let commit = |name| Step::Commit(Digest([name; 32]));
     let raise = Proposal::Change(Box::new(Change { expects: 2, setting: Setting::Format(2) }));
@@ -77,9 +77,9 @@ fn archiving_never_loses_or_duplicates_rows() {
     let mut state = bootstrapped(1);
     for (index, (proposal, want, why)) in (3..).zip(steps) {
         apply(&mut state, index, &proposal);
-        let Archive { volumes, closing, .. } = &state.history.archive;
+        let Archive { segments, closing, .. } = &state.history.archive;
         let closing = closing.as_ref().map_or(0, |closing| closing.rows.count());
-        assert_eq!((state.quota.rows().count(), closing, volumes.len()), want, "{why}");
+        assert_eq!((state.quota.rows().count(), closing, segments.len()), want, "{why}");
     }
 }
 
@@ -117,13 +117,13 @@ fn retain(days: Option<u32>) -> Proposal {
     Proposal::Record(Record::Retention(days, AuditEntry { at: Timestamp(0), by, action, resource, detail }))
 }
 
-/// Commits a volume with this number, which ends at `end_hour`.
-fn close(state: &mut State, number: u8, end_hour: u32) -> Volume {
-    let volume = Volume { digest: Digest([number; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour };
-    for step in [Step::Seal, Step::Offer(volume), Step::Commit(volume.digest)] {
-        apply(state, 3, &Proposal::Record(Record::Volume(number.into(), step)));
+/// Commits a segment with this number, which ends at `end_hour`.
+fn close(state: &mut State, number: u8, end_hour: u32) -> Segment {
+    let segment = Segment { digest: Digest([number; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour };
+    for step in [Step::Seal, Step::Offer(segment), Step::Commit(segment.digest)] {
+        apply(state, 3, &Proposal::Record(Record::Segment(number.into(), step)));
     }
-    volume
+    segment
 }
 
 #[test]
@@ -165,14 +165,14 @@ fn the_cutoff_follows_the_clock_slowly() {
     for (day, hour, proposal, want, why) in steps {
         apply(&mut state, 3, &tick(day * DAY_MS + hour * HOUR_MS));
         apply(&mut state, 3, &proposal);
-        let Archive { volumes, expired, retention, .. } = &state.history.archive;
-        assert_eq!((expired.len(), volumes.len()), (want, 20 - want), "{why}");
+        let Archive { segments, expired, retention, .. } = &state.history.archive;
+        assert_eq!((expired.len(), segments.len()), (want, 20 - want), "{why}");
         assert_eq!(retention.first_hour as usize, want * 24, "{why}");
     }
 }
 
 #[test]
-fn random_histories_expire_only_old_volumes_and_keep_the_numbering() {
+fn random_histories_expire_only_old_segments_and_keep_the_numbering() {
     for seed in 0..30 {
         let mut random = StdRng::seed_from_u64(seed);
         let mut state = bootstrapped(4);
@@ -187,14 +187,14 @@ fn random_histories_expire_only_old_volumes_and_keep_the_numbering() {
                     let days = Some(random.random_range(5..40_u32)).filter(|days| *days < 35);
                     apply(&mut state, 3, &retain(days));
                 }
-                // Late rows put volumes out of order.
+                // Late rows put segments out of order.
                 1..=3 => {
                     let number = u8::try_from(all.len()).unwrap();
                     all.push(close(&mut state, number, now.hour() - random.random_range(0..500_u32)));
                 }
                 // A step from a deposed leader.
                 4 if !all.is_empty() => {
-                    let step = Record::Volume(random.random_range(0..all.len()), Step::Seal);
+                    let step = Record::Segment(random.random_range(0..all.len()), Step::Seal);
                     apply(&mut state, 3, &Proposal::Record(step));
                 }
                 _ => {
@@ -202,14 +202,17 @@ fn random_histories_expire_only_old_volumes_and_keep_the_numbering() {
                 }
             }
             let archive = &state.history.archive;
-            let (expired, kept): (Vec<Volume>, Vec<Volume>) =
-                all.iter().copied().partition(|volume| archive.expired.contains(&volume.digest));
-            assert_eq!((&*archive.volumes, archive.sealed()), (&kept, all.len()), "seed {seed}");
+            let (expired, kept): (Vec<Segment>, Vec<Segment>) =
+                all.iter().copied().partition(|segment| archive.expired.contains(&segment.digest));
+            assert_eq!((&*archive.segments, archive.sealed()), (&kept, all.len()), "seed {seed}");
             assert!(archive.expired.starts_with(&before.expired), "seed {seed}");
-            let last_end = expired.iter().map(|volume| volume.end_hour).max().unwrap_or(0);
+            let last_end = expired.iter().map(|segment| segment.end_hour).max().unwrap_or(0);
             assert_eq!(archive.retention.first_hour, last_end, "seed {seed}");
-            for volume in expired.iter().filter(|volume| !before.expired.contains(&volume.digest)) {
-                assert!(volume.end_hour <= (now.day() - archive.retention.days.unwrap()) * 24, "seed {seed}");
+            for segment in expired.iter().filter(|segment| !before.expired.contains(&segment.digest)) {
+                assert!(
+                    segment.end_hour <= (now.day() - archive.retention.days.unwrap()) * 24,
+                    "seed {seed}"
+                );
             }
         }
     }

@@ -4,7 +4,7 @@
 //!  Proposal ─▶ State::apply ─▶ cluster     ID, data format and credentials
 //!                         ├──▶ nodes       registered nodes
 //!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's ledger)
-//!                         ├──▶ history     volumes, audit log, warnings
+//!                         ├──▶ history     segments, audit log, warnings
 //!                         └──▶ resources   configuration written by operators
 //! ```
 //!
@@ -220,7 +220,7 @@ impl State {
         self.cluster.as_ref().is_some_and(|cluster| record.check(cluster.format).is_ok())
     }
 
-    /// Volumes, the audit log and warnings.
+    /// Segments, the audit log and warnings.
     pub const fn history(&self) -> &History {
         &self.history
     }

@@ -1,4 +1,4 @@
-//! Ledger retention. A volume expires when all its rows are older than the cutoff day.
+//! Ledger retention. A segment expires when all its rows are older than the cutoff day.
 //!
 //! An operator's change moves the cutoff at once. After that, it follows the cluster's time by at most one day per hour,
 //! so a leader whose clock jumps ahead by a year does not delete a year of history.
@@ -10,17 +10,17 @@ use super::refused::Refused;
 
 /// The first data format that has a retention.
 pub const SINCE_FORMAT: u32 = 4;
-/// The shortest retention. It leaves time to export a volume and to back it up.
+/// The shortest retention. It leaves time to export a segment and to back it up.
 pub const MIN_DAYS: u32 = 7;
 /// The longest retention.
 pub const MAX_DAYS: u32 = 36_500;
 
-/// How long volumes are kept, and how far their deletion has progressed.
+/// How long segments are kept, and how far their deletion has progressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// The number of whole UTC days that are kept before today. `None` keeps everything.
     pub days: Option<u32>,
-    /// The ledger is complete from this hour on. It is 0 until a volume expires.
+    /// The ledger is complete from this hour on. It is 0 until a segment expires.
     pub first_hour: u32,
     /// The first day that is kept.
     cutoff_day: u32,
@@ -48,7 +48,7 @@ impl Retention {
         }
     }
 
-    /// Whether a volume that ends at this hour expires.
+    /// Whether a segment that ends at this hour expires.
     pub const fn expires(&self, end_hour: u32) -> bool {
         self.days.is_some() && end_hour.div_ceil(24) <= self.cutoff_day
     }

@@ -1,21 +1,21 @@
-//! Closes volumes on the leader by moving rows through the steps of [`tollgate_cluster::state::archive`]. A new leader
-//! resumes from the replicated state. The leader also expires old volumes and commits replacements.
+//! Closes segments on the leader by moving rows through the steps of [`tollgate_cluster::state::archive`]. A new leader
+//! resumes from the replicated state. The leader also expires old segments and commits replacements.
 
 use std::collections::BTreeSet;
 
 use tollgate_cluster::state::State;
-use tollgate_cluster::state::archive::{Replacement, Step, Volume};
+use tollgate_cluster::state::archive::{Replacement, Segment, Step};
 use tollgate_cluster::state::history::Record;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
 
 use super::ArchiverSetup;
 use crate::cluster::{Cluster, LedgerRequest};
+use crate::segment;
 use crate::threads::run_low_priority;
-use crate::volume;
 
 /// A table with this many rows is closed before its day ends. This bounds memory use and snapshot size.
-pub const VOLUME_ROWS: usize = 250_000;
+pub const SEGMENT_ROWS: usize = 250_000;
 /// Delay between the end of a day and closing it, so that most requests that started on that day are recorded.
 const GRACE_MS: u64 = 5 * 60 * 1_000;
 
@@ -36,29 +36,29 @@ impl Closer {
             cluster.record(Record::Expire)?;
         }
         let number = archive.committed();
-        let step = |step| cluster.record(Record::Volume(number, step));
+        let step = |step| cluster.record(Record::Segment(number, step));
         let Some(closing) = archive.closing else {
             let is_due = cluster.with_state(|state| self.is_due(state.quota().rows(), state.quota().now()));
             return if is_due { step(Step::Seal) } else { Ok(()) };
         };
-        if let Some(volume) = closing.offered.filter(|volume| directory.verify(volume.digest).is_ok()) {
-            if is_on_quorum(cluster, &volume)? {
-                step(Step::Commit(volume.digest))?;
-                tracing::info!(rows = volume.rows, "segment {} is closed", volume.digest);
+        if let Some(segment) = closing.offered.filter(|segment| directory.verify(segment.digest).is_ok()) {
+            if is_on_quorum(cluster, &segment)? {
+                step(Step::Commit(segment.digest))?;
+                tracing::info!(rows = segment.rows, "segment {} is closed", segment.digest);
             }
             return Ok(());
         }
         let Some(consumers) = consumers() else { return Ok(()) };
-        let (volume, bytes) = run_low_priority(|| volume::write(&closing.rows, number, &consumers))?;
-        directory.offer(volume.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;
-        step(Step::Offer(volume))
+        let (segment, bytes) = run_low_priority(|| segment::write(&closing.rows, number, &consumers))?;
+        directory.offer(segment.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;
+        step(Step::Offer(segment))
     }
 
     fn is_due(&mut self, rows: &Rows, now: Timestamp) -> bool {
         let today = Timestamp(now.0.saturating_sub(GRACE_MS)).day();
         let has_past_rows =
             || self.clean_on != today && rows.first_hour().is_some_and(|hour| hour / 24 < today);
-        let is_due = rows.count() >= VOLUME_ROWS || has_past_rows();
+        let is_due = rows.count() >= SEGMENT_ROWS || has_past_rows();
         if !is_due {
             self.clean_on = today;
         }
@@ -84,9 +84,9 @@ pub(super) fn commit_replacements(setup: &ArchiverSetup) -> Result<(), String> {
 
 /// Whether a majority of voters has the file. During a membership change, both the old and the new voter set need a
 /// majority.
-fn is_on_quorum(cluster: &Cluster, volume: &Volume) -> Result<bool, String> {
+fn is_on_quorum(cluster: &Cluster, segment: &Segment) -> Result<bool, String> {
     let others = cluster
-        .broadcast::<bool>(&LedgerRequest::Has(volume.digest))?
+        .broadcast::<bool>(&LedgerRequest::Has(segment.digest))?
         .into_iter()
         .filter(|reply| reply.response == Ok(true));
     let holders: BTreeSet<u64> = others.map(|reply| reply.node).chain([cluster.node().id()]).collect();

@@ -1,11 +1,11 @@
-//! Runs on every node: fetches missing volumes from peers, verifies the local ones and deletes the expired and
+//! Runs on every node: fetches missing segments from peers, verifies the local ones and deletes the expired and
 //! replaced ones.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rand::seq::SliceRandom as _;
-use tollgate_cluster::state::archive::{Archive, Digest, Volume};
+use tollgate_cluster::state::archive::{Archive, Digest, Segment};
 
 use super::ArchiverSetup;
 use crate::cluster::{Cluster, LedgerRequest};
@@ -13,23 +13,23 @@ use crate::directory::{Directory, has_checksum};
 use crate::threads::run_low_priority;
 use crate::verify::digest;
 
-/// Time limit for starting fetches in one tick, so that closing a volume is not starved.
+/// Time limit for starting fetches in one tick, so that closing a segment is not starved.
 const MAX_TICK_DURATION: Duration = Duration::from_secs(3);
 /// Interval at which all files are checked for presence and one file is verified against its digest.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Fetcher {
-    /// Whether fetching is paused until this node first needs a volume.
+    /// Whether fetching is paused until this node first needs a segment.
     is_lazy: bool,
-    /// The number of volumes already checked for presence.
+    /// The number of segments already checked for presence.
     scanned: usize,
-    /// Indexes of the missing volumes. The newest are fetched first, because most queries read them.
+    /// Indexes of the missing segments. The newest are fetched first, because most queries read them.
     missing: BTreeSet<usize>,
-    /// The index of the volume that was verified last, and the time of that check.
+    /// The index of the segment that was verified last, and the time of that check.
     last_check: (usize, Instant),
     /// The directory's count of damaged files at the last tick.
     damaged_count: u64,
-    /// The numbers of expired and of replaced volumes whose files were deleted.
+    /// The numbers of expired and of replaced segments whose files were deleted.
     deleted: (usize, usize),
 }
 
@@ -58,18 +58,18 @@ impl Fetcher {
         if self.is_lazy {
             return deleted;
         }
-        let volumes = &archive.volumes;
+        let segments = &archive.segments;
         let started = Instant::now();
-        let mut outcome = archive.offered().map_or(Ok(()), |volume| fetch(setup, &volume)).and(deleted);
+        let mut outcome = archive.offered().map_or(Ok(()), |segment| fetch(setup, &segment)).and(deleted);
         for replacement in &archive.replacing {
             if started.elapsed() < MAX_TICK_DURATION {
                 outcome = fetch(setup, &replacement.new).and(outcome);
             }
         }
-        if self.last_check.1.elapsed() >= CHECK_INTERVAL && !volumes.is_empty() {
-            self.last_check = ((self.last_check.0 + 1) % volumes.len(), started);
+        if self.last_check.1.elapsed() >= CHECK_INTERVAL && !segments.is_empty() {
+            self.last_check = ((self.last_check.0 + 1) % segments.len(), started);
             self.scanned = 0;
-            let digest = volumes[self.last_check.0].digest;
+            let digest = segments[self.last_check.0].digest;
             if directory.find(digest).is_some()
                 && let Err(error) = directory.verify(digest)
             {
@@ -85,17 +85,17 @@ impl Fetcher {
         // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.missing.is_empty() {
             let is_present =
-                |digest| directory.volume(digest).exists() && has_checksum(&directory.summary(digest));
+                |digest| directory.segment(digest).exists() && has_checksum(&directory.summary(digest));
             self.missing
-                .extend((self.scanned..volumes.len()).filter(|index| !is_present(volumes[*index].digest)));
-            self.scanned = volumes.len();
+                .extend((self.scanned..segments.len()).filter(|index| !is_present(segments[*index].digest)));
+            self.scanned = segments.len();
         }
         let has_work = !self.missing.is_empty();
         while started.elapsed() < MAX_TICK_DURATION
             && let Some(index) = self.missing.pop_last()
         {
-            let Some(volume) = volumes.get(index) else { continue };
-            if let Err(error) = fetch(setup, volume).and_then(|()| commit(directory, volume.digest)) {
+            let Some(segment) = segments.get(index) else { continue };
+            if let Err(error) = fetch(setup, segment).and_then(|()| commit(directory, segment.digest)) {
                 outcome = Err(error);
                 self.scanned = 0;
             }
@@ -106,13 +106,13 @@ impl Fetcher {
         outcome
     }
 
-    /// Starts with the first such volume after a restart, because this node may have been down meanwhile.
+    /// Starts with the first such segment after a restart, because this node may have been down meanwhile.
     fn delete_obsolete(&mut self, directory: &Directory, archive: &Archive) -> Result<(), String> {
         let expired = archive.expired.iter().skip(self.deleted.0).map(|digest| (*digest, "ledger retention"));
         let replaced =
             archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced segment"));
         for (digest, reason) in expired.chain(replaced) {
-            // The list of volumes has changed.
+            // The list of segments has changed.
             self.missing = BTreeSet::new();
             self.scanned = 0;
             directory
@@ -135,20 +135,20 @@ fn remove_uncommitted(setup: &ArchiverSetup) {
         let archive = setup.archive();
         if archive.closing.is_none()
             && archive.replacing.is_empty()
-            && archive.volumes.iter().all(|volume| setup.directory.volume(volume.digest).exists())
+            && archive.segments.iter().all(|segment| setup.directory.segment(segment.digest).exists())
         {
             setup.directory.remove_uncommitted();
         }
     }
 }
 
-/// Stores a volume unless this node has it.
-fn fetch(ArchiverSetup { cluster, directory, .. }: &ArchiverSetup, volume: &Volume) -> Result<(), String> {
-    let name = volume.digest;
+/// Stores a segment unless this node has it.
+fn fetch(ArchiverSetup { cluster, directory, .. }: &ArchiverSetup, segment: &Segment) -> Result<(), String> {
+    let name = segment.digest;
     if directory.find(name).is_some() || directory.recover(name).is_ok() {
         return Ok(());
     }
-    match download(cluster, volume) {
+    match download(cluster, segment) {
         Some(bytes) => {
             directory.offer(name, &bytes).map_err(|error| format!("cannot write segment: {error}"))
         }
@@ -159,8 +159,8 @@ fn fetch(ArchiverSetup { cluster, directory, .. }: &ArchiverSetup, volume: &Volu
     }
 }
 
-/// Reads a volume from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
-pub(super) fn download(cluster: &Cluster, volume: &Volume) -> Option<Vec<u8>> {
+/// Reads a segment from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
+pub(super) fn download(cluster: &Cluster, segment: &Segment) -> Option<Vec<u8>> {
     let local = cluster.node();
     let mut others: Vec<_> = cluster.with_state(|state| {
         let others = state.nodes().all().filter(|(id, _)| *id != local.id());
@@ -173,13 +173,13 @@ pub(super) fn download(cluster: &Cluster, volume: &Volume) -> Option<Vec<u8>> {
     });
     for (id, member) in others {
         let mut bytes = Vec::new();
-        while (bytes.len() as u64) < volume.bytes {
-            let request = LedgerRequest::Piece(volume.digest, bytes.len() as u64);
+        while (bytes.len() as u64) < segment.bytes {
+            let request = LedgerRequest::Piece(segment.digest, bytes.len() as u64);
             let chunk = cluster.fetch((id, member.address.clone()), &request);
             let Some(chunk) = chunk.filter(|chunk| !chunk.is_empty()) else { break };
             bytes.extend_from_slice(&chunk);
         }
-        if digest(&bytes) == volume.digest {
+        if digest(&bytes) == segment.digest {
             return Some(bytes);
         }
     }

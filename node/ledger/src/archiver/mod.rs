@@ -1,4 +1,4 @@
-//! Keeps this node's ledger directory in sync with the replicated state. On the leader, it also closes volumes.
+//! Keeps this node's ledger directory in sync with the replicated state. On the leader, it also closes segments.
 
 mod close;
 mod fetch;
@@ -9,24 +9,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tollgate_cluster::state::archive::{Archive, Digest, Step, Volume};
+use tollgate_cluster::state::archive::{Archive, Digest, Segment, Step};
 use tollgate_cluster::state::history::Record;
 
-pub use self::close::VOLUME_ROWS;
+pub use self::close::SEGMENT_ROWS;
 pub use self::replace::Findings;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::directory::Directory;
+use crate::segment::Consumers;
 use crate::store::{PART_BYTES, part_of};
-use crate::volume::Consumers;
 use crate::{rollup, threads};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a caller waits for a missing volume to be fetched.
+/// How long a caller waits for a missing segment to be fetched.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an operator's request waits for a volume to close.
+/// How long an operator's request waits for a segment to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The chunk size for transferring volumes between nodes.
+/// The chunk size for transferring segments between nodes.
 const CHUNK_BYTES: usize = 512 << 10;
 
 /// The dependencies and options of an archiver.
@@ -35,24 +35,24 @@ pub struct ArchiverSetup {
     pub cluster: Cluster,
     /// The local ledger directory.
     pub directory: Directory,
-    /// Whether to start fetching volumes only when this node first needs one.
+    /// Whether to start fetching segments only when this node first needs one.
     pub is_lazy: bool,
     /// Returns the current consumers, or `None` while no configuration is loaded.
     pub consumers: Box<dyn Fn() -> Option<Consumers> + Send + Sync>,
 }
 
-/// Closes, replicates and verifies volumes in the background.
+/// Closes, replicates and verifies segments in the background.
 pub struct Archiver {
     /// Its dependencies and options.
     pub setup: ArchiverSetup,
     /// Set when a caller needs a missing file. Triggers a rescan of all files.
     needs_rescan: AtomicBool,
-    /// Locked by whoever writes or removes volume files.
+    /// Locked by whoever writes or removes segment files.
     writing: Mutex<()>,
 }
 
 impl Archiver {
-    /// Starts the volume and rollup threads.
+    /// Starts the segment and rollup threads.
     pub fn start(setup: ArchiverSetup) -> Result<Arc<Self>, String> {
         let mut closer = close::Closer::default();
         let mut fetcher = fetch::Fetcher::new(&setup);
@@ -61,7 +61,7 @@ impl Archiver {
         let shared = Arc::clone(&archiver);
         let mut closing = None;
         threads::spawn_periodic("volumes", TICK_INTERVAL, move || {
-            // Free the rows of a closed volume on this thread, not while a Raft entry is applied.
+            // Free the rows of a closed segment on this thread, not while a Raft entry is applied.
             drop(std::mem::replace(&mut closing, shared.archive().closing));
             if shared.needs_rescan.swap(false, Ordering::Relaxed) {
                 fetcher.rescan();
@@ -81,7 +81,7 @@ impl Archiver {
         self.setup.archive()
     }
 
-    /// Closes all rows recorded so far into a volume and waits until it is committed.
+    /// Closes all rows recorded so far into a segment and waits until it is committed.
     pub fn close(&self) -> Result<(), String> {
         let cluster = &self.setup.cluster;
         let deadline = Instant::now() + CLOSE_TIMEOUT;
@@ -92,49 +92,49 @@ impl Archiver {
         while Instant::now() < deadline {
             let archive = self.archive();
             if archive.committed() >= target_count {
-                self.wait_for_volumes(archive.volumes.last().copied().into_iter().collect());
+                self.wait_for_segments(archive.segments.last().copied().into_iter().collect());
                 return Ok(());
             }
             if archive.closing.is_none() {
-                cluster.record(Record::Volume(archive.committed(), Step::Seal))?;
+                cluster.record(Record::Segment(archive.committed(), Step::Seal))?;
             }
             std::thread::sleep(POLL_INTERVAL);
         }
         Err("the segment is not on a majority of the voters yet; the cluster keeps retrying".to_owned())
     }
 
-    /// The number of consecutive volumes, starting with the first, that this node has.
-    pub fn local_volume_count(&self) -> usize {
+    /// The number of consecutive segments, starting with the first, that this node has.
+    pub fn local_segment_count(&self) -> usize {
         self.archive()
-            .volumes
+            .segments
             .iter()
-            .take_while(|volume| self.setup.directory.find(volume.digest).is_some())
+            .take_while(|segment| self.setup.directory.find(segment.digest).is_some())
             .count()
     }
 
-    /// Whether this node has an intact copy of a volume. Reads the whole file.
+    /// Whether this node has an intact copy of a segment. Reads the whole file.
     pub fn has_intact(&self, digest: Digest) -> bool {
         self.setup.directory.verify(digest).is_ok()
     }
 
-    /// Reads a chunk of a volume for a peer. Empty if the chunk cannot be read.
+    /// Reads a chunk of a segment for a peer. Empty if the chunk cannot be read.
     pub fn read_chunk(&self, digest: Digest, offset: u64) -> Vec<u8> {
         self.setup.directory.read_chunk(digest, offset, CHUNK_BYTES).unwrap_or_default().into()
     }
 
-    /// Reads a part of a committed volume for a backup. If this node has no intact copy, reads it from a peer. Returns
-    /// `None` if no reachable node has the volume.
+    /// Reads a part of a committed segment for a backup. If this node has no intact copy, reads it from a peer. Returns
+    /// `None` if no reachable node has the segment.
     pub fn read_part(&self, digest: Digest, index: usize) -> Option<Bytes> {
         let offset = index.saturating_mul(PART_BYTES) as u64;
         self.setup.directory.read_chunk(digest, offset, PART_BYTES).ok().or_else(|| {
-            let volume = self.archive().volumes.iter().find(|volume| volume.digest == digest).copied()?;
-            Some(part_of(&Bytes::from(fetch::download(&self.setup.cluster, &volume)?), index))
+            let segment = self.archive().segments.iter().find(|segment| segment.digest == digest).copied()?;
+            Some(part_of(&Bytes::from(fetch::download(&self.setup.cluster, &segment)?), index))
         })
     }
 
-    /// Checks that this node can leave the cluster. Fails if no other node has as many volumes.
+    /// Checks that this node can leave the cluster. Fails if no other node has as many segments.
     pub fn check_can_leave(&self) -> Result<(), String> {
-        let local_count = self.local_volume_count();
+        let local_count = self.local_segment_count();
         if local_count == 0 {
             return Ok(());
         }
@@ -149,21 +149,21 @@ impl Archiver {
         ))
     }
 
-    /// Waits up to `FETCH_TIMEOUT` for `volumes` to be fetched and returns those that are still missing.
-    pub(crate) fn wait_for_volumes(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
+    /// Waits up to `FETCH_TIMEOUT` for `segments` to be fetched and returns those that are still missing.
+    pub(crate) fn wait_for_segments(&self, mut segments: Vec<Segment>) -> Vec<Segment> {
         let directory = &self.setup.directory;
         let deadline = Instant::now() + FETCH_TIMEOUT;
         let has_peers = self.setup.cluster.with_state(|state| state.nodes().all().nth(1).is_some());
         loop {
-            volumes.retain(|volume| !directory.volume(volume.digest).exists());
-            if volumes.is_empty() {
-                return volumes;
+            segments.retain(|segment| !directory.segment(segment.digest).exists());
+            if segments.is_empty() {
+                return segments;
             }
             self.needs_rescan.store(true, Ordering::Relaxed);
             let may_arrive =
-                has_peers || volumes.iter().any(|volume| directory.find(volume.digest).is_some());
+                has_peers || segments.iter().any(|segment| directory.find(segment.digest).is_some());
             if !may_arrive || Instant::now() >= deadline {
-                return volumes;
+                return segments;
             }
             std::thread::sleep(POLL_INTERVAL);
         }

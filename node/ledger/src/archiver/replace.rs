@@ -1,17 +1,17 @@
-//! Replaces the volumes that name a person. This node writes and offers the copies, the other nodes fetch them, and the
-//! leader commits them once a quorum has them. An interruption leaves each volume either old or new.
+//! Replaces the segments that name a person. This node writes and offers the copies, the other nodes fetch them, and the
+//! leader commits them once a quorum has them. An interruption leaves each segment either old or new.
 
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use tollgate_cluster::state::archive::{Digest, MAX_REPLACING, Replacement, Volume};
+use tollgate_cluster::state::archive::{Digest, MAX_REPLACING, Replacement, Segment};
 use tollgate_cluster::state::history::Record;
 use tollgate_ratelimit::ledger::rows::{Column, Cursor, Entry};
 
 use super::{Archiver, CLOSE_TIMEOUT, POLL_INTERVAL};
 use crate::pseudonym::Pseudonymizer;
+use crate::segment;
 use crate::threads::run_low_priority;
-use crate::volume;
 
 /// Copies are kept in memory until they are offered together, up to this size.
 const MAX_OFFER_BYTES: usize = 64 << 20;
@@ -25,9 +25,9 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Findings {
     /// The number of rows.
     pub rows: u64,
-    /// The number of volumes that have some of them.
-    pub volumes: usize,
-    /// The volumes that could not be read, each with the reason.
+    /// The number of segments that have some of them.
+    pub segments: usize,
+    /// The segments that could not be read, each with the reason.
     pub unreadable: Vec<(Digest, String)>,
 }
 
@@ -51,24 +51,24 @@ impl Archiver {
                 findings.rows += u64::from(names.row(caller.map(|column| values[column as usize])).is_some());
             }
         }
-        self.scan(&archive.volumes, names, &mut findings);
+        self.scan(&archive.segments, names, &mut findings);
         Ok(findings)
     }
 
-    /// Moves the rows in memory to a volume, and then replaces every volume that names the person.
+    /// Moves the rows in memory to a segment, and then replaces every segment that names the person.
     pub fn pseudonymize(&self, names: &mut Pseudonymizer) -> Result<Findings, String> {
         self.close()?;
         let archive = self.archive();
         let mut findings = Findings::default();
         let mut copies = Vec::new();
         let mut bytes = 0;
-        for old in self.scan(&archive.volumes, names, &mut findings) {
+        for old in self.scan(&archive.segments, names, &mut findings) {
             let sizes: Vec<u64> =
                 archive.predecessors(old.digest).iter().chain([&old]).map(|one| one.bytes).collect();
             let (new, content) = run_low_priority(|| {
                 self.setup
                     .directory
-                    .read_volume(old.digest, |file| Ok(volume::rewrite((&old, file), names, &sizes)?))
+                    .read_segment(old.digest, |file| Ok(segment::rewrite((&old, file), names, &sizes)?))
             })?;
             bytes += content.len();
             copies.push((Replacement { old, new }, content));
@@ -83,7 +83,7 @@ impl Archiver {
         Ok(findings)
     }
 
-    /// Waits until this node has deleted the files of all replaced volumes.
+    /// Waits until this node has deleted the files of all replaced segments.
     pub fn wait_for_deletion(&self) -> Result<(), String> {
         self.setup.cluster.catch_up()?;
         let replaced = self.archive().replaced;
@@ -101,13 +101,13 @@ impl Archiver {
         Ok(())
     }
 
-    /// Returns the volumes that name the person.
-    fn scan(&self, volumes: &[Volume], names: &mut Pseudonymizer, findings: &mut Findings) -> Vec<Volume> {
-        self.wait_for_volumes(volumes.to_vec());
+    /// Returns the segments that name the person.
+    fn scan(&self, segments: &[Segment], names: &mut Pseudonymizer, findings: &mut Findings) -> Vec<Segment> {
+        self.wait_for_segments(segments.to_vec());
         let mut found = Vec::new();
-        for one in volumes {
+        for one in segments {
             let count = || {
-                self.setup.directory.read_volume(one.digest, |file| Ok(volume::count_changes(file, names)?))
+                self.setup.directory.read_segment(one.digest, |file| Ok(segment::count_changes(file, names)?))
             };
             match run_low_priority(count) {
                 Ok(0) => {}
@@ -118,7 +118,7 @@ impl Archiver {
                 Err(reason) => findings.unreadable.push((one.digest, reason)),
             }
         }
-        findings.volumes = found.len();
+        findings.segments = found.len();
         found
     }
 

@@ -1,32 +1,32 @@
-//! Writes a backup. The state is one consistent copy, and the volumes that it names never change.
+//! Writes a backup. The state is one consistent copy, and the segments that it names never change.
 
 use std::io;
 
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
 use tollgate_cluster::backup::{Backup, BackupKey};
-use tollgate_cluster::state::archive::{Digest, Volume};
+use tollgate_cluster::state::archive::{Digest, Segment};
 use tollgate_runtime::clock;
 
 use super::manifest::{FORMAT, Manifest};
-use super::{OnMissing, Report, read_verified, state_name, volume_name};
+use super::{OnMissing, Report, read_verified, segment_name, state_name};
 use crate::store::{Store, part_count, part_of};
 use crate::verify::{damage, digest, finish, is_damage};
 
 const MIN_PASSPHRASE_CHARS: usize = 16;
-/// Volumes are not encrypted, so only the owner may access a new directory.
+/// Segments are not encrypted, so only the owner may access a new directory.
 const DIRECTORY_MODE: u32 = 0o700;
 
 /// Returns the encrypted state.
 type FetchState<'a> = dyn Fn(&BackupKey) -> Result<Bytes, String> + 'a;
-/// Returns the part of a volume with this index, or `None` if no node has the volume.
+/// Returns the part of a segment with this index, or `None` if no node has the segment.
 type FetchPart<'a> = dyn Fn(Digest, usize) -> Result<Option<Bytes>, String> + 'a;
 
 /// The node that a backup is read from.
 pub struct BackupSource<'a> {
     /// Fetches the encrypted state.
     pub state: &'a FetchState<'a>,
-    /// Fetches a part of a volume.
+    /// Fetches a part of a segment.
     pub part: &'a FetchPart<'a>,
 }
 
@@ -36,9 +36,9 @@ pub struct BackupOptions<'a> {
     pub destination: &'a str,
     /// The passphrase that the state is encrypted with.
     pub passphrase: &'a str,
-    /// Whether to read the volumes that are already at the destination. Otherwise only their sizes are compared.
+    /// Whether to read the segments that are already at the destination. Otherwise only their sizes are compared.
     pub verify: bool,
-    /// What to do about a volume that neither the cluster nor the destination has.
+    /// What to do about a segment that neither the cluster nor the destination has.
     pub on_missing: OnMissing,
 }
 
@@ -53,13 +53,13 @@ pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<
     let id = clock::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string();
     let state = (source.state)(&key)?;
     // Decrypting also proves that this version can restore the state.
-    let (cluster, volumes) =
-        Backup::decrypt(&state, &key).map(|backup| (backup.cluster(), backup.volumes().to_vec()))?;
-    let mut report = Report { id, cluster, volumes: volumes.len(), copied: 0, skipped: Vec::new() };
-    // The oldest volumes come first, because they may expire soon.
-    for volume in &volumes {
-        if !is_stored(&store, volume, options).map_err(|error| error.to_string())? {
-            report.add(copy(source, &store, volume), options.on_missing)?;
+    let (cluster, segments) =
+        Backup::decrypt(&state, &key).map(|backup| (backup.cluster(), backup.segments().to_vec()))?;
+    let mut report = Report { id, cluster, segments: segments.len(), copied: 0, skipped: Vec::new() };
+    // The oldest segments come first, because they may expire soon.
+    for segment in &segments {
+        if !is_stored(&store, segment, options).map_err(|error| error.to_string())? {
+            report.add(copy(source, &store, segment), options.on_missing)?;
         }
     }
     let state_bytes = state.len() as u64;
@@ -71,33 +71,33 @@ pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<
         salt,
         state_bytes,
         state_sha256: digest(&state).to_string(),
-        volumes: volumes.iter().map(|volume| volume.digest.to_string()).collect(),
+        segments: segments.iter().map(|segment| segment.digest.to_string()).collect(),
     };
     manifest.write(&store, &report.id)?;
     Ok(report)
 }
 
-fn is_stored(store: &Store, volume: &Volume, options: &BackupOptions<'_>) -> io::Result<bool> {
-    let name = volume_name(volume.digest);
+fn is_stored(store: &Store, segment: &Segment, options: &BackupOptions<'_>) -> io::Result<bool> {
+    let name = segment_name(segment.digest);
     if !options.verify {
-        return Ok(store.has(&name, volume.bytes));
+        return Ok(store.has(&name, segment.bytes));
     }
-    match read_verified(store, &name, (volume.bytes, volume.digest), io::sink()) {
+    match read_verified(store, &name, (segment.bytes, segment.digest), io::sink()) {
         Ok(()) => Ok(true),
         Err(error) if is_damage(&error) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Streams a volume to the store. The last part is written only if the digest matches.
-fn copy(source: &BackupSource<'_>, store: &Store, volume: &Volume) -> io::Result<()> {
-    let name = volume.digest;
+/// Streams a segment to the store. The last part is written only if the digest matches.
+fn copy(source: &BackupSource<'_>, store: &Store, segment: &Segment) -> io::Result<()> {
+    let name = segment.digest;
     let mut context = Context::new(&SHA256);
-    store.write(&volume_name(name), volume.bytes, |index| {
+    store.write(&segment_name(name), segment.bytes, |index| {
         let part = (source.part)(name, index).map_err(io::Error::other)?;
         let part = part.ok_or_else(|| damage(format!("no reachable node has segment {name}")))?;
         context.update(&part);
-        if index + 1 == part_count(volume.bytes) && finish(context.clone()) != name {
+        if index + 1 == part_count(segment.bytes) && finish(context.clone()) != name {
             return Err(io::Error::other(format!("segment {name} was damaged in transit")));
         }
         Ok(part)
@@ -110,13 +110,13 @@ mod tests {
     use crate::store::PART_BYTES;
 
     #[test]
-    fn a_large_volume_appears_only_when_it_is_complete_and_intact() {
+    fn a_large_segment_appears_only_when_it_is_complete_and_intact() {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::open(directory.path().to_str().unwrap()).unwrap();
         let bytes = Bytes::from(vec![7; PART_BYTES + 3]);
         let name = digest(&bytes);
         let size = bytes.len() as u64;
-        let volume = Volume { digest: name, bytes: size, rows: 1, first_hour: 0, end_hour: 1 };
+        let segment = Segment { digest: name, bytes: size, rows: 1, first_hour: 0, end_hour: 1 };
         #[rustfmt::skip]
         let rows = [
             // the second part                    can be skipped
@@ -130,9 +130,9 @@ mod tests {
                 if index == 0 { Ok(Some(part_of(&bytes, 0))) } else { second.clone() }
             };
             let source = BackupSource { state: &|_| Ok(Bytes::new()), part: &part };
-            assert_eq!(copy(&source, &store, &volume).map_err(|error| is_damage(&error)), want);
-            assert_eq!(store.size(&volume_name(name)).unwrap(), want.ok().map(|()| size));
+            assert_eq!(copy(&source, &store, &segment).map_err(|error| is_damage(&error)), want);
+            assert_eq!(store.size(&segment_name(name)).unwrap(), want.ok().map(|()| size));
         }
-        read_verified(&store, &volume_name(name), (size, name), io::sink()).unwrap();
+        read_verified(&store, &segment_name(name), (size, name), io::sink()).unwrap();
     }
 }

@@ -7,7 +7,7 @@ use crate::store::Store;
 /// The version of the backup layout and its encryption. The state has its own data format.
 pub(super) const FORMAT: u32 = 1;
 const DIRECTORY: &str = "manifests";
-/// Enough for the maximum number of volumes.
+/// Enough for the maximum number of segments.
 const MAX_BYTES: u64 = 128 << 20;
 
 /// Describes a finished backup.
@@ -19,8 +19,9 @@ pub(super) struct Manifest {
     pub(super) salt: String,
     pub(super) state_bytes: u64,
     pub(super) state_sha256: String,
-    /// The digests of the volumes that the backup needs. A restore uses the authenticated list in the state instead.
-    pub(super) volumes: Vec<String>,
+    /// The digests of the segments that the backup needs. A restore uses the authenticated list in the state instead.
+    #[serde(rename = "volumes")]
+    pub(super) segments: Vec<String>,
 }
 
 impl Manifest {

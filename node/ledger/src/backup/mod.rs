@@ -29,15 +29,15 @@ pub struct Report {
     pub id: String,
     /// The cluster that the backup was taken from.
     pub cluster: ClusterId,
-    /// The number of volumes in the cluster's ledger.
-    pub volumes: usize,
-    /// The number of volumes that were transferred.
+    /// The number of segments in the cluster's ledger.
+    pub segments: usize,
+    /// The number of segments that were transferred.
     pub copied: usize,
-    /// For each volume that a partial backup or restore left out, the cause.
+    /// For each segment that a partial backup or restore left out, the cause.
     pub skipped: Vec<String>,
 }
 
-/// What to do about a volume that is missing or damaged.
+/// What to do about a segment that is missing or damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnMissing {
     /// Stop with an error.
@@ -47,7 +47,7 @@ pub enum OnMissing {
 }
 
 impl Report {
-    /// Records the result of copying a volume. Only a missing or damaged volume can be skipped.
+    /// Records the result of copying a segment. Only a missing or damaged segment can be skipped.
     fn add(&mut self, copied: io::Result<()>, on_missing: OnMissing) -> Result<(), String> {
         match copied {
             Ok(()) => self.copied += 1,
@@ -59,7 +59,7 @@ impl Report {
     }
 }
 
-fn volume_name(digest: Digest) -> String {
+fn segment_name(digest: Digest) -> String {
     format!("volumes/{digest}.parquet")
 }
 

@@ -6,7 +6,7 @@ use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::wallet::clock;
 
 use super::manifest::{self, Manifest};
-use super::{OnMissing, Report, read_verified, state_name, volume_name};
+use super::{OnMissing, Report, read_verified, segment_name, state_name};
 use crate::directory::Directory;
 use crate::store::Store;
 
@@ -20,7 +20,7 @@ pub struct RestoreOptions<'a> {
     pub passphrase: &'a str,
     /// The operator's name, for the audit log.
     pub operator: &'a str,
-    /// What to do about a volume that is missing from the backup or damaged.
+    /// What to do about a segment that is missing from the backup or damaged.
     pub on_missing: OnMissing,
 }
 
@@ -37,16 +37,16 @@ pub fn restore(target: RestoreDirectory, options: &RestoreOptions<'_>) -> Result
     let backup =
         read_state(&store, &id, options.passphrase).map_err(|error| format!("backup {id}: {error}"))?;
     let cluster = backup.cluster();
-    let volumes = backup.volumes();
-    let mut report = Report { id, cluster, volumes: volumes.len(), copied: 0, skipped: Vec::new() };
+    let segments = backup.segments();
+    let mut report = Report { id, cluster, segments: segments.len(), copied: 0, skipped: Vec::new() };
 
     let directory = Directory::within(target.path());
-    // An unfinished restore may have left volumes of another backup.
+    // An unfinished restore may have left segments of another backup.
     directory.clear().map_err(|error| format!("{}: {error}", target.path().display()))?;
-    for volume in volumes {
-        let name = volume_name(volume.digest);
-        let expected = (volume.bytes, volume.digest);
-        let copied = directory.import(volume.digest, |file| read_verified(&store, &name, expected, file));
+    for segment in segments {
+        let name = segment_name(segment.digest);
+        let expected = (segment.bytes, segment.digest);
+        let copied = directory.import(segment.digest, |file| read_verified(&store, &name, expected, file));
         report.add(copied, options.on_missing)?;
     }
     let entry = AuditEntry {

@@ -1,5 +1,5 @@
 //! Usage and cost queries. They read the live table in the replicated state, the rows that are being written to a
-//! volume, and the volumes. Each row is counted once.
+//! segment, and the segments. Each row is counted once.
 
 mod filter;
 pub(crate) mod sums;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use jiff::tz::TimeZone;
 use tollgate_cluster::state::State;
-use tollgate_cluster::state::archive::{Archive, Volume};
+use tollgate_cluster::state::archive::{Archive, Segment};
 use tollgate_ratelimit::ledger::rows::Cursor;
 
 pub(crate) use self::filter::is_provisional;
@@ -22,9 +22,9 @@ use crate::archiver::Archiver;
 use crate::cluster::Cluster;
 use crate::directory::{Directory, has_checksum};
 use crate::rollup::{self, Rollup};
+use crate::segment::{self, Consumers};
 use crate::threads::run_low_priority;
 use crate::verify::VerifiedFile;
-use crate::volume::{self, Consumers};
 
 /// The number of rows copied each time the state lock is taken. Copying them takes less than a millisecond.
 const CHUNK_ROWS: usize = 2_000;
@@ -36,7 +36,7 @@ const TOO_LARGE: &str =
     "the query exceeds 2 million lines or 5 minutes: use a shorter time range or group by fewer fields";
 /// The largest `top` for which an oversized query is retried one group at a time.
 const MAX_SEPARATE_GROUPS: usize = 50;
-/// One attempt finds the damaged summaries and rollups, one finds the damaged volumes, and one reads their replacements.
+/// One attempt finds the damaged summaries and rollups, one finds the damaged segments, and one reads their replacements.
 const MAX_ATTEMPTS: usize = 3;
 
 /// A ledger query.
@@ -54,7 +54,7 @@ pub struct Query {
     pub zone: TimeZone,
     /// Limits the result to this many groups, those with the highest cost.
     pub top: Option<usize>,
-    /// Whether to return a result even if this node lacks some volumes.
+    /// Whether to return a result even if this node lacks some segments.
     pub allow_partial: bool,
 }
 
@@ -63,7 +63,7 @@ pub struct Query {
 pub struct QueryResult {
     /// The result lines, ordered by group values and then by time.
     pub lines: Vec<Line>,
-    /// The number of volumes omitted because this node lacks them.
+    /// The number of segments omitted because this node lacks them.
     pub missing: usize,
     /// Whether some rows cover whole days or months and extend beyond the requested range or period.
     pub is_coarse: bool,
@@ -114,7 +114,7 @@ impl Query {
         }
     }
 
-    /// Starts the range after the last expired row. Earlier rows may remain in newer volumes, but their sums would be
+    /// Starts the range after the last expired row. Earlier rows may remain in newer segments, but their sums would be
     /// incomplete.
     fn attempt(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let first_hour = archiver.archive().retention.first_hour;
@@ -157,7 +157,7 @@ impl Query {
     fn run_single_pass(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
-        let (mut sums, Archive { volumes, closing, retention, .. }) = loop {
+        let (mut sums, Archive { segments, closing, retention, .. }) = loop {
             if let Some(read) = self.sum_live_table(&setup.cluster, &consumers) {
                 break read;
             }
@@ -171,13 +171,13 @@ impl Query {
             let mut cursor = Cursor::default();
             while sums.add(&closing.rows.entries(&mut cursor, CHUNK_ROWS), &consumers) {}
         }
-        let rollups = rollup::expected(&volumes);
-        let mut volumes: Vec<Volume> = volumes
+        let rollups = rollup::expected(&segments);
+        let mut segments: Vec<Segment> = segments
             .iter()
-            .filter(|volume| self.overlaps((volume.first_hour, volume.end_hour)))
+            .filter(|segment| self.overlaps((segment.first_hour, segment.end_hour)))
             .copied()
             .collect();
-        let missing = archiver.wait_for_volumes(volumes.clone());
+        let missing = archiver.wait_for_segments(segments.clone());
         if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
             let cause = if setup.directory.is_damaged(first.digest) { ", which is damaged" } else { "" };
             return Err(LedgerQueryError::Unavailable(format!(
@@ -186,9 +186,9 @@ impl Query {
                 first.digest
             )));
         }
-        volumes.retain(|volume| !missing.contains(volume));
+        segments.retain(|segment| !missing.contains(segment));
         let result = run_low_priority(|| {
-            let added = self.add_files(&setup.directory, (&rollups, volumes), &mut sums);
+            let added = self.add_files(&setup.directory, (&rollups, segments), &mut sums);
             Ok::<_, String>(added.map(|()| QueryResult {
                 is_coarse: sums.is_coarse,
                 lines: sums.lines().collect(),
@@ -202,7 +202,7 @@ impl Query {
     fn add_files(
         &self,
         directory: &Directory,
-        (rollups, mut volumes): (&[Rollup], Vec<Volume>),
+        (rollups, mut segments): (&[Rollup], Vec<Segment>),
         sums: &mut Sums<'_>,
     ) -> Result<(), LedgerQueryError> {
         let started = Instant::now();
@@ -219,22 +219,22 @@ impl Query {
             if !has_checksum(&path) {
                 continue;
             }
-            if let Err(cause) = directory.read_derived(&path, |file| Ok(volume::scan(file, self, sums)?)) {
+            if let Err(cause) = directory.read_derived(&path, |file| Ok(segment::scan(file, self, sums)?)) {
                 failure = Some(format!("cannot read rollup {}: {cause}", rollup.name));
             }
-            volumes.retain(|volume| !rollup.volumes.contains(&volume.digest));
+            segments.retain(|segment| !rollup.segments.contains(&segment.digest));
             check(sums)?;
         }
-        for volume in &volumes {
-            if let Err(cause) = self.add_volume(directory, volume, sums) {
-                failure = Some(format!("cannot read segment {}: {cause}", volume.digest));
+        for segment in &segments {
+            if let Err(cause) = self.add_segment(directory, segment, sums) {
+                failure = Some(format!("cannot read segment {}: {cause}", segment.digest));
             }
             check(sums)?;
         }
         failure.map_or(Ok(()), |cause| Err(LedgerQueryError::Interrupted(cause)))
     }
 
-    /// Sums the live table and returns the matching archive state. Returns `None` if the table was sealed for a volume,
+    /// Sums the live table and returns the matching archive state. Returns `None` if the table was sealed for a segment,
     /// or its old rows were rolled up, during the read.
     fn sum_live_table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
         let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().rolled_up_on());
@@ -250,13 +250,13 @@ impl Query {
         Some((sums, archive))
     }
 
-    fn add_volume(&self, directory: &Directory, volume: &Volume, sums: &mut Sums<'_>) -> io::Result<()> {
-        let summary = directory.summary(volume.digest);
-        let scan = |file: &VerifiedFile| volume::scan(file, self, sums).map_err(io::Error::from);
+    fn add_segment(&self, directory: &Directory, segment: &Segment, sums: &mut Sums<'_>) -> io::Result<()> {
+        let summary = directory.summary(segment.digest);
+        let scan = |file: &VerifiedFile| segment::scan(file, self, sums).map_err(io::Error::from);
         if !self.is_personal() && has_checksum(&summary) {
             directory.read_derived(&summary, scan)
         } else {
-            directory.read_volume(volume.digest, scan)
+            directory.read_segment(segment.digest, scan)
         }
     }
 

@@ -1,4 +1,4 @@
-//! A table, its volume and the volume's summary return the same query results.
+//! A table, its segment and the segment's summary return the same query results.
 
 use tollgate_ratelimit::ledger::rows::{Change, Retention, Rows};
 use tollgate_ratelimit::{Row, RowKey, Usage};
@@ -84,14 +84,14 @@ fn counters_round_trip() {
 }
 
 #[test]
-fn volume_queries_match_table_queries() {
+fn segment_queries_match_table_queries() {
     let rows = table();
     let no_consumers = Consumers::default();
     let data = tempfile::tempdir().unwrap();
-    let (volume, bytes) = volume::write(&rows, 0, &no_consumers).unwrap();
+    let (segment, bytes) = segment::write(&rows, 0, &no_consumers).unwrap();
     let directory = Directory::within(data.path());
-    directory.offer(volume.digest, &bytes).unwrap();
-    directory.commit(volume.digest).unwrap();
+    directory.offer(segment.digest, &bytes).unwrap();
+    directory.commit(segment.digest).unwrap();
     let entries = rows.entries(&mut Cursor::default(), usize::MAX);
     #[rustfmt::skip]
     let cases = [
@@ -116,10 +116,10 @@ fn volume_queries_match_table_queries() {
             ..Query::default()
         };
         let mut of_table = Sums::new(&query);
-        let mut of_volume = Sums::new(&query);
+        let mut of_segment = Sums::new(&query);
         of_table.add(&entries, &no_consumers);
-        query.add_volume(&directory, &volume, &mut of_volume).unwrap();
-        let lines: Vec<Line> = of_volume.lines().collect();
+        query.add_segment(&directory, &segment, &mut of_segment).unwrap();
+        let lines: Vec<Line> = of_segment.lines().collect();
         assert_eq!(lines, of_table.lines().collect::<Vec<_>>(), "{name}={pattern}");
         let provisional: u64 = lines.iter().map(|line| line.counters.provisional_requests()).sum();
         assert!(requests <= ROWS || provisional == u64::from(ROWS / 6), "{name}={pattern}: {provisional}");
@@ -132,11 +132,11 @@ fn volume_queries_match_table_queries() {
 }
 
 #[test]
-fn rollup_queries_match_volume_queries() {
+fn rollup_queries_match_segment_queries() {
     let data = tempfile::tempdir().unwrap();
     let directory = Directory::within(data.path());
     // January 1970 has 744 hours. One consumer has half of the rows, for many end users.
-    let volumes = [2, 100, 300, 700, 735, 800].map(|hour| {
+    let segments = [2, 100, 300, 700, 735, 800].map(|hour| {
         let mut rows = Rows::default();
         rows.archive();
         for at in hour..hour + 4_000 {
@@ -163,13 +163,13 @@ fn rollup_queries_match_volume_queries() {
             ];
             rows.add(&RowKey::detailed(&texts, hour + at % 5), &sample_counters().0);
         }
-        let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
-        directory.offer(volume.digest, &bytes).and_then(|()| directory.commit(volume.digest)).unwrap();
-        volume
+        let (segment, bytes) = segment::write(&rows, 0, &Consumers::default()).unwrap();
+        directory.offer(segment.digest, &bytes).and_then(|()| directory.commit(segment.digest)).unwrap();
+        segment
     });
-    assert_eq!(rollup::expected(&volumes[..4])[0].hours, (12, 12 + 28 * 24), "the month is not over");
-    let rollups = rollup::expected(&volumes);
-    assert_eq!(rollups.iter().map(|one| one.volumes.len()).collect::<Vec<_>>(), [3]);
+    assert_eq!(rollup::expected(&segments[..4])[0].hours, (12, 12 + 28 * 24), "the month is not over");
+    let rollups = rollup::expected(&segments);
+    assert_eq!(rollups.iter().map(|one| one.segments.len()).collect::<Vec<_>>(), [3]);
     directory.roll_up(&rollups[0]).unwrap();
     for (hours, period, zone, is_taken) in [
         ((0, 999), None, "UTC", true),
@@ -181,7 +181,7 @@ fn rollup_queries_match_volume_queries() {
         let query = Query { hours, group_by, period, zone: time::zone(zone).unwrap(), ..Query::default() };
         let [with, without] = [&rollups[..], &[]].map(|rollups| {
             let mut sums = Sums::new(&query);
-            query.add_files(&directory, (rollups, volumes.to_vec()), &mut sums).unwrap();
+            query.add_files(&directory, (rollups, segments.to_vec()), &mut sums).unwrap();
             sums.lines().collect::<Vec<_>>()
         });
         assert!(with == without && query.can_use_rollup(&rollups[0]) == is_taken, "{query:?}");
@@ -203,21 +203,21 @@ fn no_row_group_is_skipped_that_has_a_match() {
     assert!(!filter("consumer", "z").may_match_range((b"a/b", b"a/c")));
 }
 
-/// A directory with one committed volume of 37 requests.
-fn small_volume(data: &std::path::Path) -> (Directory, Volume) {
+/// A directory with one committed segment of 37 requests.
+fn small_segment(data: &std::path::Path) -> (Directory, Segment) {
     let mut rows = Rows::default();
     rows.archive();
     rows.add(&RowKey::detailed(&["x"; _], 5), &Row { requests: 37, ..Row::default() });
-    let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
+    let (segment, bytes) = segment::write(&rows, 0, &Consumers::default()).unwrap();
     let directory = Directory::within(data);
-    directory.offer(volume.digest, &bytes).and_then(|()| directory.commit(volume.digest)).unwrap();
-    (directory, volume)
+    directory.offer(segment.digest, &bytes).and_then(|()| directory.commit(segment.digest)).unwrap();
+    (directory, segment)
 }
 
-fn requests_by(field: &str, directory: &Directory, volume: Volume) -> Option<u64> {
+fn requests_by(field: &str, directory: &Directory, segment: Segment) -> Option<u64> {
     let query = Query { group_by: vec![Field::parse(field).unwrap()], ..Query::default() };
     let mut sums = Sums::new(&query);
-    query.add_files(directory, (&[], vec![volume]), &mut sums).ok()?;
+    query.add_files(directory, (&[], vec![segment]), &mut sums).ok()?;
     Some(sums.lines().map(|line| line.counters.row().requests).sum())
 }
 
@@ -236,37 +236,37 @@ fn flip_requests(path: &std::path::Path) -> Vec<u8> {
 #[test]
 fn a_damaged_or_unverifiable_summary_is_rebuilt() {
     let data = tempfile::tempdir().unwrap();
-    let (directory, volume) = small_volume(data.path());
-    let summary = directory.summary(volume.digest);
-    assert_eq!(requests_by("model", &directory, volume), Some(37));
+    let (directory, segment) = small_segment(data.path());
+    let summary = directory.summary(segment.digest);
+    assert_eq!(requests_by("model", &directory, segment), Some(37));
     let good = flip_requests(&summary);
-    assert_eq!(requests_by("model", &directory, volume), None);
-    assert_eq!(requests_by("model", &directory, volume), Some(37), "the next attempt reads the volume");
-    directory.commit(volume.digest).unwrap();
+    assert_eq!(requests_by("model", &directory, segment), None);
+    assert_eq!(requests_by("model", &directory, segment), Some(37), "the next attempt reads the volume");
+    directory.commit(segment.digest).unwrap();
     assert_eq!((std::fs::read(&summary).unwrap(), directory.damaged_count()), (good.clone(), 1));
 
     flip_requests(&summary);
     std::fs::remove_file(summary.with_extension("sha256")).unwrap();
-    assert_eq!(requests_by("model", &directory, volume), Some(37), "older versions wrote no checksum");
-    directory.commit(volume.digest).unwrap();
+    assert_eq!(requests_by("model", &directory, segment), Some(37), "older versions wrote no checksum");
+    directory.commit(segment.digest).unwrap();
     assert_eq!((std::fs::read(&summary).unwrap(), directory.damaged_count()), (good, 1));
 }
 
 #[test]
-fn a_damaged_volume_is_kept_and_never_served() {
+fn a_damaged_segment_is_kept_and_never_served() {
     let data = tempfile::tempdir().unwrap();
-    let (directory, volume) = small_volume(data.path());
-    let path = directory.volume(volume.digest);
+    let (directory, segment) = small_segment(data.path());
+    let path = directory.segment(segment.digest);
     let good = flip_requests(&path);
-    assert_eq!(requests_by("consumer", &directory, volume), None);
-    assert!(directory.is_damaged(volume.digest) && directory.recover(volume.digest).is_err());
+    assert_eq!(requests_by("consumer", &directory, segment), None);
+    assert!(directory.is_damaged(segment.digest) && directory.recover(segment.digest).is_err());
 
     std::fs::write(path.with_extension("damaged"), good).unwrap();
-    directory.recover(volume.digest).and_then(|()| directory.commit(volume.digest)).unwrap();
-    assert_eq!(requests_by("consumer", &directory, volume), Some(37));
+    directory.recover(segment.digest).and_then(|()| directory.commit(segment.digest)).unwrap();
+    assert_eq!(requests_by("consumer", &directory, segment), Some(37));
 
     flip_requests(&path);
     assert!(
-        directory.read_chunk(volume.digest, 0, usize::MAX).is_err() && directory.is_damaged(volume.digest)
+        directory.read_chunk(segment.digest, 0, usize::MAX).is_err() && directory.is_damaged(segment.digest)
     );
 }

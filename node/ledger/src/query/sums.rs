@@ -10,7 +10,7 @@ use tollgate_ratelimit::ledger::rows::{ColumnValues, Entry};
 
 use super::Query;
 use crate::counters::{Counters, PROVISIONAL};
-use crate::volume::{Consumers, FlatRow};
+use crate::segment::{Consumers, FlatRow};
 
 /// Terminates each group value of a line. This byte never occurs in UTF-8.
 const END: u8 = 0xff;
@@ -159,7 +159,7 @@ impl<'q> Sums<'q> {
     /// The lines, ordered by group values and then by time. With `top`, the most expensive group comes first.
     pub(crate) fn lines(&self) -> impl Iterator<Item = Line> {
         let mut order: Vec<usize> = (0..self.count()).collect();
-        order.sort_by(|left, right| self.compare(*left, *right)); // A stable sort exploits the runs from sorted volumes.
+        order.sort_by(|left, right| self.compare(*left, *right)); // A stable sort exploits the runs from sorted segments.
         if let Some(top) = self.query.top {
             let mut groups: Vec<&[usize]> =
                 order.chunk_by(|left, next| self.values(*left) == self.values(*next)).collect();

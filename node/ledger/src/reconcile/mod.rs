@@ -63,9 +63,9 @@ impl Reconciler<'_> {
     ) -> Result<Comparison, String> {
         let Self { archiver, snapshot } = self;
         invoice.lines.retain(|line| days.contains(&line.day));
-        let volume =
+        let segment =
             invoice.lines.iter().map(|line| line.nano_usd.unsigned_abs()).fold(0, u64::saturating_add);
-        if volume > compare::MAX_NANO_USD.unsigned_abs() {
+        if segment > compare::MAX_NANO_USD.unsigned_abs() {
             return Err("the charges add up to more than a billion dollars".to_owned());
         }
         let recorded = Recorded::read(archiver, snapshot, scope, days)?;

@@ -124,7 +124,7 @@ impl Column {
         Self::PriceSource,
     ];
 
-    /// The column's name in volumes, queries and responses.
+    /// The column's name in segments, queries and responses.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",

@@ -70,7 +70,7 @@ impl Rows {
         self.rolled_up_on
     }
 
-    /// Switches to archiving old rows in volumes. Rollups stop, and names may contain all columns. The flag is not
+    /// Switches to archiving old rows in segments. Rollups stop, and names may contain all columns. The flag is not
     /// stored in snapshots, because it follows from the cluster's data format.
     pub const fn archive(&mut self) {
         self.is_archived = true;

@@ -1,6 +1,6 @@
 //! Usage totals by consumer, model, backend and hour. Rows only grow, and operators' corrections are stored separately.
 //! Old hours are rolled up into days, months and years (`rollup`), and any period can be queried (`query`). A cluster
-//! that writes volumes does no rollups and periodically exports the whole table instead (`entries`).
+//! that writes segments does no rollups and periodically exports the whole table instead (`entries`).
 //!
 //! Names are interned (`names`), so a row takes about 200 bytes regardless of its names. All collections are bounded.
 //! Usage that does not fit is recorded under [`Rows::OTHER`], so totals stay correct.

@@ -1,5 +1,5 @@
 //! Sums one table with filters and grouping, for tests and simulations. Nodes answer queries with `tollgate_ledger`,
-//! which also reads volumes.
+//! which also reads segments.
 
 use std::collections::BTreeMap;
 

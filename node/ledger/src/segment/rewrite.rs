@@ -1,9 +1,9 @@
-//! Copies a volume with a person's names replaced. All other columns are copied as they are, so no total can change.
+//! Copies a segment with a person's names replaced. All other columns are copied as they are, so no total can change.
 
 use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
-use tollgate_cluster::state::archive::Volume;
+use tollgate_cluster::state::archive::Segment;
 use tollgate_ratelimit::ledger::rows::Column;
 
 use super::read::{read_column, read_text, text};
@@ -12,7 +12,7 @@ use super::{END_OF_COUNTERS, START_COLUMN};
 use crate::pseudonym::Pseudonymizer;
 use crate::verify::{VerifiedFile, digest};
 
-/// The columns that can name a person. They are the first ones of a volume.
+/// The columns that can name a person. They are the first ones of a segment.
 const PERSONAL: [Column; 4] = [Column::Consumer, Column::Key, Column::User, Column::EndUser];
 
 /// The number of rows that name the person.
@@ -23,10 +23,10 @@ pub(crate) fn count_changes(file: &VerifiedFile, names: &mut Pseudonymizer) -> R
 
 /// Returns the copy of `old`. Its size is none of `taken_sizes`, because an export tells versions apart by their size.
 pub(crate) fn rewrite(
-    (old, file): (&Volume, &VerifiedFile),
+    (old, file): (&Segment, &VerifiedFile),
     names: &mut Pseudonymizer,
     taken_sizes: &[u64],
-) -> Result<(Volume, Vec<u8>)> {
+) -> Result<(Segment, Vec<u8>)> {
     let reader = SerializedFileReader::new(file.clone())?;
     let mut texts = read_columns(&reader, &Column::ALL, read_text)?;
     let numbers = read_columns(
@@ -57,7 +57,7 @@ pub(crate) fn rewrite(
         }
         let bytes = output.into_inner()?;
         if !taken_sizes.contains(&(bytes.len() as u64)) {
-            return Ok((Volume { digest: digest(&bytes), bytes: bytes.len() as u64, ..*old }, bytes));
+            return Ok((Segment { digest: digest(&bytes), bytes: bytes.len() as u64, ..*old }, bytes));
         }
         label.push(' ');
     }

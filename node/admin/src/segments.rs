@@ -1,4 +1,4 @@
-//! Lists the ledger's volumes, and closes the current one on demand.
+//! Lists the ledger's segments, and closes the current one on demand.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
 
 #[derive(Serialize, JsonSchema)]
-pub(super) struct VolumeList {
+pub(super) struct SegmentList {
     /// The cluster's data format.
     format: Option<u32>,
     rows_in_memory: usize,
@@ -21,11 +21,12 @@ pub(super) struct VolumeList {
     retention_days: Option<u32>,
     /// The number of volumes that the retention has deleted.
     expired: usize,
-    volumes: Vec<VolumeStatus>,
+    #[serde(rename = "volumes")]
+    segments: Vec<SegmentStatus>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct VolumeStatus {
+struct SegmentStatus {
     digest: String,
     since: String,
     until: String,
@@ -37,27 +38,27 @@ struct VolumeStatus {
     damaged: bool,
 }
 
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<SegmentList> {
     describe(&admin.gateway.history)
 }
 
-pub(super) fn describe(history: &History) -> Json<VolumeList> {
+pub(super) fn describe(history: &History) -> Json<SegmentList> {
     let (format, rows, archive) = history.cluster.with_state(|state| {
         let format = state.cluster().map(|cluster| cluster.format);
         (format, state.quota().rows().count(), state.history().archive.clone())
     });
-    let volumes = archive.volumes.iter().map(|one| VolumeStatus {
+    let segments = archive.segments.iter().map(|one| SegmentStatus {
         digest: one.digest.to_string(),
         since: format_hour(one.first_hour),
         until: format_hour(one.end_hour),
         rows: one.rows,
         bytes: one.bytes,
-        here: history.archiver.setup.directory.volume(one.digest).exists(),
+        here: history.archiver.setup.directory.segment(one.digest).exists(),
         damaged: history.archiver.setup.directory.is_damaged(one.digest),
     });
-    Json(VolumeList {
+    Json(SegmentList {
         format,
-        volumes: volumes.collect(),
+        segments: segments.collect(),
         retention_days: archive.retention.days,
         expired: archive.expired.len(),
         rows_in_memory: rows + archive.closing.map_or(0, |closing| closing.rows.count()),
@@ -65,7 +66,7 @@ pub(super) fn describe(history: &History) -> Json<VolumeList> {
     })
 }
 
-pub(super) async fn close(call: Call) -> JsonResult<VolumeList> {
+pub(super) async fn close(call: Call) -> JsonResult<SegmentList> {
     call.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
     Ok(list(call).await)
 }

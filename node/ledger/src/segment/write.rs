@@ -11,7 +11,7 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
-use tollgate_cluster::state::archive::Volume;
+use tollgate_cluster::state::archive::Segment;
 use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Cursor, Rows};
 
 use super::read::{sample_callers, scan_callers};
@@ -21,13 +21,13 @@ use crate::query::sums::Sums;
 use crate::query::{Field, MAX_LINES, Period, Query};
 use crate::verify::{VerifiedFile, digest};
 
-/// The row group size. A query for one caller decodes this many rows per volume.
+/// The row group size. A query for one caller decodes this many rows per segment.
 pub(super) const GROUP_ROWS: usize = 8_192;
 /// The false positive rate of the Bloom filters on the user columns.
 const BLOOM_FALSE_POSITIVE_RATE: f64 = 0.01;
 
-/// Encodes `rows` as a volume. The file includes `number`, so that two volumes never have the same digest.
-pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volume, Vec<u8>)> {
+/// Encodes `rows` as a segment. The file includes `number`, so that two segments never have the same digest.
+pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Segment, Vec<u8>)> {
     let entries = rows.entries(&mut Cursor::default(), usize::MAX);
     let mut sorted: Vec<_> =
         entries.iter().map(|entry| (entry.values()[Column::Consumer as usize], entry)).collect();
@@ -38,18 +38,18 @@ pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volum
         write_row_group(&mut file, &flat, batch.iter().map(|(_, entry)| entry.row.prices.into()))?;
     }
     let bytes = file.into_inner()?;
-    let volume = Volume {
+    let segment = Segment {
         digest: digest(&bytes),
         bytes: bytes.len() as u64,
         rows: entries.len() as u64,
         first_hour: rows.first_hour().unwrap_or_default(),
         end_hour: entries.iter().map(|entry| entry.term.end_hour()).max().unwrap_or_default(),
     };
-    Ok((volume, bytes))
+    Ok((segment, bytes))
 }
 
-/// Builds the summary of a volume.
-pub(crate) fn summary(volume: &VerifiedFile) -> Result<Vec<u8>> {
+/// Builds the summary of a segment.
+pub(crate) fn summary(segment: &VerifiedFile) -> Result<Vec<u8>> {
     let columns = || Column::ALL.into_iter().filter(|column| !column.is_personal());
     let query = Query {
         group_by: columns().map(Field::Column).collect(),
@@ -57,19 +57,19 @@ pub(crate) fn summary(volume: &VerifiedFile) -> Result<Vec<u8>> {
         ..Query::default()
     };
     let mut sums = Sums::new(&query);
-    scan(volume, &query, &mut sums)?;
+    scan(segment, &query, &mut sums)?;
     let mut file = new_writer(Vec::new(), None)?;
     write_lines(&mut file, &query, &sums)?;
     file.into_inner()
 }
 
-/// Writes the sums of `volumes` over their whole time range, grouped by all columns. Each output row has the hour of
+/// Writes the sums of `segments` over their whole time range, grouped by all columns. Each output row has the hour of
 /// its newest input row. Callers are processed in ranges of about `part_rows` rows to bound memory use.
-pub(crate) fn rollup(volumes: &[VerifiedFile], part_rows: usize, output: &File) -> Result<()> {
+pub(crate) fn rollup(segments: &[VerifiedFile], part_rows: usize, output: &File) -> Result<()> {
     const SAMPLES_PER_PART: usize = 512;
     let mut samples = Vec::new();
-    for volume in volumes {
-        samples.extend(sample_callers(volume, part_rows.div_ceil(SAMPLES_PER_PART))?);
+    for segment in segments {
+        samples.extend(sample_callers(segment, part_rows.div_ceil(SAMPLES_PER_PART))?);
     }
     samples.sort_by(|one, other| (one.0.data(), one.1.data()).cmp(&(other.0.data(), other.1.data())));
     let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_PER_PART).skip(1).map(Some).chain([None]).collect();
@@ -79,8 +79,8 @@ pub(crate) fn rollup(volumes: &[VerifiedFile], part_rows: usize, output: &File) 
     let mut from = None;
     for until in ends {
         let mut sums = Sums::new(&query);
-        for volume in volumes {
-            scan_callers(volume, &query, (from, until), &mut sums)?;
+        for segment in segments {
+            scan_callers(segment, &query, (from, until), &mut sums)?;
             if sums.count() > MAX_LINES {
                 return Err(ParquetError::General("one caller has too many distinct rows".to_owned()));
             }

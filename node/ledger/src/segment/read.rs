@@ -20,7 +20,7 @@ const STAGED_ROWS: usize = 512;
 pub(crate) type Caller = (ByteArray, ByteArray);
 pub(crate) type CallerRange<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
-/// Adds the matching rows of a volume, summary or rollup to `sums`.
+/// Adds the matching rows of a segment, summary or rollup to `sums`.
 pub(crate) fn scan(file: &VerifiedFile, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
     scan_callers(file, query, (None, None), sums)
 }

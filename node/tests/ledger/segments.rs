@@ -1,4 +1,4 @@
-//! Ledger queries return the same results from memory and from volumes, on every node, even if files are lost or
+//! Ledger queries return the same results from memory and from segments, on every node, even if files are lost or
 //! damaged.
 
 use std::fs;
@@ -30,7 +30,7 @@ async fn check_queries(node: &Gateway) {
 }
 
 #[tokio::test]
-async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
+async fn segments_are_queryable_on_every_node_and_survive_file_loss() {
     let export = tempfile::tempdir().unwrap();
     let directory = export.path().to_str().unwrap();
     let mut company = Company::start(&[("TOLLGATE_LEDGER_EXPORT", directory)]).await;
@@ -87,7 +87,7 @@ async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
 }
 
 #[tokio::test]
-async fn a_learner_fetches_on_demand_and_reports_missing_volumes() {
+async fn a_learner_fetches_on_demand_and_reports_missing_segments() {
     let mut company = Company::start(&[]).await;
     company.call(0, &chat("alice", "assistant"), 200).await;
     eventually(company.node(0), "ledger --group-by team", "search 1 ").await;
@@ -97,15 +97,15 @@ async fn a_learner_fetches_on_demand_and_reports_missing_volumes() {
         eventually(node, "ledger --group-by team", "search 1 ").await;
     }
     (0..3).for_each(|index| company.cluster.kill(index));
-    let volumes = company.cluster.data(3).join("ledger/volumes");
+    let segments = company.cluster.data(3).join("ledger/volumes");
     let backup = company.cluster.data(3).join("backup");
     assert_eq!(eventually(company.node(3), "node leave", "no other node has more than 0").await.0, 1);
-    fs::rename(&volumes, &backup).unwrap();
+    fs::rename(&segments, &backup).unwrap();
     let (complete, partial) = tokio::join!(
         eventually(company.node(3), "ledger --replica", "lacks 1 segments"),
         eventually(company.node(3), "ledger --replica --partial", "1 segments are excluded"),
     );
     assert_eq!((complete.0, partial.0), (1, 0));
-    fs::rename(&backup, &volumes).unwrap();
+    fs::rename(&backup, &segments).unwrap();
     eventually(company.node(3), "ledger --replica --group-by team", "search 1 ").await;
 }

@@ -1,7 +1,7 @@
-//! A volume stores ledger rows in one Parquet file.
+//! A segment stores ledger rows in one Parquet file.
 //!
 //! Rows are sorted by consumer and stored in small row groups, so that a query for one caller reads one group per file.
-//! A volume's *summary* has the same columns, but those that identify callers (consumer, key, user and end user) are
+//! A segment's *summary* has the same columns, but those that identify callers (consumer, key, user and end user) are
 //! empty. The summary serves all queries that do not use those columns.
 
 mod read;
@@ -36,7 +36,7 @@ const fn position(column: Column) -> usize {
 #[derive(Debug, Default)]
 pub struct Consumers(ConsumerTable);
 
-/// A row in the column layout of a volume.
+/// A row in the column layout of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct FlatRow<'a> {
     pub(crate) texts: ColumnValues<'a>,
