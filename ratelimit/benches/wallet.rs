@@ -13,7 +13,7 @@ use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemRespo
 use tollgate_ratelimit::ledger::rows::{Row, RowKey};
 use tollgate_ratelimit::time::{NodeTime, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::wallet::{Allotment, Part, Settings, Terms, Wallet};
+use tollgate_ratelimit::wallet::{LocalBucket, Part, Settings, Terms, Wallet};
 
 const RUNS: usize = 201;
 const PAIRS: u32 = 20_000;
@@ -45,7 +45,7 @@ fn main() {
     println!("a refusal from the cache                           {refused:8.1} ns");
 }
 
-/// Which allotments threads have in common.
+/// Which local buckets threads have in common.
 #[derive(Clone, Copy)]
 enum Share {
     Own,
@@ -60,24 +60,26 @@ fn best(run: impl Fn() -> f64) -> f64 {
 /// Nanoseconds a pair, of each of `threads`.
 fn pairs(threads: u32, budgets: u32, share: Share) -> f64 {
     let wallet = Wallet::new(SessionId(1), Settings::default());
-    let of_thread = |thread: u32| -> Vec<Arc<Allotment>> {
+    let of_thread = |thread: u32| -> Vec<Arc<LocalBucket>> {
         let names = (0..budgets).map(|budget| match share {
             Share::All => (budget, 0),
             Share::Top if budget == 0 => (budget, 0),
             Share::Own | Share::Top => (budget, thread),
         });
-        names.map(|(budget, user)| allotment(&wallet, budget, user)).collect()
+        names.map(|(budget, user)| local_bucket(&wallet, budget, user)).collect()
     };
-    let allotments: Vec<Vec<Arc<Allotment>>> = (0..threads).map(of_thread).collect();
-    fill(&wallet, &allotments, Verdict::Granted);
+    let local_buckets: Vec<Vec<Arc<LocalBucket>>> = (0..threads).map(of_thread).collect();
+    fill(&wallet, &local_buckets, Verdict::Granted);
     let barrier = Barrier::new(threads as usize);
     let wallet = &wallet;
     let barrier = &barrier;
     let times: Vec<(Instant, Instant)> = thread::scope(|scope| {
-        let running: Vec<_> = allotments
+        let running: Vec<_> = local_buckets
             .iter()
             .enumerate()
-            .map(|(user, allotments)| scope.spawn(move || spend(wallet, allotments, row(user), barrier)))
+            .map(|(user, local_buckets)| {
+                scope.spawn(move || spend(wallet, local_buckets, row(user), barrier))
+            })
             .collect();
         running.into_iter().map(|one| one.join().expect("no thread panics")).collect()
     });
@@ -89,11 +91,12 @@ fn pairs(threads: u32, budgets: u32, share: Share) -> f64 {
 
 fn spend(
     wallet: &Arc<Wallet>,
-    allotments: &[Arc<Allotment>],
+    local_buckets: &[Arc<LocalBucket>],
     row: (RowKey, Row),
     barrier: &Barrier,
 ) -> (Instant, Instant) {
-    let parts: Vec<Part<'_>> = allotments.iter().map(|allotment| Part { allotment, amount: 700 }).collect();
+    let parts: Vec<Part<'_>> =
+        local_buckets.iter().map(|local_bucket| Part { local_bucket, amount: 700 }).collect();
     let actual = vec![300; parts.len()];
     let rows: Vec<(RowKey, Row)> = vec![row; PAIRS as usize];
     barrier.wait();
@@ -107,9 +110,9 @@ fn spend(
 
 fn refusals() -> f64 {
     let wallet = Wallet::new(SessionId(1), Settings::default());
-    let allotment = allotment(&wallet, 0, 0);
-    fill(&wallet, &[vec![Arc::clone(&allotment)]], Verdict::Exhausted { until: Timestamp(u64::MAX / 2) });
-    let parts = [Part { allotment: &allotment, amount: 700 }];
+    let local_bucket = local_bucket(&wallet, 0, 0);
+    fill(&wallet, &[vec![Arc::clone(&local_bucket)]], Verdict::Exhausted { until: Timestamp(u64::MAX / 2) });
+    let parts = [Part { local_bucket: &local_bucket, amount: 700 }];
     let start = Instant::now();
     for _ in 0..PAIRS {
         let refused = wallet.reserve(black_box(&parts), NOW).expect_err("nothing is left");
@@ -118,7 +121,7 @@ fn refusals() -> f64 {
     start.elapsed().as_secs_f64() * 1e9 / f64::from(PAIRS)
 }
 
-fn allotment(wallet: &Wallet, budget: u32, user: u32) -> Arc<Allotment> {
+fn local_bucket(wallet: &Wallet, budget: u32, user: u32) -> Arc<LocalBucket> {
     let name = BucketName { budget: BudgetId(budget), key: Key(user.to_string().into()) };
     let terms = Terms {
         unit: Unit::TotalTokens,
@@ -127,7 +130,7 @@ fn allotment(wallet: &Wallet, budget: u32, user: u32) -> Arc<Allotment> {
         refill: tollgate_ratelimit::window::Refill::Rarely,
         idle_ms: None,
     };
-    wallet.allotment(&name, &terms).expect("few allotments")
+    wallet.local_bucket(&name, &terms).expect("few allotments")
 }
 
 fn row(user: usize) -> (RowKey, Row) {
@@ -137,10 +140,10 @@ fn row(user: usize) -> (RowKey, Row) {
     (RowKey { consumer, model, backend, hour: 480_000 }, Row { requests: 1, ..Row::default() })
 }
 
-/// Lets every allotment ask once, and answers `verdict`.
-fn fill(wallet: &Arc<Wallet>, allotments: &[Vec<Arc<Allotment>>], verdict: Verdict) {
-    for allotment in allotments.iter().flatten() {
-        let _ = wallet.enqueue(&[Part { allotment, amount: 1 }], NOW.plus(50), NOW);
+/// Lets every local bucket ask once, and answers `verdict`.
+fn fill(wallet: &Arc<Wallet>, local_buckets: &[Vec<Arc<LocalBucket>>], verdict: Verdict) {
+    for local_bucket in local_buckets.iter().flatten() {
+        let _ = wallet.enqueue(&[Part { local_bucket, amount: 1 }], NOW.plus(50), NOW);
     }
     let batch = wallet.poll(NOW).expect("somebody waits");
     drop(wallet.handle(&answer(&batch, verdict), NOW));

@@ -11,7 +11,7 @@ use tollgate_ratelimit::capacity::{
 use tollgate_ratelimit::ledger::command::SessionId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{
-    self, Allotment, Enqueued, Part, Refused, Terms, WaitResult, Wallet, WalletReservation,
+    self, Enqueued, LocalBucket, Part, Refused, Terms, WaitResult, Wallet, WalletReservation,
 };
 
 use super::world::Call;
@@ -24,7 +24,7 @@ pub(super) struct Node {
     pub(super) waiting: BTreeMap<capacity::Ticket, Call>,
     pub(super) is_dead: bool,
     /// By meter, and then the slots.
-    allotments: Vec<Option<Arc<Allotment>>>,
+    local_buckets: Vec<Option<Arc<LocalBucket>>>,
     /// The draws that wait for a lease. `None` stands for a slot.
     draws: BTreeMap<wallet::Ticket, Option<Draw>>,
     slots: Vec<WalletReservation>,
@@ -47,13 +47,13 @@ impl Node {
         let wallet = Wallet::new(session, wallet::Settings::default());
         let buckets =
             Meter::ALL.map(|meter| (meter.source(), meter.name())).into_iter().chain([(Source::Slots, "")]);
-        let allotments = buckets.map(|(source, key)| {
+        let local_buckets = buckets.map(|(source, key)| {
             let (id, budget) = ledger.budget(&source.budget_name(CAPACITY))?;
-            wallet.allotment(&BucketName { budget: id, key: Key(key.into()) }, &Terms::of(budget)).ok()
+            wallet.local_bucket(&BucketName { budget: id, key: Key(key.into()) }, &Terms::of(budget)).ok()
         });
         Self {
             queue: Queue::new(Arc::clone(settings), NodeTime(0)),
-            allotments: allotments.collect(),
+            local_buckets: local_buckets.collect(),
             wallet,
             waiting: BTreeMap::new(),
             is_dead: false,
@@ -94,9 +94,9 @@ impl Node {
 
     fn draw(&mut self, draw: Option<Draw>, now: NodeTime) {
         let (index, amount) = draw.map_or((Meter::ALL.len(), 1), |draw| (draw.meter as usize, draw.amount));
-        let allotment = self.allotments[index].as_ref().expect("the ledger has the budget");
+        let local_bucket = self.local_buckets[index].as_ref().expect("the ledger has the budget");
         let deadline = now.plus(Draw::timeout_ms(self.latency_ms));
-        match self.wallet.enqueue(&[Part { allotment, amount }], deadline, now) {
+        match self.wallet.enqueue(&[Part { local_bucket, amount }], deadline, now) {
             Enqueued::Pending(ticket) => _ = self.draws.insert(ticket, draw),
             Enqueued::Ready(result) => self.end_draw(draw, result, now),
         }

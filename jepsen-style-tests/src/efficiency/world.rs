@@ -7,7 +7,7 @@ use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::wallet::{
-    Allotment, Enqueued, Part, RefusalReason, Refused, Terms, WaitResult, WalletReservation,
+    Enqueued, LocalBucket, Part, RefusalReason, Refused, Terms, WaitResult, WalletReservation,
 };
 use tollgate_ratelimit::window::Refill;
 use tollgate_ratelimit::{Row, RowKey, Usage};
@@ -175,8 +175,8 @@ impl World {
         let node = request.node;
         let now = self.clock();
         let wallet = Arc::clone(&self.nodes[node].wallet);
-        let [user, organisation] = self.allotments(&request);
-        let parts = [&user, &organisation].map(|allotment| Part { allotment, amount: request.bound });
+        let [user, organisation] = self.local_buckets(&request);
+        let parts = [&user, &organisation].map(|local_bucket| Part { local_bucket, amount: request.bound });
         let result = match wallet.reserve(&parts, now) {
             Err(refused) if refused.reason.needs_lease() => {
                 match wallet.enqueue(&parts, now.plus(self.timeout_ms()), now) {
@@ -198,7 +198,7 @@ impl World {
         self.poll_soon(node);
     }
 
-    fn allotments(&self, request: &Request) -> [Arc<Allotment>; 2] {
+    fn local_buckets(&self, request: &Request) -> [Arc<LocalBucket>; 2] {
         let user = (USER, format!("u{}", request.user), self.scenario.user_limit());
         let organisation = (ORGANISATION, String::new(), self.scenario.limit());
         [user, organisation].map(|(budget, key, limit): (BudgetId, String, u64)| {
@@ -212,7 +212,7 @@ impl World {
                 refill: Refill::EveryMinute,
                 idle_ms: None,
             };
-            self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
+            self.nodes[request.node].wallet.local_bucket(&name, &terms).expect("fewer users than allotments")
         })
     }
 

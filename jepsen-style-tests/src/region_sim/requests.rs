@@ -117,9 +117,9 @@ impl World {
             return Ok(());
         };
         let name = BucketName { budget: *id, key: Key::default() };
-        let allotment =
-            purse.wallet.allotment(&name, &Terms::of(budget)).expect("there is one bucket per budget");
-        let parts = [Part { allotment: &allotment, amount: 1 }];
+        let local_bucket =
+            purse.wallet.local_bucket(&name, &Terms::of(budget)).expect("there is one bucket per budget");
+        let parts = [Part { local_bucket: &local_bucket, amount: 1 }];
         let timeout_ms = self.lease_wait_ms().min(self.wait_left_ms(request));
         match purse.wallet.enqueue(&parts, now.plus(timeout_ms), now) {
             Enqueued::Pending(ticket) => {

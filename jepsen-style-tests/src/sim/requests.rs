@@ -11,7 +11,7 @@ use tollgate_ratelimit::journal::{
 use tollgate_ratelimit::ledger::command::SessionId;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{
-    Allotment, Enqueued, Part, Refused, ReservedPart, Wallet, WalletReservation,
+    Enqueued, LocalBucket, Part, Refused, ReservedPart, Wallet, WalletReservation,
 };
 
 use super::cost::{PRICE, amount, usage, usage_between};
@@ -24,7 +24,7 @@ use super::world::{Event, World};
 #[derive(Debug)]
 pub struct Waiting {
     request: Request,
-    parts: Vec<(Arc<Allotment>, Unit)>,
+    parts: Vec<(Arc<LocalBucket>, Unit)>,
     /// The number of tokens to reserve initially.
     initial_tokens: u64,
 }
@@ -33,7 +33,7 @@ pub struct Waiting {
 #[derive(Debug)]
 pub struct Running {
     pub(super) reservation: WalletReservation,
-    pub(super) parts: Vec<(Arc<Allotment>, Unit)>,
+    pub(super) parts: Vec<(Arc<LocalBucket>, Unit)>,
     pub(super) request: Request,
     /// The number of tokens that the reservation covers.
     pub(super) reserved: u64,
@@ -52,10 +52,11 @@ impl World {
             self.stats.unserved += 1;
             return;
         };
-        let parts = self.allotments(node, &wallet, request.user);
+        let parts = self.local_buckets(node, &wallet, request.user);
         let initial_tokens = self.initial_reservation(node, &request);
-        let wanted =
-            parts.iter().map(|(allotment, unit)| Part { allotment, amount: amount(unit, initial_tokens) });
+        let wanted = parts
+            .iter()
+            .map(|(local_bucket, unit)| Part { local_bucket, amount: amount(unit, initial_tokens) });
         let wanted: Vec<Part<'_>> = wanted.collect();
         let result = match wallet.reserve(&wanted, now) {
             Err(refused) if refused.reason.needs_lease() => {
@@ -75,15 +76,15 @@ impl World {
         self.poll_soon(node);
     }
 
-    fn allotments(&self, node: usize, wallet: &Arc<Wallet>, user: u64) -> Vec<(Arc<Allotment>, Unit)> {
+    fn local_buckets(&self, node: usize, wallet: &Arc<Wallet>, user: u64) -> Vec<(Arc<LocalBucket>, Unit)> {
         let known = self.nodes[node].terms.iter().enumerate();
         let known = known.filter_map(|(number, terms)| Some((number, terms.as_ref()?)));
-        let allotments = known.map(|(number, (id, terms))| {
+        let local_buckets = known.map(|(number, (id, terms))| {
             let name = self.bucket(number, *id, user);
-            let allotment = wallet.allotment(&name, terms);
-            (allotment.expect("a run has fewer users than a wallet's capacity"), terms.unit.clone())
+            let local_bucket = wallet.local_bucket(&name, terms);
+            (local_bucket.expect("a run has fewer users than a wallet's capacity"), terms.unit.clone())
         });
-        allotments.collect()
+        local_buckets.collect()
     }
 
     /// Completes admission: counts the refusal, or journals the reservation and sends the request.
@@ -219,7 +220,7 @@ impl Running {
     }
 }
 
-fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> JournalPart {
+fn journal_part(reserved: &ReservedPart, parts: &[(Arc<LocalBucket>, Unit)]) -> JournalPart {
     let bucket = || FundingSource::Bucket(parts[reserved.part].0.name().clone());
     JournalPart {
         source: reserved.lease.map_or_else(bucket, FundingSource::Lease),
@@ -230,7 +231,7 @@ fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> Jo
 pub(super) fn source_of(
     reserved: &ReservedPart,
     session: SessionId,
-    parts: &[(Arc<Allotment>, Unit)],
+    parts: &[(Arc<LocalBucket>, Unit)],
 ) -> SpendSource {
     let unleased = || SpendSource::Unleased(session, parts[reserved.part].0.name().clone());
     reserved.lease.map_or_else(unleased, SpendSource::Lease)

@@ -79,7 +79,7 @@ impl World {
         let hour = self.plan.config.start.plus(self.now_ms).hour();
         let key = RowKey { hour, ..self.truth.requests[sent].key.clone() };
         self.log(|| format!("node {node}: request {number} cost {tokens}"));
-        let buckets = parts.iter().map(|(allotment, _)| allotment.name().clone()).collect();
+        let buckets = parts.iter().map(|(local_bucket, _)| local_bucket.name().clone()).collect();
         self.nodes[node].settling.insert(number, Settling { spending, buckets, key, tokens, sent });
         if self.continues_immediately() {
             self.settle(node, number);

@@ -86,8 +86,11 @@ impl World {
         let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
         let Some(mut stream) = running.stream.take() else { return };
         let amounts = running.shortfall(running.reserved + leased_ahead_tokens(stream.rate));
-        let parts =
-            running.parts.iter().zip(amounts).map(|((allotment, _), amount)| Part { allotment, amount });
+        let parts = running
+            .parts
+            .iter()
+            .zip(amounts)
+            .map(|((local_bucket, _), amount)| Part { local_bucket, amount });
         let expected = ExpectedGrowth::new(parts);
         expected.request_leases(now);
         stream.expected = Some(expected);
@@ -155,7 +158,7 @@ impl World {
         }
         let parts = running.parts.iter().zip(&more);
         let parts: Vec<Part<'_>> =
-            parts.map(|((allotment, _), amount)| Part { allotment, amount: *amount }).collect();
+            parts.map(|((local_bucket, _), amount)| Part { local_bucket, amount: *amount }).collect();
         match wallet.enqueue(&parts, now.plus(EXTENSION_TIMEOUT_MS), now) {
             Enqueued::Ready(result) => Some(self.absorb_extension(node, number, result)),
             Enqueued::Pending(ticket) => {

@@ -196,7 +196,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         wallet: WalletStatus {
             from: if member.wallet.is_regional() { "region" } else { "cluster" },
             leases: stats.wallet.leases,
-            buckets: stats.wallet.allotments,
+            buckets: stats.wallet.local_buckets,
             held: stats.wallet.held,
             waiting: stats.wallet.waiting,
             waited: stats.waits,

@@ -141,7 +141,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     counter!(REJECTED).absolute(wallet.rejected);
     counter!(RECONNECTS).absolute(reconnects);
     set(LEASES, wallet.leases as u64);
-    set(BUCKETS, wallet.allotments as u64);
+    set(BUCKETS, wallet.local_buckets as u64);
     set(HELD, wallet.held);
     set(FREE, wallet.avail);
     set(WAITING, wallet.waiting as u64);

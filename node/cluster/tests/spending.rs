@@ -12,11 +12,11 @@ use tollgate_ratelimit::Command;
 use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::ledger::rows::Query;
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::wallet::{Allotment, RefusalReason, Terms};
+use tollgate_ratelimit::wallet::{LocalBucket, RefusalReason, Terms};
 
 const MAX_WAIT: Duration = Duration::from_millis(250);
 
-fn allotment(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<Allotment> {
+fn local_bucket(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<LocalBucket> {
     let (id, budget) = member
         .node
         .replica()
@@ -29,16 +29,16 @@ fn allotment(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<Allotment>
         refill: tollgate_ratelimit::window::Refill::Rarely,
         idle_ms: None,
     };
-    wallet.allotment(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
+    wallet.local_bucket(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
 }
 
 /// Makes reservations of `each` until the budget is exhausted. Returns the amount spent and how often the cluster was
 /// unreachable.
-async fn spend(wallet: NodeWallet, allotment: Arc<Allotment>, each: u64) -> (u64, u64) {
+async fn spend(wallet: NodeWallet, local_bucket: Arc<LocalBucket>, each: u64) -> (u64, u64) {
     let mut spent = 0;
     let mut unreachable = 0;
     loop {
-        let request = (&Arc::from([Arc::clone(&allotment)]), &[each][..]);
+        let request = (&Arc::from([Arc::clone(&local_bucket)]), &[each][..]);
         match wallet.reserve(request, &intent("someone"), MAX_WAIT).await {
             Ok(reservation) => {
                 let actual = each / 2 + 1;
@@ -80,8 +80,8 @@ async fn three_nodes_exhaust_a_strict_budget_without_overspending() {
     for member in &members {
         member.caught_up().await;
         for _ in 0..4 {
-            let allotment = allotment(&member.wallet, member, "all");
-            tasks.push(tokio::spawn(spend(member.wallet.clone(), allotment, 10)));
+            let local_bucket = local_bucket(&member.wallet, member, "all");
+            tasks.push(tokio::spawn(spend(member.wallet.clone(), local_bucket, 10)));
         }
     }
     let mut spent = 0;
@@ -106,8 +106,8 @@ async fn leader_failover_does_not_affect_lease_holders() {
     let leader = members.iter().position(|member| member.node.is_leader()).unwrap();
     for member in &members {
         member.caught_up().await;
-        let allotment = allotment(&member.wallet, member, "all");
-        tasks.push(tokio::spawn(spend(member.wallet.clone(), allotment, 10)));
+        let local_bucket = local_bucket(&member.wallet, member, "all");
+        tasks.push(tokio::spawn(spend(member.wallet.clone(), local_bucket, 10)));
     }
     tokio::time::sleep(Duration::from_millis(300)).await;
     let gone = members.remove(leader);
@@ -155,8 +155,8 @@ async fn usage_before_a_crash_is_reported_after_restart() {
     members[0].caught_up().await;
     let member = members.remove(0);
     {
-        let allotment = allotment(&member.wallet, &member, "all");
-        let request = (&Arc::from([Arc::clone(&allotment)]), &[100][..]);
+        let local_bucket = local_bucket(&member.wallet, &member, "all");
+        let request = (&Arc::from([Arc::clone(&local_bucket)]), &[100][..]);
         let ended = member.wallet.reserve(request, &intent("ended"), MAX_WAIT).await.unwrap();
         let (key, row) = row("ended", 40);
         ended.settle(&[40], key.into(), row);
@@ -174,8 +174,8 @@ async fn usage_before_a_crash_is_reported_after_restart() {
     };
     until("the settled request", || (reported_for("ended") == Some(40)).then_some(())).await;
     until("the open reservation", || (reported_for("open") == Some(100)).then_some(())).await;
-    let allotment = allotment(&member.wallet, &member, "all");
-    let request = (&Arc::from([Arc::clone(&allotment)]), &[860][..]);
+    let local_bucket = local_bucket(&member.wallet, &member, "all");
+    let request = (&Arc::from([Arc::clone(&local_bucket)]), &[860][..]);
     let rest = member.wallet.reserve(request, &intent("rest"), Duration::from_secs(5)).await;
     rest.expect("1,000 less 40 and 100 are there").release();
     assert!(member.wallet.drain(TIMEOUT).await);
@@ -189,9 +189,9 @@ async fn lost_session_is_replaced() {
     let member = cluster(1).await.remove(0);
     budget(&member, "all", 10_000).await;
     member.caught_up().await;
-    let allotment = allotment(&member.wallet, &member, "all");
+    let local_bucket = local_bucket(&member.wallet, &member, "all");
     let spend = async |amount: u64| {
-        let request = (&Arc::from([Arc::clone(&allotment)]), &[amount][..]);
+        let request = (&Arc::from([Arc::clone(&local_bucket)]), &[amount][..]);
         let until = tokio::time::Instant::now() + TIMEOUT;
         loop {
             match member.wallet.reserve(request, &intent("someone"), MAX_WAIT).await {

@@ -1,4 +1,4 @@
-//! The reporter's background work: reports, prefetches and eviction of unused allotments.
+//! The reporter's background work: reports, prefetches and eviction of unused local buckets.
 
 use super::pair_test::{Pair, budget, minute, row};
 use super::*;
@@ -150,12 +150,12 @@ fn a_prefetch_that_was_refused_is_tried_again() {
 }
 
 #[test]
-fn allotment_is_kept_while_its_lease_request_is_in_flight() {
+fn local_bucket_is_kept_while_its_lease_request_is_in_flight() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
-    let first = wallet.allotment(&named("first"), &terms(Enforcement::Strict)).unwrap();
+    let first = wallet.local_bucket(&named("first"), &terms(Enforcement::Strict)).unwrap();
     let Enqueued::Pending(ticket) =
-        wallet.enqueue(&[Part { allotment: &first, amount: 5 }], NodeTime(9_000), pair.now())
+        wallet.enqueue(&[Part { local_bucket: &first, amount: 5 }], NodeTime(9_000), pair.now())
     else {
         panic!("nothing is leased yet")
     };
@@ -164,7 +164,7 @@ fn allotment_is_kept_while_its_lease_request_is_in_flight() {
     wallet.cancel(ticket);
     drop(first);
     lock(&wallet.reporter).sweep(64);
-    let second = wallet.allotment(&named("second"), &terms(Enforcement::Strict)).unwrap();
+    let second = wallet.local_bucket(&named("second"), &terms(Enforcement::Strict)).unwrap();
     let response = pair.respond(batch);
     drop(wallet.handle(&response, pair.now()));
     assert_eq!(second.avail(pair.now()), 0, "what came was the first one's");
@@ -172,21 +172,21 @@ fn allotment_is_kept_while_its_lease_request_is_in_flight() {
 }
 
 #[test]
-fn only_unused_allotments_are_evicted() {
+fn only_unused_local_buckets_are_evicted() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
-    let known = || wallet.stats().allotments;
+    let known = || wallet.stats().local_buckets;
     let sweep = || (0..3).for_each(|_| lock(&wallet.reporter).sweep(64));
     let before = known();
-    let kept = wallet.allotment(&named("kept"), &terms(Enforcement::Strict)).unwrap();
-    drop(wallet.allotment(&named("unused"), &terms(Enforcement::Strict)).unwrap());
+    let kept = wallet.local_bucket(&named("kept"), &terms(Enforcement::Strict)).unwrap();
+    drop(wallet.local_bucket(&named("unused"), &terms(Enforcement::Strict)).unwrap());
     assert_eq!(known(), before + 2);
     sweep();
     assert_eq!(known(), before + 1, "one that nobody keeps");
-    pair.allotments[0] = kept;
+    pair.local_buckets[0] = kept;
     pair.acquire(0, 5).expect("plenty").settle(&[5], row());
-    let name = pair.allotments[0].name().clone();
-    pair.allotments[0] = wallet.allotment(&named("other"), &terms(Enforcement::Strict)).unwrap();
+    let name = pair.local_buckets[0].name().clone();
+    pair.local_buckets[0] = wallet.local_bucket(&named("other"), &terms(Enforcement::Strict)).unwrap();
     sweep();
     assert_eq!(known(), before + 1, "one with a lease is kept, one without is not");
     for _ in 0..130 {
@@ -194,7 +194,7 @@ fn only_unused_allotments_are_evicted() {
     }
     sweep();
     assert_eq!((known(), wallet.stats().leases), (before, 0), "its lease went back unused");
-    let again = wallet.allotment(&name, &terms(Enforcement::Strict)).unwrap();
+    let again = wallet.local_bucket(&name, &terms(Enforcement::Strict)).unwrap();
     assert_eq!(again.avail(pair.now()), 0);
 }
 
@@ -222,19 +222,19 @@ fn unknown_lease_rejection_keeps_the_allowance() {
 #[test]
 fn shadow_allowance_survives_repeated_mode_changes() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Shadow), 1);
-    let name = pair.allotments[0].name().clone();
+    let name = pair.local_buckets[0].name().clone();
     for _ in 0..20 {
         for enforcement in [Enforcement::Strict, Enforcement::Shadow] {
-            pair.wallets[0].allotment(&name, &terms(enforcement)).unwrap();
+            pair.wallets[0].local_bucket(&name, &terms(enforcement)).unwrap();
         }
     }
-    assert_eq!(pair.allotments[0].avail(pair.now()), MAX_AMOUNT);
+    assert_eq!(pair.local_buckets[0].avail(pair.now()), MAX_AMOUNT);
 }
 
 #[test]
 fn system_suspend_does_not_inflate_the_retry_delay() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
-    let parts = [Part { allotment: &pair.allotments[0], amount: 1 }];
+    let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 1 }];
     assert!(matches!(pair.wallets[0].enqueue(&parts, NodeTime(9_000), pair.now()), Enqueued::Pending(_)));
     let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
     let response = pair.respond(batch);
@@ -253,7 +253,7 @@ fn covered_overrun_restores_the_allowance() {
         Window::Lifetime,
         Enforcement::Bounded { per_node: 50 },
     ))));
-    let allowance = |pair: &Pair| pair.allotments[0].current.load().balance.allowance.avail();
+    let allowance = |pair: &Pair| pair.local_buckets[0].current.load().balance.allowance.avail();
     // Leases pay for all 60. The next 50 come from the allowance and cannot be covered.
     let mut spent = 0;
     while let Ok(hold) = pair.acquire(0, 10) {
@@ -270,7 +270,7 @@ fn covered_overrun_restores_the_allowance() {
     pair.deliver();
     let asked = |pair: &mut Pair| {
         for _ in 0..24 {
-            let parts = [Part { allotment: &pair.allotments[0], amount: 50 }];
+            let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 50 }];
             drop(pair.wallets[0].enqueue(&parts, pair.now().plus(100), pair.now()));
             drop(pair.advance(500));
         }

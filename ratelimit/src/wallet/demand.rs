@@ -1,4 +1,4 @@
-//! Estimates an allotment's spend rate and sizes its leases. It uses only integers, so simulations replay exactly.
+//! Estimates a local bucket's spend rate and sizes its leases. It uses only integers, so simulations replay exactly.
 //!
 //! The amount to request is `want = r*T + z*sigma*sqrt(T) + backlog - avail`. `r` and `sigma` are moving averages of
 //! the spend rate and its standard deviation, `T` is how long the lease should last (its horizon), and `z` is
@@ -20,12 +20,12 @@ const MAX_HORIZON_MS: u64 = 10_000;
 const ROUND_TRIPS: u64 = 4;
 /// Cost model: one batch item costs as much as holding a typical request's amount for this long.
 const ITEM_COST_MS: u64 = 500;
-/// Fixed-point scale of rates, because many allotments spend less than one unit per second.
+/// Fixed-point scale of rates, because many local buckets spend less than one unit per second.
 const RATE_SCALE: u128 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
 const MIN_SAMPLE_MS: u64 = 20;
 
-/// An allotment's moving averages.
+/// A local bucket's moving averages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Demand {
     /// Units per second, multiplied by `RATE_SCALE`.

@@ -8,7 +8,7 @@
 //! - The ledger only promises a notification when the last denied need, or a larger need, can be met. Denials of
 //!   smaller needs therefore expire quickly.
 
-use super::allotment::CONTENDED_TTL_MS;
+use super::local_bucket::CONTENDED_TTL_MS;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
@@ -42,7 +42,7 @@ struct Denial {
     expires_at: NodeTime,
 }
 
-/// The cached denials of one allotment.
+/// The cached denials of one local bucket.
 #[derive(Debug, Default)]
 pub(super) struct Denials {
     /// Sorted by ascending need.
@@ -144,7 +144,7 @@ mod tests {
     /// Earlier denials, lookup time, need, expected result, reason.
     type Case<'a> = (&'a [Refused], u64, Amount, Option<Denied>, &'a str);
 
-    /// Builds the denials of an empty allotment.
+    /// Builds the denials of an empty local bucket.
     fn denials(refused: &[Refused]) -> Denials {
         let mut denials = Denials::default();
         for (at, need, reason) in refused {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 // These values never decide whether an amount may be spent, so the model checker need not track them.
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::allotment::{Allotment, Part};
+use super::local_bucket::{LocalBucket, Part};
 use crate::budget::Enforcement;
 use crate::time::NodeTime;
 use crate::unit::Amount;
@@ -27,19 +27,19 @@ pub struct ExpectedGrowth {
 
 #[derive(Debug)]
 struct ExpectedPart {
-    allotment: Arc<Allotment>,
+    local_bucket: Arc<LocalBucket>,
     amount: Amount,
 }
 
 impl ExpectedGrowth {
-    /// Announces the amounts to their allotments.
+    /// Announces the amounts to their local buckets.
     pub fn new<'a>(parts: impl IntoIterator<Item = Part<'a>>) -> Self {
         let mut expected = Vec::new();
-        for Part { allotment, amount } in parts {
-            let amount = amount.min(allotment.max_for_streams());
+        for Part { local_bucket, amount } in parts {
+            let amount = amount.min(local_bucket.max_for_streams());
             if amount > 0 {
-                allotment.streams.expected.fetch_add(amount, Ordering::Relaxed);
-                expected.push(ExpectedPart { allotment: Arc::clone(allotment), amount });
+                local_bucket.streams.expected.fetch_add(amount, Ordering::Relaxed);
+                expected.push(ExpectedPart { local_bucket: Arc::clone(local_bucket), amount });
             }
         }
         Self { parts: expected }
@@ -49,8 +49,10 @@ impl ExpectedGrowth {
     /// leases cover all streams as far as the ledger can spare it.
     pub fn request_leases(&self, now: NodeTime) -> bool {
         let mut may_start = true;
-        for ExpectedPart { allotment, .. } in &self.parts {
-            if allotment.restock_for_streams(now) && allotment.terms().enforcement == Enforcement::Strict {
+        for ExpectedPart { local_bucket, .. } in &self.parts {
+            if local_bucket.restock_for_streams(now)
+                && local_bucket.terms().enforcement == Enforcement::Strict
+            {
                 may_start = false;
             }
         }
@@ -60,13 +62,13 @@ impl ExpectedGrowth {
 
 impl Drop for ExpectedGrowth {
     fn drop(&mut self) {
-        for ExpectedPart { allotment, amount } in &self.parts {
-            allotment.streams.expected.fetch_sub(*amount, Ordering::Relaxed);
+        for ExpectedPart { local_bucket, amount } in &self.parts {
+            local_bucket.streams.expected.fetch_sub(*amount, Ordering::Relaxed);
         }
     }
 }
 
-/// The expected growth of all streams of one allotment.
+/// The expected growth of all streams of one local bucket.
 #[derive(Debug)]
 pub(super) struct StreamDemand {
     expected: AtomicU64,
@@ -104,7 +106,7 @@ impl StreamDemand {
     }
 }
 
-impl Allotment {
+impl LocalBucket {
     /// The unreserved balance that the lease should have for streams.
     pub(super) fn wanted_for_streams(&self) -> Amount {
         match self.streams.expected.load(Ordering::Relaxed) {

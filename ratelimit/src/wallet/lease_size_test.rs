@@ -81,14 +81,14 @@ fn a_busy_node_holds_seconds_of_its_spending_and_outlasts_an_election() {
         pair.acquire(0, 2_000).unwrap().settle(&[PER_SECOND / 100], row());
         pair.advance(10);
         assert!(at_risk(&pair) <= 12 * PER_SECOND, "step {step}: {}", at_risk(&pair));
-        let avail = pair.allotments[0].avail(pair.now());
+        let avail = pair.local_buckets[0].avail(pair.now());
         assert!(step < 1_000 || avail >= 3 * PER_SECOND, "step {step}: {avail}");
     }
 }
 
 /// Announces a stream at the first node, and waits until it may start.
 fn expect_stream(pair: &mut Pair, amount: Amount) -> ExpectedGrowth {
-    let growth = ExpectedGrowth::new([Part { allotment: &pair.allotments[0], amount }]);
+    let growth = ExpectedGrowth::new([Part { local_bucket: &pair.local_buckets[0], amount }]);
     for _ in 0..3 {
         if growth.request_leases(pair.now()) {
             return growth;
@@ -124,5 +124,5 @@ fn what_is_leased_for_a_stream_goes_to_a_node_that_needs_it() {
     assert_eq!(at_risk(&pair), 10_000);
     let _everything = pair.acquire(1, 60_000).expect("the lease is recalled");
     let _second = expect_stream(&mut pair, 50_000);
-    assert_eq!(pair.allotments[0].avail(pair.now()), 0);
+    assert_eq!(pair.local_buckets[0].avail(pair.now()), 0);
 }

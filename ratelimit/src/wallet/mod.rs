@@ -1,10 +1,10 @@
 //! A node's wallet: its leases, and the reservations that spend them.
 //!
 //! ```text
-//!   requests ──reserve/settle──▶ Allotment ─▶ Balance (atomics)          hot path: no lock, map or message
+//!   requests ──reserve/settle──▶ Local bucket ─▶ Balance (atomics)          hot path: no lock, map or message
 //!                 │ NeedsLease              │ spent, low
 //!                 ▼                         ▼
-//!           enqueue ──▶ Reporter ◀── lists of changed allotments
+//!           enqueue ──▶ Reporter ◀── lists of changed local buckets
 //!                         │ poll        ▲ handle, notify, tick
 //!                         ▼             │
 //!                       Batch ──────▶ ledger
@@ -44,11 +44,11 @@
 //! # let name = BucketName { budget: BudgetId(1), key: Key::default() };
 //! let wallet = Wallet::new(SessionId(1), Settings::default());
 //! let terms = Terms::of(&budget);
-//! let allotment = wallet.allotment(&name, &terms).expect("the wallet is not full");
+//! let local bucket = wallet.local bucket(&name, &terms).expect("the wallet is not full");
 //! let waiting = Mutex::new(BTreeMap::new()); // Waiting requests by ticket.
 //!
 //! // A request. There is no lease yet, so it is queued and waits for up to 250 ms.
-//! let parts = [Part { allotment: &allotment, amount: 10 }];
+//! let parts = [Part { local bucket: &local bucket, amount: 10 }];
 //! let (sender, receiver) = mpsc::channel(); // A server would use an async oneshot channel.
 //! assert!(wallet.reserve(&parts, now).is_err_and(|refused| refused.reason.needs_lease()));
 //! let enqueued = wallet.enqueue_with(&parts, now.plus(250), now, |ticket| {
@@ -73,12 +73,12 @@
 //! assert_eq!(reservation.amount(0), 10);
 //! ```
 
-mod allotment;
 pub mod balance;
 mod demand;
 mod denial;
 mod expected_growth;
 mod lease_use;
+mod local_bucket;
 mod refused;
 mod reporter;
 mod reservation;
@@ -87,9 +87,9 @@ pub mod sync;
 
 use std::sync::{Arc, Mutex};
 
-pub use allotment::{Allotment, Part, Terms};
 pub use balance::Paid;
 pub use expected_growth::ExpectedGrowth;
+pub use local_bucket::{LocalBucket, Part, Terms};
 pub use refused::{RefusalReason, Refused};
 pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
 pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservation};
@@ -98,14 +98,14 @@ use crate::budget::BucketName;
 use crate::ledger::command::{Batch, SessionId};
 use crate::ledger::outcome::{BatchResponse, LeaseNotification};
 use crate::time::{NodeTime, Timestamp};
-use allotment::Precedence;
+use local_bucket::Precedence;
 use reporter::Reporter;
 use shared::SharedState;
 use sync::lock;
 
-/// Max allotments per wallet. That many take about 500 MB of memory. Unreferenced allotments without a lease are
+/// Max local buckets per wallet. That many take about 500 MB of memory. Unreferenced local buckets without a lease are
 /// evicted.
-pub const MAX_ALLOTMENTS: usize = 1_000_000;
+pub const MAX_LOCAL_BUCKETS: usize = 1_000_000;
 
 /// A wallet's reporting intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ pub enum Heartbeats {
     WithLeases,
 }
 
-/// The wallet has reached its allotment limit.
+/// The wallet has reached its local bucket limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WalletFull {
     /// The limit.
@@ -169,9 +169,9 @@ impl Wallet {
         Arc::new(Self { shared, reporter: Mutex::new(reporter) })
     }
 
-    /// Returns the allotment for a bucket, creating it if needed. Callers should keep it for later requests.
-    pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, WalletFull> {
-        lock(&self.reporter).allotment(name, terms)
+    /// Returns the local bucket for a bucket, creating it if needed. Callers should keep it for later requests.
+    pub fn local_bucket(&self, name: &BucketName, terms: &Terms) -> Result<Arc<LocalBucket>, WalletFull> {
+        lock(&self.reporter).local_bucket(name, terms)
     }
 
     /// Reserves all parts or nothing. Takes no lock, sends no message, and does not allocate for up to four parts.
@@ -242,7 +242,7 @@ impl Wallet {
         lock(&self.reporter).tick(now)
     }
 
-    /// Evicts a few allotments that have no lease and that no caller refers to, such as those of ended sessions.
+    /// Evicts a few local buckets that have no lease and that no caller refers to, such as those of ended sessions.
     pub fn sweep(&self) {
         lock(&self.reporter).sweep_on_tick();
     }

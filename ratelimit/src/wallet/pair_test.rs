@@ -39,7 +39,7 @@ pub(super) fn row() -> (RowKey, Row) {
 pub(super) struct Pair {
     pub(super) ledger: Ledger,
     pub(super) wallets: Vec<Arc<Wallet>>,
-    pub(super) allotments: Vec<Arc<Allotment>>,
+    pub(super) local_buckets: Vec<Arc<LocalBucket>>,
     /// Undelivered notifications.
     notifications: Vec<LeaseNotification>,
     pub(super) now: u64,
@@ -55,7 +55,7 @@ impl Pair {
         let mut pair = Self {
             ledger: Ledger::new(3),
             wallets: vec![],
-            allotments: vec![],
+            local_buckets: vec![],
             notifications: vec![],
             now: 1_000,
             clock_stops_at: u64::MAX,
@@ -66,7 +66,7 @@ impl Pair {
             pair.apply(&Command::OpenSession { node: NodeId(node.into()), incarnation: 1 });
             let wallet = Wallet::new(SessionId(node), Settings::default());
             let name = BucketName { budget: BudgetId(1), key: Key::default() };
-            pair.allotments.push(wallet.allotment(&name, &terms).unwrap());
+            pair.local_buckets.push(wallet.local_bucket(&name, &terms).unwrap());
             pair.wallets.push(wallet);
         }
         pair
@@ -120,7 +120,7 @@ impl Pair {
     }
 
     pub(super) fn reserve(&self, node: usize, amount: Amount) -> Result<WalletReservation, RefusalReason> {
-        let parts = [Part { allotment: &self.allotments[node], amount }];
+        let parts = [Part { local_bucket: &self.local_buckets[node], amount }];
         self.wallets[node].reserve(&parts, self.now()).map_err(|refused| refused.reason)
     }
 
@@ -134,7 +134,7 @@ impl Pair {
             Err(RefusalReason::NeedsLease) => {}
             known @ (Ok(_) | Err(_)) => return known,
         }
-        let parts = [Part { allotment: &self.allotments[node], amount }];
+        let parts = [Part { local_bucket: &self.local_buckets[node], amount }];
         match self.wallets[node].enqueue(&parts, self.now().plus(1_000), self.now()) {
             Enqueued::Ready(known) => return known.map_err(|refused| refused.reason),
             Enqueued::Pending(_) => {}
@@ -203,8 +203,8 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
         refill: crate::window::Refill::Rarely,
         idle_ms: None,
     };
-    let name = pair.allotments[0].name().clone();
-    pair.wallets[0].allotment(&name, &terms).unwrap();
+    let name = pair.local_buckets[0].name().clone();
+    pair.wallets[0].local_bucket(&name, &terms).unwrap();
     pair.apply(&Command::SetBudget(Box::new(budget(100, minute(), Enforcement::Strict))));
     pair.now = 60_500;
     pair.advance(1);
@@ -219,7 +219,7 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
 #[test]
 fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Bounded { per_node: 10 }), 1);
-    let name = pair.allotments[0].name().clone();
+    let name = pair.local_buckets[0].name().clone();
     let mut lent = 0;
     for per_node in [10, 1, 10, 1, 10] {
         let enforcement = Enforcement::Bounded { per_node };
@@ -230,7 +230,7 @@ fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
             refill: crate::window::Refill::Rarely,
             idle_ms: None,
         };
-        pair.wallets[0].allotment(&name, &terms).unwrap();
+        pair.wallets[0].local_bucket(&name, &terms).unwrap();
         while let Ok(hold) = pair.reserve(0, 1) {
             hold.settle(&[1], row());
             lent += 1;
@@ -249,7 +249,7 @@ fn stale_refusal_is_ignored_after_a_limit_change() {
             assert!(pair.acquire(0, first).is_err(), "spent");
             pair.now += 10_100; // The cached refusal has expired.
         }
-        let parts = [Part { allotment: &pair.allotments[0], amount: 10 }];
+        let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 10 }];
         let enqueued = pair.wallets[0].enqueue(&parts, pair.now().plus(20_000), pair.now());
         assert!(matches!(enqueued, Enqueued::Pending(_)), "{enqueued:?}");
         let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
@@ -295,7 +295,7 @@ fn a_refusal_ends_with_the_window_it_is_about() {
         "the other one was asked, and needs it"
     );
     pair.now = 59_990;
-    let parts = [Part { allotment: &pair.allotments[1], amount: 20 }];
+    let parts = [Part { local_bucket: &pair.local_buckets[1], amount: 20 }];
     let enqueued = pair.wallets[1].enqueue(&parts, pair.now().plus(1_000), pair.now());
     assert!(matches!(enqueued, Enqueued::Pending(_)), "a refusal is not believed for long: {enqueued:?}");
     let batch = pair.wallets[1].poll(pair.now()).expect("somebody waits");
@@ -362,7 +362,7 @@ fn lease_remainders_are_pooled_for_one_request() {
         pair.acquire(node, 50).expect("half each").settle(&[20], row());
     }
     for node in [0, 1] {
-        let parts = [Part { allotment: &pair.allotments[node], amount: 50 }];
+        let parts = [Part { local_bucket: &pair.local_buckets[node], amount: 50 }];
         let enqueued = pair.wallets[node].enqueue(&parts, pair.now().plus(200), pair.now());
         assert!(matches!(enqueued, Enqueued::Pending(_)), "30 are there: {enqueued:?}");
     }
@@ -400,14 +400,14 @@ fn a_recall_ends_with_its_window() {
     for _ in 0..10 {
         pair.advance(10);
     }
-    let left = pair.allotments[0].avail(pair.now());
+    let left = pair.local_buckets[0].avail(pair.now());
     assert!(left > 0, "nobody is short of anything in this window, and all was given back");
 }
 
 #[test]
 fn allowance_is_available_once_per_window() {
     let mut pair = Pair::new(&budget(10, minute(), Enforcement::Bounded { per_node: 10 }), 1);
-    let name = pair.allotments[0].name().clone();
+    let name = pair.local_buckets[0].name().clone();
     pair.now = 50_000;
     pair.clock_stops_at = 59_950;
     for tenth in 0..700 {
@@ -444,7 +444,7 @@ fn allowance_spent_without_a_window_is_reported_later() {
     for _ in 0..20 {
         pair.advance(200);
     }
-    let name = pair.allotments[0].name().clone();
+    let name = pair.local_buckets[0].name().clone();
     assert_eq!(pair.ledger.bucket(&name, Timestamp(60_000)).map(|bucket| bucket.spent), Some(10));
     assert!(pair.wallets[0].drained());
 }
@@ -453,11 +453,11 @@ fn allowance_spent_without_a_window_is_reported_later() {
 fn retired_lease_in_use_does_not_block_new_requests() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     pair.acquire(0, 50).expect("plenty").settle(&[10], row());
-    let leased = pair.allotments[0].current.load();
+    let leased = pair.local_buckets[0].current.load();
     for _ in 0..60 {
         pair.now += 1_000;
         pair.wallets[0].tick(pair.now());
-        if !Arc::ptr_eq(&pair.allotments[0].current.load(), &leased) {
+        if !Arc::ptr_eq(&pair.local_buckets[0].current.load(), &leased) {
             break;
         }
         pair.advance(0);
@@ -544,7 +544,7 @@ impl Walk {
     fn reserve(&mut self, node: usize) {
         let amount = 1 + self.rng.below(120);
         let now = self.pair.now();
-        let parts = [Part { allotment: &self.pair.allotments[node], amount }];
+        let parts = [Part { local_bucket: &self.pair.local_buckets[node], amount }];
         match self.pair.wallets[node].reserve(&parts, now) {
             Ok(hold) => self.holds.push((node, hold)),
             Err(_) => match self.pair.wallets[node].enqueue(&parts, now.plus(500), now) {
@@ -590,7 +590,7 @@ impl Walk {
         self.entries += 1;
         let amount = i64::try_from(self.rng.below(200)).unwrap() - 100;
         self.credits += amount.max(0).unsigned_abs();
-        let bucket = self.pair.allotments[0].name().clone();
+        let bucket = self.pair.local_buckets[0].name().clone();
         let entry = Adjustment {
             id: self.entries.to_string(),
             by: "ops".to_owned(),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::allotment::{Allotment, LeaseHandle, Part, Precedence};
 use super::balance::{Paid, Taken};
+use super::local_bucket::{LeaseHandle, LocalBucket, Part, Precedence};
 use super::refused::{RefusalReason, Refused};
 use super::shared::SharedState;
 use crate::fault::{self, PlantedFault};
@@ -120,19 +120,19 @@ impl Drop for PendingSettlement {
     }
 }
 
-/// Reserves all of `parts` or nothing. `precedence` tells for each allotment whether the request is its first waiter.
+/// Reserves all of `parts` or nothing. `precedence` tells for each local bucket whether the request is its first waiter.
 pub(super) fn reserve(
     shared: &Arc<SharedState>,
     parts: &[Part<'_>],
-    precedence: impl Fn(&Allotment) -> Precedence,
+    precedence: impl Fn(&LocalBucket) -> Precedence,
     now: NodeTime,
 ) -> Result<WalletReservation, Refused> {
     if shared.is_draining() {
         return Err(Refused { part: 0, reason: RefusalReason::Draining });
     }
     let mut portions: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
-    for (part, Part { allotment, amount }) in parts.iter().enumerate() {
-        match allotment.take((*amount).max(1), precedence(allotment), now) {
+    for (part, Part { local_bucket, amount }) in parts.iter().enumerate() {
+        match local_bucket.take((*amount).max(1), precedence(local_bucket), now) {
             Ok((handle, taken)) => portions.push(Portion { part, handle, taken, prepaid: None }),
             Err(reason) => {
                 release_portions(&portions);
@@ -174,7 +174,7 @@ impl WalletReservation {
     }
 
     /// Extends every part or none. `more` has one amount per part, in order. If the reservation's own lease cannot
-    /// provide an amount, the allotment's current lease is used.
+    /// provide an amount, the local bucket's current lease is used.
     pub fn extend(&mut self, more: &[Amount], now: NodeTime) -> Result<(), Refused> {
         let mut added: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
         for (part, amount) in more.iter().take(self.parts).enumerate().filter(|(_, amount)| **amount > 0) {
@@ -186,8 +186,8 @@ impl WalletReservation {
                 }
             }
         }
-        for allotment in added.iter().filter_map(|portion| portion.handle.allotment.upgrade()) {
-            allotment.restock_for_streams(now);
+        for local_bucket in added.iter().filter_map(|portion| portion.handle.local_bucket.upgrade()) {
+            local_bucket.restock_for_streams(now);
         }
         self.join(added);
         Ok(())
@@ -206,8 +206,8 @@ impl WalletReservation {
             }
             return Ok(Portion { part, handle: Arc::clone(&last.handle), taken, prepaid: None });
         }
-        let allotment = last.handle.allotment.upgrade().ok_or(RefusalReason::NeedsLease)?;
-        let (handle, taken) = allotment.take(amount, Precedence::First, now)?;
+        let local_bucket = last.handle.local_bucket.upgrade().ok_or(RefusalReason::NeedsLease)?;
+        let (handle, taken) = local_bucket.take(amount, Precedence::First, now)?;
         Ok(Portion { part, handle, taken, prepaid: None })
     }
 

@@ -1,5 +1,5 @@
 //! State that reservations update without locking the reporter: the rows of finished requests, the lists of changed
-//! allotments, and the draining flag. The rows are split into stripes, each with its own lock. A stripe is the only
+//! local buckets, and the draining flag. The rows are split into stripes, each with its own lock. A stripe is the only
 //! data here that every request writes.
 
 use std::collections::BTreeMap;
@@ -42,13 +42,13 @@ struct StripeUsage {
 #[derive(Debug)]
 pub(super) struct SharedState {
     stripes: Vec<Stripe>,
-    /// Allotments with new spend. Each is listed once until the reporter processes it.
+    /// Local buckets with new spend. Each is listed once until the reporter processes it.
     spent: Mutex<Vec<u32>>,
-    /// The same for allotments whose bucket is nearly exhausted.
+    /// The same for local buckets whose bucket is nearly exhausted.
     spent_soon: Mutex<Vec<u32>>,
     /// The same for shares that this node refills.
     spent_shares: Mutex<Vec<u32>>,
-    /// Allotments whose balance is low. Each is listed once until the reporter processes it.
+    /// Local buckets whose balance is low. Each is listed once until the reporter processes it.
     low: Mutex<Vec<u32>>,
     urgent: AtomicBool,
     draining: AtomicBool,
@@ -75,7 +75,7 @@ impl SharedState {
         }
     }
 
-    /// Allocates a unique reservation ID. `hint` spreads the reservations of different allotments over the stripes.
+    /// Allocates a unique reservation ID. `hint` spreads the reservations of different local buckets over the stripes.
     pub(super) fn begin(&self, hint: u32) -> u64 {
         let stripe = u64::from(hint) % STRIPES;
         let count = self.stripe(stripe).started.fetch_add(1, Ordering::Relaxed);
@@ -143,17 +143,17 @@ impl SharedState {
         &self.stripes[index]
     }
 
-    pub(super) fn mark_spent(&self, allotment: u32, urgency: ReportUrgency) {
+    pub(super) fn mark_spent(&self, local_bucket: u32, urgency: ReportUrgency) {
         let list = match urgency {
             ReportUrgency::Normal => &self.spent,
             ReportUrgency::Soon => &self.spent_soon,
             ReportUrgency::Refill => &self.spent_shares,
         };
-        lock(list).push(allotment);
+        lock(list).push(local_bucket);
     }
 
-    pub(super) fn mark_low(&self, allotment: u32) {
-        lock(&self.low).push(allotment);
+    pub(super) fn mark_low(&self, local_bucket: u32) {
+        lock(&self.low).push(local_bucket);
         self.set_urgent();
     }
 

@@ -171,10 +171,10 @@ impl Harness {
     /// Reserves one part, waiting for a lease if necessary.
     fn acquire(
         &mut self,
-        allotment: &Arc<Allotment>,
+        local_bucket: &Arc<LocalBucket>,
         amount: Amount,
     ) -> Result<WalletReservation, RefusalReason> {
-        let parts = [Part { allotment, amount }];
+        let parts = [Part { local_bucket, amount }];
         match self.wallet.reserve(&parts, self.now()) {
             Ok(hold) => return Ok(hold),
             Err(Refused { reason: RefusalReason::NeedsLease, .. }) => {}
@@ -236,15 +236,15 @@ fn check(wallet: &Wallet, holds: &[WalletReservation]) {
 #[test]
 fn a_lease_is_asked_for_once_and_then_spent_without_asking() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
-    let first = sim.acquire(&allotment, 10).expect("there is plenty");
-    assert_eq!(allotment.avail(sim.now()), 40, "a first lease is a twentieth of the limit");
-    let second = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 40 }], sim.now());
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
+    let first = sim.acquire(&local_bucket, 10).expect("there is plenty");
+    assert_eq!(local_bucket.avail(sim.now()), 40, "a first lease is a twentieth of the limit");
+    let second = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 40 }], sim.now());
     let second = second.expect("it lies on the lease");
     assert_eq!(sim.wallet.stats().held, 50);
     first.settle(&[4], row());
     second.release();
-    assert_eq!((allotment.avail(sim.now()), sim.wallet.stats().held), (46, 0));
+    assert_eq!((local_bucket.avail(sim.now()), sim.wallet.stats().held), (46, 0));
     sim.advance(1_000);
     assert_eq!(sim.ledger.leases[0].settled, 4);
     assert_eq!(sim.ledger.rows.values().map(|row| row.requests).sum::<u64>(), 1);
@@ -279,10 +279,10 @@ fn settlement_splits_cost_between_lease_and_overrun() {
 #[test]
 fn all_parts_or_none() {
     let mut sim = Harness::new(1_000, 0);
-    let rich = sim.wallet.allotment(&name("rich"), &per_minute(1_000)).unwrap();
-    let poor = sim.wallet.allotment(&name("poor"), &per_minute(1_000)).unwrap();
+    let rich = sim.wallet.local_bucket(&name("rich"), &per_minute(1_000)).unwrap();
+    let poor = sim.wallet.local_bucket(&name("poor"), &per_minute(1_000)).unwrap();
     sim.acquire(&rich, 10).expect("there is plenty").release();
-    let parts = [Part { allotment: &rich, amount: 5 }, Part { allotment: &poor, amount: 5 }];
+    let parts = [Part { local_bucket: &rich, amount: 5 }, Part { local_bucket: &poor, amount: 5 }];
     let refused = sim.wallet.reserve(&parts, sim.now()).unwrap_err();
     assert_eq!(refused, Refused { part: 1, reason: RefusalReason::NeedsLease });
     assert_eq!((sim.wallet.stats().held, rich.avail(sim.now())), (0, 50), "nothing is held after a refusal");
@@ -292,14 +292,14 @@ fn all_parts_or_none() {
 fn all_parts_that_lack_something_are_asked_for_in_one_batch() {
     let mut sim = Harness::new(1_000, 0);
     let [other, one, two] = ["other", "one", "two"]
-        .map(|key| sim.wallet.allotment(&name(key), &terms(Enforcement::Strict, 1_000)).unwrap());
+        .map(|key| sim.wallet.local_bucket(&name(key), &terms(Enforcement::Strict, 1_000)).unwrap());
     let deadline = NodeTime(9_000);
     assert!(matches!(
-        sim.wallet.enqueue(&[Part { allotment: &other, amount: 5 }], deadline, sim.now()),
+        sim.wallet.enqueue(&[Part { local_bucket: &other, amount: 5 }], deadline, sim.now()),
         Enqueued::Pending(_)
     ));
     let in_flight = sim.wallet.poll(sim.now()).expect("somebody waits");
-    let parts = [Part { allotment: &one, amount: 5 }, Part { allotment: &two, amount: 5 }];
+    let parts = [Part { local_bucket: &one, amount: 5 }, Part { local_bucket: &two, amount: 5 }];
     assert!(matches!(sim.wallet.enqueue(&parts, deadline, sim.now()), Enqueued::Pending(_)));
     sim.now += 5;
     assert!(sim.wallet.tick(sim.now()).is_empty(), "time alone brings nothing");
@@ -313,16 +313,17 @@ fn all_parts_that_lack_something_are_asked_for_in_one_batch() {
 #[test]
 fn refusals_are_remembered_until_something_changes() {
     let mut sim = Harness::new(100, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let budget = BudgetId(1);
-    assert_eq!(sim.acquire(&allotment, 101).unwrap_err(), RefusalReason::TooLarge { limit: 100 });
-    let again = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 101 }], sim.now()).unwrap_err();
+    assert_eq!(sim.acquire(&local_bucket, 101).unwrap_err(), RefusalReason::TooLarge { limit: 100 });
+    let again =
+        sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 101 }], sim.now()).unwrap_err();
     assert_eq!(again.reason, RefusalReason::TooLarge { limit: 100 }, "from the cache");
-    sim.acquire(&allotment, 100).expect("all of it").settle(&[100], row());
-    assert!(matches!(sim.acquire(&allotment, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
+    sim.acquire(&local_bucket, 100).expect("all of it").settle(&[100], row());
+    assert!(matches!(sim.acquire(&local_bucket, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
     let before = sim.ledger.applied;
     for _ in 0..10 {
-        let why = sim.acquire(&allotment, 1).unwrap_err();
+        let why = sim.acquire(&local_bucket, 1).unwrap_err();
         assert!(matches!(why, RefusalReason::Exhausted { budget: of, .. } if of == budget), "{why:?}");
     }
     assert_eq!(sim.ledger.applied, before, "nobody was asked");
@@ -334,16 +335,17 @@ fn refusals_are_remembered_until_something_changes() {
         reason: crate::ledger::outcome::NotificationReason::Changed,
     };
     sim.wallet.notify(&notification, sim.now());
-    sim.acquire(&allotment, 1).expect("the limit was raised").release();
+    sim.acquire(&local_bucket, 1).expect("the limit was raised").release();
 }
 
 #[test]
 fn enforcement_beyond_the_lease() {
     let mut sim = Harness::new(100, 0);
     let wallet = Arc::clone(&sim.wallet);
-    let bounded = wallet.allotment(&name("b"), &terms(Enforcement::Bounded { per_node: 30 }, 100)).unwrap();
-    let shadow = wallet.allotment(&name("s"), &terms(Enforcement::Shadow, 100)).unwrap();
-    let reserve = |allotment, amount, now| wallet.reserve(&[Part { allotment, amount }], NodeTime(now));
+    let bounded =
+        wallet.local_bucket(&name("b"), &terms(Enforcement::Bounded { per_node: 30 }, 100)).unwrap();
+    let shadow = wallet.local_bucket(&name("s"), &terms(Enforcement::Shadow, 100)).unwrap();
+    let reserve = |local_bucket, amount, now| wallet.reserve(&[Part { local_bucket, amount }], NodeTime(now));
     let first = reserve(&bounded, 30, 1_000).expect("no lease is needed within the allowance");
     assert_eq!(
         reserve(&bounded, 1, 1_000).unwrap_err().reason,
@@ -367,8 +369,8 @@ fn enforcement_beyond_the_lease() {
 fn spend_before_the_first_lease_is_attributed_to_it() {
     let mut sim = Harness::new(100, 0);
     let bounded = terms(Enforcement::Bounded { per_node: 30 }, 100);
-    let allotment = sim.wallet.allotment(&name("b"), &bounded).unwrap();
-    let hold = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 30 }], sim.now());
+    let local_bucket = sim.wallet.local_bucket(&name("b"), &bounded).unwrap();
+    let hold = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 30 }], sim.now());
     let spending = hold.expect("no lease is needed within the allowance").spend(&[20]);
     let leases = |spending: &PendingSettlement| spending.parts().map(|part| part.lease).collect::<Vec<_>>();
     assert_eq!(leases(&spending), [None]);
@@ -380,10 +382,10 @@ fn spend_before_the_first_lease_is_attributed_to_it() {
 #[test]
 fn leases_are_not_spent_when_the_ledger_is_silent_for_too_long() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    sim.acquire(&allotment, 1).expect("there is plenty").release();
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    sim.acquire(&local_bucket, 1).expect("there is plenty").release();
     let sent = sim.now;
-    let reserve = |at| sim.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], NodeTime(at));
+    let reserve = |at| sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], NodeTime(at));
     reserve(sent + 29_999).expect("still valid").release();
     assert_eq!(reserve(sent + 30_000).unwrap_err().reason, RefusalReason::Unreachable);
 }
@@ -391,8 +393,9 @@ fn leases_are_not_spent_when_the_ledger_is_silent_for_too_long() {
 #[test]
 fn lost_response_causes_an_identical_resend() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
-    let asked = sim.wallet.enqueue(&[Part { allotment: &allotment, amount: 5 }], NodeTime(9_000), sim.now());
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
+    let asked =
+        sim.wallet.enqueue(&[Part { local_bucket: &local_bucket, amount: 5 }], NodeTime(9_000), sim.now());
     assert!(matches!(asked, Enqueued::Pending(Ticket(1))));
     let first = sim.wallet.poll(sim.now()).expect("somebody waits");
     let lost = sim.ledger.apply(&first, sim.at());
@@ -408,15 +411,19 @@ fn lost_response_causes_an_identical_resend() {
     sim.wallet.handle(&lost, sim.now().plus(20_000));
     let again = sim.wallet.poll(sim.now().plus(21_000));
     assert_eq!(again, Some(next), "the answer to an earlier batch is none to this one");
-    assert_eq!(allotment.avail(sim.now().plus(500)), 45);
+    assert_eq!(local_bucket.avail(sim.now().plus(500)), 45);
 }
 
 #[test]
 fn waiters_are_served_in_order_and_time_out() {
     let mut sim = Harness::new(100, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let ask = |amount, deadline| {
-        sim.wallet.enqueue(&[Part { allotment: &allotment, amount }], NodeTime(deadline), NodeTime(1_000))
+        sim.wallet.enqueue(
+            &[Part { local_bucket: &local_bucket, amount }],
+            NodeTime(deadline),
+            NodeTime(1_000),
+        )
     };
     for (amount, deadline) in [(60, 1_050), (30, 1_020), (10, 1_050)] {
         assert!(matches!(ask(amount, deadline), Enqueued::Pending(_)));
@@ -438,16 +445,16 @@ fn waiters_are_served_in_order_and_time_out() {
 fn reservations_settle_into_their_original_window() {
     let mut sim = Harness::new(1_000, 60_000);
     let start = sim.ledger.window(sim.at()).end.0 - START;
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let old = sim.acquire(&allotment, 30).expect("there is plenty");
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let old = sim.acquire(&local_bucket, 30).expect("there is plenty");
     while sim.now < start - 1_000 {
-        sim.acquire(&allotment, 1).expect("there is plenty").settle(&[1], row());
+        sim.acquire(&local_bucket, 1).expect("there is plenty").settle(&[1], row());
         sim.advance(500);
     }
     assert_eq!(sim.ledger.leases.len(), 2, "the next window's lease is there before it begins");
     sim.advance(start - sim.now);
     let applied = sim.ledger.applied;
-    let new = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], sim.now());
+    let new = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], sim.now());
     let new = new.expect("the new window's lease is spent from the first moment on, without asking");
     assert_eq!(sim.ledger.applied, applied);
     old.settle(&[20], row());
@@ -465,9 +472,9 @@ fn ended_window_is_usable_only_if_the_ledger_confirms_it() {
     let mut sim = Harness::new(1_000, 60_000);
     let end = sim.ledger.window(sim.at()).end.0 - START;
     sim.now = end - 10_000;
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    sim.acquire(&allotment, 1).expect("there is plenty").release();
-    let parts = [Part { allotment: &allotment, amount: 1 }];
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    sim.acquire(&local_bucket, 1).expect("there is plenty").release();
+    let parts = [Part { local_bucket: &local_bucket, amount: 1 }];
     let reserve = |at| sim.wallet.reserve(&parts, NodeTime(at));
     reserve(end - 1).expect("the window's last moment").release();
     assert_eq!(reserve(end).unwrap_err().reason, RefusalReason::NeedsLease);
@@ -485,8 +492,8 @@ fn ended_window_is_usable_only_if_the_ledger_confirms_it() {
 #[test]
 fn idle_leases_go_back_and_recalled_ones_at_once() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
-    sim.acquire(&allotment, 5).expect("there is plenty").settle(&[5], row());
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
+    sim.acquire(&local_bucket, 5).expect("there is plenty").settle(&[5], row());
     let lease = LeaseId { slot: 0, generation: 1 };
     let notification = LeaseNotification {
         session: SESSION,
@@ -497,7 +504,7 @@ fn idle_leases_go_back_and_recalled_ones_at_once() {
     assert!(sim.wallet.is_urgent());
     sim.advance(1);
     assert_eq!((sim.ledger.leases[0].returned, sim.ledger.leases[0].closed), (45, false));
-    sim.acquire(&allotment, 5).expect("there is plenty").settle(&[5], row());
+    sim.acquire(&local_bucket, 5).expect("there is plenty").settle(&[5], row());
     for _ in 0..110 {
         sim.advance(1_000);
     }
@@ -507,16 +514,19 @@ fn idle_leases_go_back_and_recalled_ones_at_once() {
     }
     assert!(sim.ledger.leases[0].closed, "nobody used it for two minutes");
     assert_eq!(sim.wallet.stats().leases, 0);
-    sim.acquire(&allotment, 5).expect("and it is had again").release();
+    sim.acquire(&local_bucket, 5).expect("and it is had again").release();
 }
 
 #[test]
 fn a_node_that_leaves_gives_everything_back() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
-    let open = sim.acquire(&allotment, 5).expect("there is plenty");
-    let _ =
-        sim.wallet.enqueue(&[Part { allotment: &allotment, amount: 900 }], NodeTime(9_000_000), sim.now());
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
+    let open = sim.acquire(&local_bucket, 5).expect("there is plenty");
+    let _ = sim.wallet.enqueue(
+        &[Part { local_bucket: &local_bucket, amount: 900 }],
+        NodeTime(9_000_000),
+        sim.now(),
+    );
     let woken = sim.wallet.drain(sim.now());
     assert_eq!(woken[0].result.as_ref().unwrap_err().reason, RefusalReason::Draining);
     sim.advance(10);
@@ -535,9 +545,9 @@ fn a_node_that_leaves_gives_everything_back() {
 #[test]
 fn wallet_resumes_after_losing_its_session() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let open = sim.acquire(&allotment, 5).expect("there is plenty");
-    let mut other = sim.acquire(&allotment, 5).expect("there is plenty");
+    let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let open = sim.acquire(&local_bucket, 5).expect("there is plenty");
+    let mut other = sim.acquire(&local_bucket, 5).expect("there is plenty");
     sim.now += 20_000;
     let batch = sim.wallet.poll(sim.now()).expect("a heartbeat is due");
     let verdict = BatchVerdict::NoSession;
@@ -545,7 +555,8 @@ fn wallet_resumes_after_losing_its_session() {
         BatchResponse { session: SESSION, sequence: batch.sequence, at: sim.at(), verdict, items: vec![] };
     sim.wallet.handle(&response, sim.now());
     assert!(sim.wallet.session_is_lost());
-    let refused = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], sim.now()).unwrap_err();
+    let refused =
+        sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], sim.now()).unwrap_err();
     assert_eq!(refused.reason, RefusalReason::Unreachable);
     open.settle(&[5], row());
     sim.wallet.resume(SessionId(8), sim.now());
@@ -569,11 +580,12 @@ fn random_walks_preserve_lease_invariants() {
 fn many_threads_spend_what_was_granted_and_not_one_more() {
     let mut sim = Harness::new(50_000, 0);
     let strict = terms(Enforcement::Strict, 50_000);
-    let allotments = ["team", "user"].map(|key| sim.wallet.allotment(&name(key), &strict).unwrap());
+    let local_buckets = ["team", "user"].map(|key| sim.wallet.local_bucket(&name(key), &strict).unwrap());
     let wallet = Arc::clone(&sim.wallet);
     let worker = |seed| {
         let mut rng = SplitMix64(seed);
-        let parts: Vec<_> = allotments.iter().map(|allotment| Part { allotment, amount: 20 }).collect();
+        let parts: Vec<_> =
+            local_buckets.iter().map(|local_bucket| Part { local_bucket, amount: 20 }).collect();
         let mut spent = 0;
         let mut done = 0;
         for _ in 0..200_000 {
@@ -611,16 +623,15 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
     }
     assert!(spent > 0, "something was done");
     assert!(sim.wallet.drained());
-    for allotment in ["team", "user"] {
-        let of_allotment = sim
-            .ledger
-            .leases
-            .iter()
-            .filter(|lease| lease.bucket.as_ref().is_some_and(|(bucket, _)| *bucket == name(allotment)));
+    for local_bucket in ["team", "user"] {
+        let of_local_bucket =
+            sim.ledger.leases.iter().filter(|lease| {
+                lease.bucket.as_ref().is_some_and(|(bucket, _)| *bucket == name(local_bucket))
+            });
         assert_eq!(
-            of_allotment.map(|lease| lease.settled + lease.overrun).sum::<Amount>(),
+            of_local_bucket.map(|lease| lease.settled + lease.overrun).sum::<Amount>(),
             spent,
-            "{allotment}"
+            "{local_bucket}"
         );
     }
 }
@@ -642,8 +653,8 @@ fn walk(seed: u64) {
     let window_ms = [0, 2_000, 60_000][usize::try_from(rng.below(3)).unwrap()];
     let mut sim = Harness::new(2_000, window_ms);
     let enforcements = [Enforcement::Strict, Enforcement::Bounded { per_node: 50 }, Enforcement::Shadow];
-    let allotments: Vec<_> = (0..3)
-        .map(|at| sim.wallet.allotment(&name(&at.to_string()), &terms(enforcements[at], 2_000)).unwrap())
+    let local_buckets: Vec<_> = (0..3)
+        .map(|at| sim.wallet.local_bucket(&name(&at.to_string()), &terms(enforcements[at], 2_000)).unwrap())
         .collect();
     let mut holds = Vec::new();
     let mut spent = [0; 3];
@@ -653,7 +664,8 @@ fn walk(seed: u64) {
         match rng.below(10) {
             0..=3 => {
                 let amount = 1 + rng.below(60);
-                let parts: Vec<_> = allotments.iter().map(|allotment| Part { allotment, amount }).collect();
+                let parts: Vec<_> =
+                    local_buckets.iter().map(|local_bucket| Part { local_bucket, amount }).collect();
                 match sim.wallet.reserve(&parts, sim.now()) {
                     Ok(hold) => holds.push(hold),
                     Err(_) => match sim.wallet.enqueue(&parts, sim.now().plus(50), sim.now()) {
@@ -699,10 +711,11 @@ fn walk(seed: u64) {
     assert!(sim.wallet.drained(), "seed {seed}: {:?}", sim.wallet.stats());
     assert_eq!(sim.wallet.stats().rejected, 0, "seed {seed}: nothing impossible was said");
     for (part, spent) in spent.into_iter().enumerate() {
-        let of_allotment =
-            |lease: &&Lease| lease.bucket.as_ref().map(|bucket| &bucket.0) == Some(allotments[part].name());
+        let of_local_bucket = |lease: &&Lease| {
+            lease.bucket.as_ref().map(|bucket| &bucket.0) == Some(local_buckets[part].name())
+        };
         let reported: Amount =
-            sim.ledger.leases.iter().filter(of_allotment).map(|lease| lease.settled + lease.overrun).sum();
+            sim.ledger.leases.iter().filter(of_local_bucket).map(|lease| lease.settled + lease.overrun).sum();
         assert_eq!(reported, spent, "seed {seed}: every unit of part {part} is in the ledger once");
     }
     assert!(sim.ledger.leases.iter().all(|lease| lease.closed), "seed {seed}: nothing is stranded");

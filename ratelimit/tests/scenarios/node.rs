@@ -12,7 +12,7 @@ use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::ledger::outcome::BatchResponse;
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::wallet::{Allotment, ReservedPart, Ticket, Wallet, WalletReservation};
+use tollgate_ratelimit::wallet::{LocalBucket, ReservedPart, Ticket, Wallet, WalletReservation};
 
 use crate::scenarios::disk::Disk;
 use crate::scenarios::usage;
@@ -65,7 +65,7 @@ pub(crate) struct RequestPart {
     pub(crate) text: String,
     pub(crate) bucket: BucketName,
     pub(crate) unit: Unit,
-    pub(crate) allotment: Arc<Allotment>,
+    pub(crate) local_bucket: Arc<LocalBucket>,
     pub(crate) amount: Amount,
 }
 

@@ -134,9 +134,9 @@ impl World {
         let name = self.bucket(&text)?;
         let rule = self.rule(name.budget);
         let terms = tollgate_ratelimit::wallet::Terms::of(rule);
-        let allotment = self.node(node)?.life()?.wallet.allotment(&name, &terms);
+        let local_bucket = self.node(node)?.life()?.wallet.local_bucket(&name, &terms);
         let avail =
-            allotment.map_err(|full| format!("{} allotments are known already", full.max))?.avail(now);
+            local_bucket.map_err(|full| format!("{} allotments are known already", full.max))?.avail(now);
         self.say(format!("{node} can spend {avail} of {text} without asking"));
         Ok(())
     }

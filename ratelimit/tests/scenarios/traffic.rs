@@ -92,9 +92,10 @@ impl World {
         let bucket = self.bucket(&text)?;
         let rule = self.rule(bucket.budget);
         let terms = Terms::of(rule);
-        let allotment = self.node(node)?.life()?.wallet.allotment(&bucket, &terms);
-        let allotment = allotment.map_err(|full| format!("{} allotments are known already", full.max))?;
-        Ok(RequestPart { text, bucket, unit: terms.unit, allotment, amount })
+        let local_bucket = self.node(node)?.life()?.wallet.local_bucket(&bucket, &terms);
+        let local_bucket =
+            local_bucket.map_err(|full| format!("{} allotments are known already", full.max))?;
+        Ok(RequestPart { text, bucket, unit: terms.unit, local_bucket, amount })
     }
 
     /// Handles the result of a reservation. The request proceeds only after it is journaled.
@@ -285,7 +286,7 @@ impl World {
 }
 
 fn wallet_parts(request: &Request) -> Vec<Part<'_>> {
-    request.parts.iter().map(|part| Part { allotment: &part.allotment, amount: part.amount }).collect()
+    request.parts.iter().map(|part| Part { local_bucket: &part.local_bucket, amount: part.amount }).collect()
 }
 
 /// Reserves as much as possible of the amount by which `actual` exceeds the reservation.

@@ -292,7 +292,7 @@ fn is_responsive(wallet: &NodeWallet, within: Duration) -> bool {
 
 impl NodeWalletStats {
     const fn plus(mut self, other: &Self) -> Self {
-        self.wallet.allotments += other.wallet.allotments;
+        self.wallet.local_buckets += other.wallet.local_buckets;
         self.wallet.leases += other.wallet.leases;
         self.wallet.avail = self.wallet.avail.saturating_add(other.wallet.avail);
         self.wallet.held = self.wallet.held.saturating_add(other.wallet.held);

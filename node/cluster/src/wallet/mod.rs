@@ -33,7 +33,7 @@ use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
-    Allotment, Enqueued, ExpectedGrowth, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
+    Enqueued, ExpectedGrowth, LocalBucket, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
     Wallet, WalletFull, WalletReservation,
 };
 
@@ -105,7 +105,7 @@ pub(super) struct WalletCounters {
 /// The metrics of a wallet.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeWalletStats {
-    /// The metrics of the leases and allotments.
+    /// The metrics of the leases and local buckets.
     pub wallet: Stats,
     /// Batches sent.
     pub batches: u64,
@@ -138,17 +138,17 @@ impl NodeWallet {
         Ok(Self { shared, driver: Arc::new(Mutex::new(Some(Running { stop, task }))) })
     }
 
-    /// Returns the allotment of a bucket. Callers should look it up once per consumer and cache it.
-    pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, WalletFull> {
-        self.shared.wallet.allotment(name, terms)
+    /// Returns the local bucket of a bucket. Callers should look it up once per consumer and cache it.
+    pub fn local_bucket(&self, name: &BucketName, terms: &Terms) -> Result<Arc<LocalBucket>, WalletFull> {
+        self.shared.wallet.local_bucket(name, terms)
     }
 
-    /// Reserves an amount from each allotment, all or nothing. An empty list succeeds. If the current leases are
+    /// Reserves an amount from each local bucket, all or nothing. An empty list succeeds. If the current leases are
     /// insufficient, waits up to `max_wait` for more. On success, `intent` (the request's row key and maximum usage) is
     /// in the journal.
     pub async fn reserve(
         &self,
-        (allotments, amounts): (&Arc<[Arc<Allotment>]>, &[Amount]),
+        (local_buckets, amounts): (&Arc<[Arc<LocalBucket>]>, &[Amount]),
         intent: &Intent,
         max_wait: Duration,
     ) -> Result<Reservation, Refused> {
@@ -156,14 +156,16 @@ impl NodeWallet {
         if shared.journal.is_broken() {
             return Err(JOURNAL_FAILED);
         }
-        let parts =
-            allotments.iter().zip(amounts).map(|(allotment, amount)| Part { allotment, amount: *amount });
+        let parts = local_buckets
+            .iter()
+            .zip(amounts)
+            .map(|(local_bucket, amount)| Part { local_bucket, amount: *amount });
         let parts: SmallVec<[Part<'_>; INLINE_BUDGETS]> = parts.collect();
         match shared.reserve(&parts, u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX)).await {
             Ok(granted) => {
                 let failed = |JournalFailed| JOURNAL_FAILED;
                 let (reservation, write) =
-                    Reservation::new(shared, allotments, granted, intent).map_err(failed)?;
+                    Reservation::new(shared, local_buckets, granted, intent).map_err(failed)?;
                 write.grouped().await.map(|()| reservation).map_err(failed)
             }
             Err(refused) => {
@@ -279,7 +281,7 @@ impl Shared {
                     Ok((ticket, receiver)) => {
                         let started = Instant::now();
                         for part in parts {
-                            part.allotment.begin_wait(part.amount);
+                            part.local_bucket.begin_wait(part.amount);
                         }
                         let result =
                             Waiting { shared: self, ticket: Some(ticket), parts }.wait(receiver).await;
@@ -360,7 +362,7 @@ impl Waiting<'_> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.parts.iter().for_each(|part| part.allotment.end_wait(part.amount));
+        self.parts.iter().for_each(|part| part.local_bucket.end_wait(part.amount));
         if let Some(ticket) = self.ticket.take() {
             self.shared.cancel(ticket);
         }

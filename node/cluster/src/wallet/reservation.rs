@@ -13,7 +13,7 @@ use tollgate_ratelimit::journal::{
 use tollgate_ratelimit::ledger::command::LeaseId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{Allotment, Part, Refused, ReservedPart, Ticket, WalletReservation};
+use tollgate_ratelimit::wallet::{LocalBucket, Part, Refused, ReservedPart, Ticket, WalletReservation};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::journal::{JournalFailed, PendingWrite};
@@ -27,7 +27,7 @@ const EXTEND_TIMEOUT_MS: u64 = 250;
 #[derive(Debug)]
 pub struct Reservation {
     shared: Arc<Shared>,
-    allotments: Arc<[Arc<Allotment>]>,
+    local_buckets: Arc<[Arc<LocalBucket>]>,
     /// The row key that the journal has for it.
     key: Arc<RowKey>,
     /// `None` once the reservation is settled or released.
@@ -48,21 +48,21 @@ impl Reservation {
     /// Appends the reservation to the journal. None of it may be spent before the record is written.
     pub(super) fn new(
         shared: &Arc<Shared>,
-        allotments: &Arc<[Arc<Allotment>]>,
+        local_buckets: &Arc<[Arc<LocalBucket>]>,
         hold: WalletReservation,
         intent: &Intent,
     ) -> Result<(Self, PendingWrite), JournalFailed> {
         let log = shared.journal.lock();
-        let parts = hold.reserved_parts().map(|part| to_journal_part(&part, allotments)).collect();
+        let parts = hold.reserved_parts().map(|part| to_journal_part(&part, local_buckets)).collect();
         let record =
             Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Borrowed(intent) };
         let write = shared.journal.append_and_write(log, record)?;
         let shared = Arc::clone(shared);
-        let allotments = Arc::clone(allotments);
+        let local_buckets = Arc::clone(local_buckets);
         Ok((
             Self {
                 shared,
-                allotments,
+                local_buckets,
                 key: Arc::clone(&intent.key),
                 hold: Some(hold),
                 pending: None,
@@ -77,7 +77,7 @@ impl Reservation {
         clock::now()
     }
 
-    /// Returns the amount reserved for one part. A reservation has one part per allotment.
+    /// Returns the amount reserved for one part. A reservation has one part per local bucket.
     pub fn amount(&self, part: usize) -> Amount {
         self.hold.as_ref().map_or(0, |hold| hold.amount(part))
     }
@@ -120,9 +120,9 @@ impl Reservation {
                 Err(refused) if refused.reason.needs_lease() => {}
                 result @ (Ok(()) | Err(_)) => return Poll::Ready(result),
             }
-            let amounts = self.allotments.iter().zip(more);
+            let amounts = self.local_buckets.iter().zip(more);
             let parts: Vec<_> =
-                amounts.map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
+                amounts.map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
             match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
                 Ok((ticket, receiver)) => self.pending = Some(PendingExtension { ticket, receiver }),
                 Err(result) => return Poll::Ready(self.absorb(*result, usage, cost_nano_usd)),
@@ -160,7 +160,7 @@ impl Reservation {
         let journal = &self.shared.journal;
         let log = journal.lock();
         let parts: Vec<JournalPart> = difference(before, hold.reserved_parts())
-            .map(|part| to_journal_part(&part, &self.allotments))
+            .map(|part| to_journal_part(&part, &self.local_buckets))
             .collect();
         let record = Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd };
         let write = journal.append_and_write(log, record).map_err(|JournalFailed| JOURNAL_FAILED)?;
@@ -179,7 +179,7 @@ impl Reservation {
         let log = journal.lock();
         let spending = hold.spend(actual);
         let parts = spending.parts().map(|part| JournalPart {
-            source: funding_source(part.lease, part.part, &self.allotments),
+            source: funding_source(part.lease, part.part, &self.local_buckets),
             spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
         });
         let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
@@ -234,15 +234,15 @@ impl Drop for Reservation {
     }
 }
 
-fn to_journal_part(reserved: &ReservedPart, allotments: &[Arc<Allotment>]) -> JournalPart {
+fn to_journal_part(reserved: &ReservedPart, local_buckets: &[Arc<LocalBucket>]) -> JournalPart {
     JournalPart {
-        source: funding_source(reserved.lease, reserved.part, allotments),
+        source: funding_source(reserved.lease, reserved.part, local_buckets),
         spent: JournalSpent { leased: reserved.leased, overrun: reserved.allowance },
     }
 }
 
-fn funding_source(lease: Option<LeaseId>, part: usize, allotments: &[Arc<Allotment>]) -> FundingSource {
-    lease.map_or_else(|| FundingSource::Bucket(allotments[part].name().clone()), FundingSource::Lease)
+fn funding_source(lease: Option<LeaseId>, part: usize, local_buckets: &[Arc<LocalBucket>]) -> FundingSource {
+    lease.map_or_else(|| FundingSource::Bucket(local_buckets[part].name().clone()), FundingSource::Lease)
 }
 
 /// Returns the amounts that were added to a reservation. Existing parts only grow, and new parts are appended.
@@ -296,13 +296,13 @@ mod tests {
         let terms =
             Terms { unit: Unit::TotalTokens, enforcement, limit: 100, refill: Refill::Rarely, idle_ms: None };
         let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
-        let allotments: Arc<[_]> = Arc::from([shared.wallet.allotment(&bucket, &terms).unwrap()]);
+        let local_buckets: Arc<[_]> = Arc::from([shared.wallet.local_bucket(&bucket, &terms).unwrap()]);
         let reserve =
-            |amount| shared.wallet.reserve(&[Part { allotment: &allotments[0], amount }], clock::now());
+            |amount| shared.wallet.reserve(&[Part { local_bucket: &local_buckets[0], amount }], clock::now());
         let key = Arc::new(RowKey { consumer: "c".into(), model: "m".into(), backend: "b".into(), hour: 0 });
         let intent = Intent { key: Arc::clone(&key), usage: Usage::default(), cost_nano_usd: 0, prices: 0 };
         let (reservation, _) =
-            Reservation::new(&shared, &allotments, reserve(100).unwrap(), &intent).unwrap();
+            Reservation::new(&shared, &local_buckets, reserve(100).unwrap(), &intent).unwrap();
 
         let file = shared.journal.lock();
         let settling = thread::spawn(move || reservation.settle(&[40], key, Row::default()));

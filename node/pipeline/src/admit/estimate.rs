@@ -287,7 +287,7 @@ impl<'a> CostEstimate<'a> {
         let balance = |index: usize, balance| {
             let share = &shares[index];
             bill::is_enforced(&share.budget).then(|| match balance {
-                Balance::Leased => share.allotment.avail(member.wallet.now()),
+                Balance::Leased => share.local_bucket.avail(member.wallet.now()),
                 Balance::NodeShare => quota::available(member, share, 0) / member.node_count(),
                 Balance::Available => quota::available(member, share, 0),
                 Balance::Limit => share.budget.budget.limit,
@@ -352,7 +352,11 @@ impl<'a> CostEstimate<'a> {
 
     /// Whether no other request on this node has reserved or is waiting for the same budgets.
     pub(super) fn is_alone(&self) -> bool {
-        !self.account.shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0)
+        !self
+            .account
+            .shares
+            .iter()
+            .any(|share| share.local_bucket.is_held() || share.local_bucket.wanted() > 0)
     }
 
     /// Whether the gateway will see all billed output as it is generated, can extend its reservation in time, and can stop it.

@@ -35,7 +35,7 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
         let unspent = quota::unspent(member, share).min(shares.standing(member, share).left());
         // A bounded budget also pays from this node's allowance. At least one unit is reserved.
         !bill::is_enforced(&share.budget)
-            || amount.max(1) <= unspent.max(share.allotment.avail(member.wallet.now()))
+            || amount.max(1) <= unspent.max(share.local_bucket.avail(member.wallet.now()))
     };
     let parts = || shares.iter().zip(amounts.iter().copied());
     let has_alternative = |share: &Share| {

@@ -69,7 +69,7 @@ impl Denial {
     pub(super) fn record(&self, gateway: &Gateway) {
         if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
         {
-            gateway.history.exhausted.record_refusal(share.allotment.name(), state.requested_and_left());
+            gateway.history.exhausted.record_refusal(share.local_bucket.name(), state.requested_and_left());
         } else if matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { cause, .. }) if cause.is_lost_quorum())
         {
             gateway.member.wallet.record_unreachable();
@@ -175,7 +175,7 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
 pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> bool {
     let account = account(routed, candidate);
     account.is_ok_and(|account| {
-        account.shares.iter().any(|other| other.allotment.name() == share.allotment.name())
+        account.shares.iter().any(|other| other.local_bucket.name() == share.local_bucket.name())
     })
 }
 
@@ -317,7 +317,7 @@ impl PendingReservation<'_> {
         let is_final = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
         let is_unknown =
             self.estimate.limits_output() && self.estimate.account.usage_stats.length(QUANTILES[1]).is_none();
-        is_final && is_unknown && denial.share.as_ref().is_some_and(|share| share.allotment.is_held())
+        is_final && is_unknown && denial.share.as_ref().is_some_and(|share| share.local_bucket.is_held())
     }
 
     /// Retries until other requests release enough quota, a leader is elected, or the wait times out.
@@ -383,7 +383,7 @@ impl PendingReservation<'_> {
             let intent = self.estimate.intent(size.length);
             let shares = &self.estimate.account.shares;
             let timeout = until.min(self.final_deadline).saturating_duration_since(Instant::now());
-            let requested = (shares.allotments(), &amounts[..]);
+            let requested = (shares.local_buckets(), &amounts[..]);
             let Refused { part: index, reason } =
                 match shares.wallet().reserve(requested, &intent, timeout).await {
                     Ok(reservation) => return Ok(Ok(Box::new(self.estimate.activate(reservation, size)))),
@@ -433,7 +433,7 @@ impl PendingReservation<'_> {
         let until_ms = quota::remaining_uncached(member, &shares[part]).until_ms.unwrap_or(u64::MAX);
         Refused {
             part,
-            reason: RefusalReason::Exhausted { budget: shares[part].allotment.name().budget, until_ms },
+            reason: RefusalReason::Exhausted { budget: shares[part].local_bucket.name().budget, until_ms },
         }
     }
 

@@ -71,6 +71,8 @@ fn grown_length(estimate: &CostEstimate<'_>, length: u64) -> u64 {
 }
 
 fn expect(estimate: &CostEstimate<'_>, amounts: impl IntoIterator<Item = Amount>) -> ExpectedGrowth {
-    let allotments = estimate.account.shares.allotments().iter();
-    ExpectedGrowth::new(allotments.zip(amounts).map(|(allotment, amount)| Part { allotment, amount }))
+    let local_buckets = estimate.account.shares.local_buckets().iter();
+    ExpectedGrowth::new(
+        local_buckets.zip(amounts).map(|(local_bucket, amount)| Part { local_bucket, amount }),
+    )
 }

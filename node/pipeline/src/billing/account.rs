@@ -6,7 +6,7 @@ use tollgate_runtime::clock;
 use tollgate_upstream::credentials;
 
 use crate::call::plan::Routed;
-use crate::quota::{self, Account, AllotmentError};
+use crate::quota::{self, Account, LocalBucketError};
 use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 
@@ -25,13 +25,13 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
         .map(|account| if is_client_paid { Arc::new(account.for_client(backend)) } else { account })
         .map_err(|error| {
             Refusal::Budget(match error {
-                AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
-                AllotmentError::NoSession { budget } => BudgetRefusal::NoSession { budget },
-                AllotmentError::NotInLedger { budget } => {
+                LocalBucketError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
+                LocalBucketError::NoSession { budget } => BudgetRefusal::NoSession { budget },
+                LocalBucketError::NotInLedger { budget } => {
                     BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
                 }
-                AllotmentError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
-                AllotmentError::TooManyBuckets { .. } => {
+                LocalBucketError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
+                LocalBucketError::TooManyBuckets { .. } => {
                     BudgetRefusal::Unavailable { budget: None, cause: Unavailable::BucketLimit }
                 }
             })

@@ -67,11 +67,11 @@ impl ActiveReservation {
     /// Counts the request now in rolling request limits that refill within seconds. Until its end it would occupy the
     /// burst, which would turn such a limit into a concurrency limit. `counted` has the buckets of earlier attempts.
     pub(crate) fn count_request_early(&mut self, counted: &mut Vec<BucketName>) {
-        for (part, Share { budget, allotment, .. }) in self.account.shares.iter().enumerate() {
+        for (part, Share { budget, local_bucket, .. }) in self.account.shares.iter().enumerate() {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
-                let is_new = !counted.contains(allotment.name());
+                let is_new = !counted.contains(local_bucket.name());
                 self.reservation.prepay(part, u64::from(is_new));
-                counted.extend(is_new.then(|| allotment.name().clone()));
+                counted.extend(is_new.then(|| local_bucket.name().clone()));
             }
         }
     }

@@ -218,12 +218,12 @@ impl ActiveReservation {
                     return Poll::Pending;
                 }
                 GrowthAction::Wait | GrowthAction::Truncate => {
-                    // Without a refusal from the cluster, attribute the truncation to the budget whose allotment is too
+                    // Without a refusal from the cluster, attribute the truncation to the budget whose local bucket is too
                     // small.
                     let pending = growing.pending.as_ref().filter(|_| growing.exhausted_budget.is_none());
                     let find_exhausted = |pending: &PendingExtension| {
                         let mut parts = account.shares.iter().zip(&pending.amounts);
-                        parts.position(|(share, amounts)| share.allotment.avail(now) < *amounts)
+                        parts.position(|(share, amounts)| share.local_bucket.avail(now) < *amounts)
                     };
                     growing.exhausted_budget = pending.and_then(find_exhausted).or(growing.exhausted_budget);
                     growing.grace = Some(Box::pin(sleep(GRACE_PERIOD)));

@@ -117,8 +117,10 @@ impl JobCost {
         let unknown = Row { unknown_requests: 1, unknown_usage: usage, ..Row::default() };
         model.max.merge(&Row { requests: 1, usage, cost_nano_usd, prices, ..unknown });
         for (share, amount) in parts.filter(|(share, _)| !limits_rate(&share.budget)) {
-            let known =
-                self.parts.iter().position(|(known, _)| known.allotment.name() == share.allotment.name());
+            let known = self
+                .parts
+                .iter()
+                .position(|(known, _)| known.local_bucket.name() == share.local_bucket.name());
             let part = known.unwrap_or_else(|| {
                 self.parts.push((share.clone(), 0));
                 self.parts.len() - 1
@@ -137,7 +139,7 @@ impl JobCost {
 
     /// The buckets, and the amount to reserve from each.
     pub(crate) fn parts(&self) -> Vec<(BucketName, Amount)> {
-        self.parts.iter().map(|(share, amount)| (share.allotment.name().clone(), *amount)).collect()
+        self.parts.iter().map(|(share, amount)| (share.local_bucket.name().clone(), *amount)).collect()
     }
 
     pub(crate) fn charges(&self) -> JobCharges {
@@ -171,7 +173,7 @@ impl JobCost {
         let Some((share, amount)) = self.parts.get(part) else {
             return BudgetRefusal::Unavailable { budget: None, cause: Unavailable::Rejected };
         };
-        let standing = quota::standing_of_key(member, &share.budget, &share.allotment.name().key.0);
+        let standing = quota::standing_of_key(member, &share.budget, &share.local_bucket.name().key.0);
         let remaining = quota::remaining_uncached(member, share);
         let state =
             Box::new(BudgetState::new(&share.budget, *amount, remaining, standing.unwrap_or_default()));

@@ -14,7 +14,7 @@ use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::capacity::{
     Draw, DrawResult, Event, Meter, Queue, Request, Settings, Source, Supply, Ticket,
 };
-use tollgate_ratelimit::wallet::{Allotment, Part, RefusalReason, Refused, Terms, WalletReservation};
+use tollgate_ratelimit::wallet::{LocalBucket, Part, RefusalReason, Refused, Terms, WalletReservation};
 use tollgate_upstream::PoolGauge;
 
 use super::{QueueId, Queues, Turn};
@@ -43,7 +43,7 @@ struct State {
     /// Dropping a sender tells its request that it was evicted.
     waiting: BTreeMap<Ticket, oneshot::Sender<Turn>>,
     /// By meter, or `None` for the slots.
-    allotments: Vec<(Option<Meter>, Arc<Allotment>)>,
+    local_buckets: Vec<(Option<Meter>, Arc<LocalBucket>)>,
     is_drawing_slot: bool,
     used_at: Instant,
 }
@@ -66,7 +66,7 @@ impl SharedQueue {
             capacity: Arc::clone(capacity),
             pool: None,
             waiting: BTreeMap::new(),
-            allotments: Vec::new(),
+            local_buckets: Vec::new(),
             is_drawing_slot: false,
             used_at: Instant::now(),
         };
@@ -176,11 +176,11 @@ impl SharedQueue {
             }
             // A slot that the wallet has already needs no task.
             let may_take = slot.take().is_none() && state.queue.lacks_slot();
-            let allotment = may_take.then(|| self.allotment(&mut state, None)).flatten();
-            let take = |(wallet, allotment): (&NodeWallet, &Arc<Allotment>)| {
-                wallet.lease(Part { allotment, amount: 1 }, 0).now_or_never()?.ok()
+            let local_bucket = may_take.then(|| self.local_bucket(&mut state, None)).flatten();
+            let take = |(wallet, local_bucket): (&NodeWallet, &Arc<LocalBucket>)| {
+                wallet.lease(Part { local_bucket, amount: 1 }, 0).now_or_never()?.ok()
             };
-            slot = wallet.zip(allotment.as_ref()).and_then(take);
+            slot = wallet.zip(local_bucket.as_ref()).and_then(take);
             if slot.is_none() {
                 break;
             }
@@ -227,27 +227,29 @@ impl SharedQueue {
         amount: u64,
         latency_ms: u64,
     ) -> Result<WalletReservation, Refused> {
-        let allotment = {
+        let local_bucket = {
             let mut state = self.lock();
-            state.allotments.retain(|(known, _)| *known != meter); // The budget may have changed.
-            self.allotment(&mut state, meter)
+            state.local_buckets.retain(|(known, _)| *known != meter); // The budget may have changed.
+            self.local_bucket(&mut state, meter)
         };
-        let (wallet, allotment) = self.member.wallet.global().zip(allotment.as_ref()).ok_or(UNREACHABLE)?;
-        wallet.lease(Part { allotment, amount }, Draw::timeout_ms(latency_ms)).await
+        let (wallet, local_bucket) =
+            self.member.wallet.global().zip(local_bucket.as_ref()).ok_or(UNREACHABLE)?;
+        wallet.lease(Part { local_bucket, amount }, Draw::timeout_ms(latency_ms)).await
     }
 
-    fn allotment(&self, state: &mut State, meter: Option<Meter>) -> Option<Arc<Allotment>> {
-        if let Some((_, allotment)) = state.allotments.iter().find(|(known, _)| *known == meter) {
-            return Some(Arc::clone(allotment));
+    fn local_bucket(&self, state: &mut State, meter: Option<Meter>) -> Option<Arc<LocalBucket>> {
+        if let Some((_, local_bucket)) = state.local_buckets.iter().find(|(known, _)| *known == meter) {
+            return Some(Arc::clone(local_bucket));
         }
         let name = meter.map_or(Source::Slots, Meter::source).budget_name(&state.capacity.name);
         let (budget, terms) = self.member.node.replica().with_state(|replicated| {
             replicated.quota().budget(&name).map(|(id, budget)| (id, Terms::of(budget)))
         })?;
         let key = Key(format!("{:016x}-{}", self.id, meter.map_or("slots", Meter::name)).into());
-        let allotment = self.member.wallet.global()?.allotment(&BucketName { budget, key }, &terms).ok()?;
-        state.allotments.push((meter, Arc::clone(&allotment)));
-        Some(allotment)
+        let local_bucket =
+            self.member.wallet.global()?.local_bucket(&BucketName { budget, key }, &terms).ok()?;
+        state.local_buckets.push((meter, Arc::clone(&local_bucket)));
+        Some(local_bucket)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -28,7 +28,7 @@ pub(crate) struct RowContext<'a> {
 /// How a request is charged. Shared by requests with the same consumer, key, model and backend.
 #[derive(Clone)]
 pub(crate) struct Account {
-    /// The budgets that the request is charged to, each with its allotment.
+    /// The budgets that the request is charged to, each with its local bucket.
     pub(crate) shares: Arc<Shares>,
     /// Like `shares`, but includes the cost budgets even if the model is free.
     pub(crate) covering: Arc<Shares>,

@@ -32,10 +32,10 @@ impl BucketBalance {
     pub(super) fn read(member: &Member, share: &Share) -> Self {
         // The replica does not have the leases of a regional group.
         let is_global = member.wallet.is_global(&member.wallet.current());
-        let own_lease = share.allotment.lease_granted(member.wallet.now()).filter(|_| is_global);
+        let own_lease = share.local_bucket.lease_granted(member.wallet.now()).filter(|_| is_global);
         member.node.replica().with_state(|state| {
             let ledger = state.quota();
-            let name = share.allotment.name();
+            let name = share.local_bucket.name();
             let now = stamp().max(ledger.now());
             let budget = ledger.budget(&share.budget.budget.name);
             let limit =

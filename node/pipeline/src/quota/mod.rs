@@ -1,12 +1,12 @@
-//! Connects requests to the rate limiter (`tollgate_ratelimit`): finds the budgets, allotments and price that apply to
-//! each request. An allotment is this node's leases for one bucket of a budget.
+//! Connects requests to the rate limiter (`tollgate_ratelimit`): finds the budgets, local buckets and price that apply to
+//! each request. A local bucket is this node's leases for one bucket of a budget.
 
 mod account;
 mod account_cache;
-mod allotments;
 mod bucket_balance;
 pub mod budget_headers;
 pub mod large_reservations;
+mod local_buckets;
 mod reporting;
 mod shares;
 mod standing;
@@ -14,9 +14,9 @@ pub(crate) mod wait;
 
 pub use account::is_free;
 pub(crate) use account::{Account, Billing, Circumstances, Delivery, Pricing, RowContext, source_of};
-pub use allotments::available;
-pub(crate) use allotments::{
-    AllotmentError, Remaining, account, has_switched, invalidate, remaining_uncached, unspent,
+pub use local_buckets::available;
+pub(crate) use local_buckets::{
+    LocalBucketError, Remaining, account, has_switched, invalidate, remaining_uncached, unspent,
 };
 pub(crate) use reporting::reported_budgets;
 pub(crate) use shares::{Share, Shares};

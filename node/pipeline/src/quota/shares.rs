@@ -1,4 +1,4 @@
-//! The budgets that cover a request. A `Share` pairs one budget with the allotment (this node's leases for one bucket)
+//! The budgets that cover a request. A `Share` pairs one budget with the local bucket (this node's leases for one bucket)
 //! that pays for the request.
 
 use std::ops::Deref;
@@ -10,19 +10,19 @@ use tollgate_crds::CompiledBudget;
 use tollgate_member::Member;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::wallet::Allotment;
+use tollgate_ratelimit::wallet::LocalBucket;
 
-use super::allotments::Remaining;
 use super::budget_headers::BudgetHeaders;
+use super::local_buckets::Remaining;
 use super::reporting::Scarcest;
 use super::standing::{CachedStanding, Standing, standing};
 
-/// A budget that covers a request, and the allotment of the request's bucket.
+/// A budget that covers a request, and the local bucket of the request's bucket.
 #[derive(Clone)]
 pub struct Share {
     /// If the bucket has an override, this is a copy with its limit.
     pub budget: Arc<CompiledBudget>,
-    pub(crate) allotment: Arc<Allotment>,
+    pub(crate) local_bucket: Arc<LocalBucket>,
     pub(super) cache: Arc<BucketCache>,
 }
 
@@ -45,9 +45,9 @@ pub(super) struct CachedBalance {
 #[derive(Default)]
 pub(crate) struct Shares {
     all: Box<[Share]>,
-    /// The allotments of `all`, in the form that reservations hold.
-    allotments: Arc<[Arc<Allotment>]>,
-    /// The wallet that owns the allotments and records the request. `None` only in tests.
+    /// The local buckets of `all`, in the form that reservations hold.
+    local_buckets: Arc<[Arc<LocalBucket>]>,
+    /// The wallet that owns the local buckets and records the request. `None` only in tests.
     wallet: Option<NodeWallet>,
     pub(super) scarcest: Mutex<Option<Scarcest>>,
 }
@@ -66,8 +66,8 @@ impl Shares {
         self.wallet.as_ref().expect("shares have a wallet outside tests")
     }
 
-    pub(crate) fn allotments(&self) -> &Arc<[Arc<Allotment>]> {
-        &self.allotments
+    pub(crate) fn local_buckets(&self) -> &Arc<[Arc<LocalBucket>]> {
+        &self.local_buckets
     }
 
     /// The limit and spend of one of these shares' buckets.
@@ -92,8 +92,8 @@ impl Shares {
 
     pub(super) fn new(shares: impl IntoIterator<Item = Share>, wallet: Option<NodeWallet>) -> Self {
         let all: Box<[Share]> = shares.into_iter().collect();
-        let allotments = all.iter().map(|share| Arc::clone(&share.allotment)).collect();
-        Self { all, allotments, wallet, scarcest: Mutex::default() }
+        let local_buckets = all.iter().map(|share| Arc::clone(&share.local_bucket)).collect();
+        Self { all, local_buckets, wallet, scarcest: Mutex::default() }
     }
 }
 

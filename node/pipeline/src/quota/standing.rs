@@ -18,7 +18,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::Terms;
 use tollgate_ratelimit::window::{Refill, Window};
 
-use super::allotments::{Remaining, remaining};
+use super::local_buckets::{Remaining, remaining};
 use super::shares::Share;
 
 /// How long the spend of other nodes is cached at most. They take about as long to report it.
@@ -74,7 +74,7 @@ pub(super) fn standing(member: &Member, share: &Share, is_global: impl FnOnce() 
         let Remaining { amount, until_ms } = remaining(member, share, now);
         return Standing { limit, spent: limit.saturating_sub(amount), until_ms };
     }
-    let own = share.allotment.lease_spend(now);
+    let own = share.local_bucket.lease_spend(now);
     let mut cached = share.cache.standing.lock().unwrap_or_else(PoisonError::into_inner);
     cached.take_if(|one| {
         one.lease != own.map(|(lease, _)| lease) || now.since(one.at) >= one.standing.ttl_ms(share)
@@ -84,7 +84,7 @@ pub(super) fn standing(member: &Member, share: &Share, is_global: impl FnOnce() 
         let read = member
             .node
             .replica()
-            .with_state(|state| read(state.quota(), share.allotment.name(), own, is_global));
+            .with_state(|state| read(state.quota(), share.local_bucket.name(), own, is_global));
         let (standing, reported) = read.unwrap_or_default();
         CachedStanding { at: now, lease: own.map(|(lease, _)| lease), standing, reported }
     });
@@ -105,10 +105,10 @@ pub fn standing_of_key(member: &Member, compiled: &CompiledBudget, key: &str) ->
     let mut budget = compiled.budget.clone();
     let wallet = member.wallet.current();
     limit.apply_to(&mut budget);
-    // An unused bucket gets no allotment, because callers choose some keys freely.
+    // An unused bucket gets no local bucket, because callers choose some keys freely.
     let is_leased = is_open && Refill::of(&budget).fast_fill_ms().is_none();
-    let allotment = is_leased.then(|| wallet.allotment(&name, &Terms::of(&budget)).ok()).flatten();
-    let own = allotment.and_then(|allotment| allotment.lease_spend(member.wallet.now()));
+    let local_bucket = is_leased.then(|| wallet.local_bucket(&name, &Terms::of(&budget)).ok()).flatten();
+    let own = local_bucket.and_then(|local_bucket| local_bucket.lease_spend(member.wallet.now()));
     let is_global = member.wallet.is_global(&wallet);
     let (standing, reported) =
         member.node.replica().with_state(|state| read(state.quota(), &name, own, is_global))?;

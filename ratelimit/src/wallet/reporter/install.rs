@@ -1,16 +1,16 @@
-//! Applies the ledger's response to one item: installs the lease in its allotment, and acts on the verdict.
+//! Applies the ledger's response to one item: installs the lease in its local bucket, and acts on the verdict.
 
 use std::sync::Arc;
 
-use super::allotment_state::{AllotmentState, NextLease};
+use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::send::{ItemContext, ItemTarget};
 use super::tracked::{Role, Totals, TrackedLease};
 use crate::ledger::command::{Item, LeaseId};
 use crate::ledger::outcome::{LeaseState, Rejected, Verdict};
 use crate::time::{NodeTime, Span, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::wallet::allotment::CONTENDED_TTL_MS;
 use crate::wallet::denial::{DenialQuery, Denied};
+use crate::wallet::local_bucket::CONTENDED_TTL_MS;
 use crate::wallet::shared::SharedState;
 
 /// While the ledger recalls leases from other nodes, the lease request is retried after two round trips or this time,
@@ -48,7 +48,7 @@ impl Clocks {
     }
 }
 
-impl AllotmentState {
+impl LocalBucketState {
     /// Acts on the result of a grant request. Denials are cached for at most `max_cache_ms`.
     pub(super) fn apply_verdict(
         &mut self,
@@ -135,7 +135,7 @@ impl AllotmentState {
         let more = tracked.install(granted, covered);
         let balance = &tracked.handle.balance;
         // No request waits for a shadow budget, so it is never scarce.
-        balance.set_scarce(scarce && self.allotment.terms().allowance() != MAX_AMOUNT);
+        balance.set_scarce(scarce && self.local_bucket.terms().allowance() != MAX_AMOUNT);
         let (from, mut until) = match own_time {
             _ if window.end == Timestamp::NEVER => (clocks.latest(window.start), NodeTime(u64::MAX)),
             Some(own) => (clocks.likeliest(window.start, own), clocks.likeliest(window.end, own)),
@@ -173,8 +173,8 @@ impl AllotmentState {
         if self.current().id().is_some() {
             let shared = Arc::clone(&self.current().handle.shared);
             self.retire_current();
-            self.make_current(TrackedLease::new(self.allotment.new_handle(0, &shared), Role::Current));
-            self.allotment.clear_denials();
+            self.make_current(TrackedLease::new(self.local_bucket.new_handle(0, &shared), Role::Current));
+            self.local_bucket.clear_denials();
         }
         self.current().handle.id.set(lease).expect("the current balance had no lease");
         self.find(lease).expect("the lease ID was just set")
@@ -183,9 +183,9 @@ impl AllotmentState {
     /// Installs a later window's lease. `asked` is the size of the share that was asked for, or 0, and when.
     fn install_next(&mut self, lease: LeaseId, window: Span, asked: (Amount, NodeTime)) -> usize {
         let shared = Arc::clone(&self.current().handle.shared);
-        let fresh = self.allotment.new_handle(0, &shared);
+        let fresh = self.local_bucket.new_handle(0, &shared);
         fresh.id.set(lease).expect("a fresh balance has no lease");
-        // The lease is not needed if the allotment has since returned its lease or is already in that window.
+        // The lease is not needed if the local bucket has since returned its lease or is already in that window.
         let current = self.current();
         let is_wanted = current.id().is_some() && current.window != Some(window);
         let is_wanted = is_wanted && (asked.0 > 0) == self.is_sharing();
@@ -202,7 +202,7 @@ impl AllotmentState {
         self.granted(more, context.request.map_or(0, |request| request.want));
         let Some(request) = context.request else { return };
         if more > 0 {
-            self.allotment.granted(request.need, now);
+            self.local_bucket.granted(request.need, now);
         } else if request.want > 0 {
             // Nothing is available for restocking now.
             self.quiet_until = now.plus(CONTENDED_TTL_MS);
@@ -221,7 +221,7 @@ impl AllotmentState {
         let expires_at = ends.map_or(expires_at, |ends| expires_at.min(ends));
         if let Some(request) = context.request.filter(|request| request.need > 0) {
             let query = DenialQuery { amount: request.amount, need: request.need };
-            self.allotment.deny(query, reason, expires_at, now);
+            self.local_bucket.deny(query, reason, expires_at, now);
         }
     }
 
@@ -260,7 +260,7 @@ impl AllotmentState {
     }
 
     fn deny_all(&self, expires_at: NodeTime, now: NodeTime) {
-        self.allotment.deny(DenialQuery { amount: 0, need: 0 }, Denied::NoBucket, expires_at, now);
+        self.local_bucket.deny(DenialQuery { amount: 0, need: 0 }, Denied::NoBucket, expires_at, now);
     }
 
     /// Drops all leases. Open reservations settle into the old balances, which are never reported.

@@ -1,4 +1,4 @@
-//! Decides how much an allotment asks the ledger for, and how much of its lease it returns unasked.
+//! Decides how much a local bucket asks the ledger for, and how much of its lease it returns unasked.
 //!
 //! A lease is what a lost machine costs. If the bucket refills within a minute, that loss passes quickly, and the lease
 //! follows what requests *reserve*. If it refills slowly, the loss stays. The unreserved part of the lease then follows
@@ -6,7 +6,7 @@
 
 use std::mem;
 
-use super::allotment_state::{AllotmentState, LeaseRequest, MINOR_DIVISOR};
+use super::local_bucket_state::{LeaseRequest, LocalBucketState, MINOR_DIVISOR};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::demand::Sizing;
@@ -37,10 +37,10 @@ pub(super) struct Shrinking {
     is_due: bool,
 }
 
-impl AllotmentState {
+impl LocalBucketState {
     /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
     pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
-        let terms = self.allotment.terms();
+        let terms = self.local_bucket.terms();
         if terms.allowance() == MAX_AMOUNT {
             return None; // A shadow budget needs no grants.
         }
@@ -71,12 +71,12 @@ impl AllotmentState {
     /// The request for more, made before any request has to wait.
     fn restock_request(&self, sizing: Sizing, now: NodeTime) -> Option<LeaseRequest> {
         let tracked = self.current();
-        if tracked.recalled || now < self.quiet_until || self.allotment.has_denials(now) {
+        if tracked.recalled || now < self.quiet_until || self.local_bucket.has_denials(now) {
             return None;
         }
         let amount = sizing.typical.max(1);
         let want = self.want(sizing, now);
-        if self.allotment.is_short_for_streams(now) {
+        if self.local_bucket.is_short_for_streams(now) {
             return Some(LeaseRequest { want: want.max(1), need: 0, amount });
         }
         if tracked.id().is_none() {
@@ -87,7 +87,7 @@ impl AllotmentState {
         let want = want.max(lacking);
         // Spending may have risen since the last grant. After a partial grant, asking sooner would not help.
         let is_outgrown =
-            self.last_shortfall == 0 && want > sizing.avail && self.allotment.refill().is_slow();
+            self.last_shortfall == 0 && want > sizing.avail && self.local_bucket.refill().is_slow();
         let is_low = lacking > 0 || is_outgrown || sizing.avail < self.last_grant.div_ceil(2);
         let should_ask = is_low && want > 0 && self.is_used(now, sizing.round_trip_ms);
         should_ask.then_some(LeaseRequest { want, need: 0, amount })
@@ -96,17 +96,17 @@ impl AllotmentState {
     /// The amount to add to the lease.
     fn want(&self, sizing: Sizing, now: NodeTime) -> Amount {
         let for_requests = self.want_for_requests(sizing);
-        let is_contended = now < self.recalled_until || self.allotment.has_denials(now);
+        let is_contended = now < self.recalled_until || self.local_bucket.has_denials(now);
         if is_contended {
             return for_requests;
         }
-        let level = self.allotment.wanted_for_streams().saturating_add(sizing.backlog);
+        let level = self.local_bucket.wanted_for_streams().saturating_add(sizing.backlog);
         for_requests.max(level.min(MAX_AMOUNT).saturating_sub(sizing.avail))
     }
 
     /// The amount to add for the requests that are waiting or expected.
     fn want_for_requests(&self, sizing: Sizing) -> Amount {
-        if self.allotment.refill().is_slow() {
+        if self.local_bucket.refill().is_slow() {
             let level = self.target_balance(sizing).saturating_add(sizing.backlog);
             return level.min(MAX_AMOUNT).saturating_sub(sizing.avail);
         }
@@ -115,23 +115,23 @@ impl AllotmentState {
         }
         let need = if sizing.backlog > 0 { sizing.backlog } else { self.demand.want(sizing) };
         let in_advance = need.max(sizing.typical).saturating_mul(REQUESTS_IN_ADVANCE);
-        in_advance.min(self.allotment.limit() / PRECAUTION_DIVISOR).max(need)
+        in_advance.min(self.local_bucket.limit() / PRECAUTION_DIVISOR).max(need)
     }
 
     /// The amount to request for the next window.
     pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
         let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
-        if self.allotment.refill().is_slow() {
+        if self.local_bucket.refill().is_slow() {
             let one_request = sizing.typical.min(self.cost_of_kept_requests());
             return self.target_balance(sizing).max(one_request).max(1);
         }
-        self.demand.want(sizing).max(sizing.typical).max(self.allotment.wanted_for_streams())
+        self.demand.want(sizing).max(sizing.typical).max(self.local_bucket.wanted_for_streams())
     }
 
     /// The unreserved balance that a lease of a slow bucket should have.
     fn target_balance(&self, sizing: Sizing) -> Amount {
         let recent_spend = self.spend.expected_in_ms(COVERED_SPEND_MS);
-        let for_election = recent_spend.min(self.allotment.limit() / PRECAUTION_DIVISOR);
+        let for_election = recent_spend.min(self.local_bucket.limit() / PRECAUTION_DIVISOR);
 
         // Where many requests run at once, their number fluctuates. A single request gives no reason to expect another.
         let held = self.current().handle.balance.lease.parts().held().unwrap_or(0);
@@ -145,7 +145,7 @@ impl AllotmentState {
     /// The target without a measured rate: the next requests, as far as their loss would be negligible.
     fn min_target_balance(&self) -> Amount {
         let in_advance = self.current().handle.balance.typical().saturating_mul(REQUESTS_IN_ADVANCE);
-        in_advance.min(self.allotment.limit() / MINOR_DIVISOR)
+        in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
     /// Where the ledger is in another region, even a rare caller's next request should find a lease.
@@ -159,7 +159,7 @@ impl AllotmentState {
     fn min_kept(&self, now: NodeTime) -> Amount {
         let for_target = self.min_target_balance().saturating_mul(KEPT_TARGETS);
         let reservation = self.current().handle.balance.typical();
-        let is_affordable = reservation <= self.allotment.limit() / KEPT_RESERVATION_DIVISOR;
+        let is_affordable = reservation <= self.local_bucket.limit() / KEPT_RESERVATION_DIVISOR;
         let for_reservation = if is_affordable { reservation + self.min_target_balance() } else { 0 };
         self.cost_of_kept_requests()
             .max(for_target)
@@ -179,14 +179,14 @@ impl AllotmentState {
         let sizing = self.sizing(round_trip_ms);
         let kept = self.target_balance(sizing).saturating_mul(KEPT_TARGETS).max(self.min_kept(now));
         let untouched = self.current().handle.usage.lowest_balance().min(sizing.avail);
-        untouched.saturating_sub(kept).saturating_sub(self.allotment.wanted_for_streams())
+        untouched.saturating_sub(kept).saturating_sub(self.local_bucket.wanted_for_streams())
     }
 
     /// When to look for an unneeded amount. `None` if the lease cannot shrink.
     pub(super) fn shrink_check_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
         let parts = self.current().handle.balance.lease.parts();
         let unspent = parts.avail.saturating_add(parts.held().unwrap_or(0));
-        if !self.allotment.refill().is_slow() || unspent <= self.min_kept(now) {
+        if !self.local_bucket.refill().is_slow() || unspent <= self.min_kept(now) {
             return None;
         }
         Some(self.shrinking.checked_at.plus(SHRINK_AFTER_MS + SHRINK_ROUND_TRIPS * round_trip_ms))

@@ -1,10 +1,10 @@
 //! The reporter: the part of the wallet that talks to the ledger. It has one owner and at most one batch in flight. A
 //! request that the current lease can pay for never reaches this code.
 
-mod allotment_state;
 mod install;
 mod lease_share;
 mod lease_size;
+mod local_bucket_state;
 mod receive;
 mod send;
 mod sharing;
@@ -16,21 +16,21 @@ mod wait;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::allotment::{Allotment, Terms};
+use super::local_bucket::{LocalBucket, Terms};
 use super::shared::SharedState;
-use super::{Heartbeats, MAX_ALLOTMENTS, Settings, WalletFull};
+use super::{Heartbeats, MAX_LOCAL_BUCKETS, Settings, WalletFull};
 use crate::budget::BucketName;
 use crate::ledger::command::{LeaseId, SessionId};
 use crate::ledger::rows::{Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
-use allotment_state::AllotmentState;
+use local_bucket_state::LocalBucketState;
 use send::InFlightBatch;
 use wait::Waiter;
 pub use wait::{Enqueued, Ticket, WaitResult};
 
-/// Entries checked for eviction each time an allotment is added to a wallet that is at least half full.
+/// Entries checked for eviction each time a local bucket is added to a wallet that is at least half full.
 const SWEEP_ENTRIES: usize = 64;
-/// Each allotment is visited once in this many ticks.
+/// Each local bucket is visited once in this many ticks.
 const TICKS_PER_SWEEP: usize = 1_024;
 /// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
@@ -43,19 +43,19 @@ pub(super) struct Reporter {
     shared: Arc<SharedState>,
     /// Indexes into `entries`, by bucket name.
     names: BTreeMap<BucketName, u32>,
-    entries: Vec<Option<AllotmentState>>,
+    entries: Vec<Option<LocalBucketState>>,
     /// Vacant indexes in `entries`.
     unused: Vec<u32>,
     /// The index that `sweep` checked last.
     swept: usize,
-    /// Allotments to include in the next batch without delay.
+    /// Local buckets to include in the next batch without delay.
     urgent: VecDeque<u32>,
-    /// Allotments to include in the next regular report.
+    /// Local buckets to include in the next regular report.
     reports: VecDeque<u32>,
-    /// Allotments whose spend is too small to report yet, each listed once. They are checked again at `minor_at`.
+    /// Local buckets whose spend is too small to report yet, each listed once. They are checked again at `minor_at`.
     minor: Vec<u32>,
     minor_at: NodeTime,
-    /// Allotments whose idle leases the next report returns.
+    /// Local buckets whose idle leases the next report returns.
     released: BTreeSet<u32>,
     report_at: NodeTime,
     report_soon_at: NodeTime,
@@ -92,8 +92,8 @@ pub(super) struct Reporter {
 /// Wallet statistics for metrics and invariant checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// The number of allotments.
-    pub allotments: usize,
+    /// The number of local buckets.
+    pub local_buckets: usize,
     /// The number of leases, including those that are closing.
     pub leases: usize,
     /// The total available in all leases.
@@ -149,36 +149,36 @@ impl Reporter {
         }
     }
 
-    /// Returns the named allotment, creating it or updating its terms as needed.
-    pub(super) fn allotment(
+    /// Returns the named local bucket, creating it or updating its terms as needed.
+    pub(super) fn local_bucket(
         &mut self,
         name: &BucketName,
         terms: &Terms,
-    ) -> Result<Arc<Allotment>, WalletFull> {
+    ) -> Result<Arc<LocalBucket>, WalletFull> {
         if let Some(index) = self.names.get(name).copied() {
             let entry = self.entry(index).expect("every name indexes an entry");
-            if entry.allotment.terms() != *terms {
+            if entry.local_bucket.terms() != *terms {
                 change_terms(entry, terms);
             }
-            return Ok(Arc::clone(&entry.allotment));
+            return Ok(Arc::clone(&entry.local_bucket));
         }
-        if self.names.len() >= MAX_ALLOTMENTS / 2 {
+        if self.names.len() >= MAX_LOCAL_BUCKETS / 2 {
             self.sweep(SWEEP_ENTRIES);
         }
-        if self.names.len() >= MAX_ALLOTMENTS {
-            return Err(WalletFull { max: MAX_ALLOTMENTS });
+        if self.names.len() >= MAX_LOCAL_BUCKETS {
+            return Err(WalletFull { max: MAX_LOCAL_BUCKETS });
         }
         let index = self.unused.pop().unwrap_or_else(|| {
             self.entries.push(None);
             u32::try_from(self.entries.len() - 1).expect("the allotment limit fits in a u32")
         });
-        let allotment = Allotment::new(name.clone(), terms.clone(), index, &self.shared);
+        let local_bucket = LocalBucket::new(name.clone(), terms.clone(), index, &self.shared);
         self.names.insert(name.clone(), index);
-        self.entries[index as usize] = Some(AllotmentState::new(Arc::clone(&allotment)));
-        Ok(allotment)
+        self.entries[index as usize] = Some(LocalBucketState::new(Arc::clone(&local_bucket)));
+        Ok(local_bucket)
     }
 
-    fn entry(&mut self, index: u32) -> Option<&mut AllotmentState> {
+    fn entry(&mut self, index: u32) -> Option<&mut LocalBucketState> {
         self.entries.get_mut(index as usize)?.as_mut()
     }
 
@@ -186,16 +186,16 @@ impl Reporter {
         self.sweep(self.entries.len().div_ceil(TICKS_PER_SWEEP));
     }
 
-    /// Visits `count` allotments, and evicts those that are unreferenced and have no lease.
+    /// Visits `count` local buckets, and evicts those that are unreferenced and have no lease.
     pub(super) fn sweep(&mut self, count: usize) {
         for _ in 0..count.min(self.entries.len()) {
             self.swept = (self.swept + 1) % self.entries.len();
             let Some(entry) = &self.entries[self.swept] else { continue };
-            // The in-flight batch may refer to this index, and its response would go to whichever allotment reuses it.
+            // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses it.
             let in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
-            if entry.is_evictable() && !in_flight && Arc::strong_count(&entry.allotment) == 1 {
-                let index = entry.allotment.index;
-                self.names.remove(entry.allotment.name());
+            if entry.is_evictable() && !in_flight && Arc::strong_count(&entry.local_bucket) == 1 {
+                let index = entry.local_bucket.index;
+                self.names.remove(entry.local_bucket.name());
                 self.set_timer(index, None);
                 self.entries[index as usize] = None;
                 self.unused.push(index);
@@ -217,7 +217,7 @@ impl Reporter {
         }
     }
 
-    /// Sets the allotment's timer to its next event.
+    /// Sets the local bucket's timer to its next event.
     fn reschedule(&mut self, index: u32, now: NodeTime) {
         let round_trip_ms = self.round_trip_ms;
         if let Some(entry) = self.entry(index) {
@@ -245,7 +245,7 @@ impl Reporter {
 
     pub(super) fn stats(&self) -> Stats {
         let mut stats = Stats {
-            allotments: self.names.len(),
+            local_buckets: self.names.len(),
             waiting: self.waiters.len(),
             round_trip_ms: self.round_trip_ms,
             rejected: self.rejected,
@@ -263,9 +263,9 @@ impl Reporter {
 }
 
 /// A larger allowance applies immediately. A smaller one applies to the part that is not in use.
-fn change_terms(entry: &mut AllotmentState, terms: &Terms) {
-    entry.allotment.set_terms(terms);
-    entry.allotment.clear_denials();
+fn change_terms(entry: &mut LocalBucketState, terms: &Terms) {
+    entry.local_bucket.set_terms(terms);
+    entry.local_bucket.clear_denials();
     entry.adjust_allowances();
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Reporter;
-use super::allotment_state::NextLease;
 use super::install::Clocks;
+use super::local_bucket_state::NextLease;
 use super::send::{self, HEARTBEATS, InFlightBatch, ItemContext, ItemTarget};
 use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
@@ -86,10 +86,10 @@ impl Reporter {
     fn retire_rolling_leases(&mut self) {
         let mut retired = Vec::new();
         for entry in self.entries.iter_mut().flatten().filter(|entry| entry.current().id().is_some()) {
-            if matches!(entry.allotment.terms().refill, Refill::Rolling { .. } | Refill::Paced) {
+            if matches!(entry.local_bucket.terms().refill, Refill::Rolling { .. } | Refill::Paced) {
                 entry.current().handle.balance.lease.withdraw(Amount::MAX);
                 entry.release_lease(&self.shared);
-                retired.push(entry.allotment.index);
+                retired.push(entry.local_bucket.index);
             }
         }
         for index in retired {

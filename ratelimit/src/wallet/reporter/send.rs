@@ -1,10 +1,10 @@
-//! Builds batches from the allotments that have changed. One batch is in flight at a time, and it is resent until it
+//! Builds batches from the local buckets that have changed. One batch is in flight at a time, and it is resent until it
 //! gets a response.
 
 use std::mem;
 
 use super::Reporter;
-use super::allotment_state::{AllotmentState, LeaseRequest, NextLease};
+use super::local_bucket_state::{LeaseRequest, LocalBucketState, NextLease};
 use super::sharing::is_item_due;
 use super::tracked::{Role, TrackedLease};
 use crate::ledger::command::{Batch, Item, Keep, LeaseId, Target};
@@ -12,7 +12,7 @@ use crate::ledger::limits;
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
 
-/// A batch is full at this many items, although the last allotment may add a few more. Half of the ledger's limit.
+/// A batch is full at this many items, although the last local bucket may add a few more. Half of the ledger's limit.
 pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
 /// Max rows per batch.
 const MAX_ROWS: usize = limits::MAX_BATCH_ROWS;
@@ -39,7 +39,7 @@ pub(super) struct InFlightBatch {
     pub(super) copies: u32,
 }
 
-/// The allotment and request that a batch item belongs to.
+/// The local bucket and request that a batch item belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ItemContext {
     pub(super) index: u32,
@@ -124,7 +124,7 @@ impl Reporter {
         (flight.batch.items.len() > before).then(|| flight.batch.clone())
     }
 
-    /// Collects the allotments that requests have marked: those with a low balance immediately, and those with new
+    /// Collects the local buckets that requests have marked: those with a low balance immediately, and those with new
     /// spend when a report is due.
     fn collect_changes(&mut self, now: NodeTime) {
         self.collect_low();
@@ -214,7 +214,7 @@ impl Reporter {
         draft
     }
 
-    /// Adds an allotment's items, unless the draft has them.
+    /// Adds a local bucket's items, unless the draft has them.
     fn add_to(&mut self, draft: &mut Draft, index: u32, now: NodeTime) {
         let round_trip_ms = self.round_trip_ms;
         let draining = self.shared.is_draining();
@@ -229,7 +229,7 @@ impl Reporter {
     }
 }
 
-impl AllotmentState {
+impl LocalBucketState {
     /// Whether this node has neither a lease of the bucket nor spend in it.
     fn has_nothing_to_report(&self) -> bool {
         self.leases.iter().all(|tracked| tracked.id().is_none()) && !self.has_unleased_spend()
@@ -246,8 +246,8 @@ impl AllotmentState {
     }
 
     fn add_items(&mut self, draft: &mut Draft, now: NodeTime, round_trip_ms: u64) {
-        let index = self.allotment.index;
-        self.allotment.streams.clear_reported();
+        let index = self.local_bucket.index;
+        self.local_bucket.streams.clear_reported();
         self.sample_demand(now);
         self.start_sharing(now);
         self.maintain_shares(now);
@@ -267,13 +267,13 @@ impl AllotmentState {
         }
         for (start, wanted) in self.windows_to_request(now) {
             let item =
-                request_item(Target::Ahead { bucket: self.allotment.name().clone(), start, wanted }, None);
+                request_item(Target::Ahead { bucket: self.local_bucket.name().clone(), start, wanted }, None);
             let item = Item { need: request_size, ..item };
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: None });
         }
         let unknown = self.current().id().is_none();
         if request.is_some() && (unknown || !current_is_open) || unknown && self.has_unleased_spend() {
-            let item = request_item(Target::Current(self.allotment.name().clone()), request);
+            let item = request_item(Target::Current(self.local_bucket.name().clone()), request);
             self.owed_at = Some(now.plus(UNLEASED_RETRY_MS));
             draft.push(item, ItemContext { index, target: ItemTarget::Current, request });
         }
@@ -281,7 +281,7 @@ impl AllotmentState {
             self.next = NextLease::Done;
             let want = self.want_next(round_trip_ms);
             let request = LeaseRequest { want, need: 0, amount: 1 };
-            let item = request_item(Target::Next(self.allotment.name().clone()), Some(request));
+            let item = request_item(Target::Next(self.local_bucket.name().clone()), Some(request));
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: Some(request) });
         }
         self.leases.iter_mut().for_each(|tracked| tracked.recalled = false);

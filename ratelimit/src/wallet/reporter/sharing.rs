@@ -1,5 +1,5 @@
-//! Decides when an allotment uses standing shares instead of ordinary leases, and how large they should be. See
-//! `ledger::shares`. An allotment switches when requests keep waiting for a bucket that refills within seconds, and
+//! Decides when a local bucket uses standing shares instead of ordinary leases, and how large they should be. See
+//! `ledger::shares`. A local bucket switches when requests keep waiting for a bucket that refills within seconds, and
 //! switches back when it is idle or its share is too small for a request.
 //!
 //! If the bucket is too small to give every node a share for one request, a share that waits for a rare request starves
@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use super::allotment_state::{AllotmentState, NextLease};
+use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::tracked::{Role, TrackedLease};
 use crate::budget::Enforcement;
 use crate::time::{NodeTime, Timestamp};
@@ -40,7 +40,7 @@ const REPORT_MS: u64 = 1_000;
 /// Min time between two refills of a share.
 const MIN_REFILL_MS: u64 = 10;
 
-/// Whether an allotment uses shares.
+/// Whether a local bucket uses shares.
 #[derive(Debug)]
 pub(super) enum Sharing {
     /// It starts at the next chance before `start_before`, but not before `paused_until`.
@@ -52,7 +52,7 @@ pub(super) enum Sharing {
     On(Box<DemandHistory>),
 }
 
-/// The demand for an allotment that uses shares.
+/// The demand for a local bucket that uses shares.
 #[derive(Debug)]
 pub(super) struct DemandHistory {
     refill: Refill,
@@ -75,7 +75,7 @@ impl Sharing {
     }
 }
 
-impl AllotmentState {
+impl LocalBucketState {
     const fn share_demand(&self) -> Option<&DemandHistory> {
         if let Sharing::On(demand) = &self.sharing { Some(demand) } else { None }
     }
@@ -91,7 +91,7 @@ impl AllotmentState {
 
     /// Records that a request has begun to wait.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
-        let fill_ms = self.allotment.terms().refill.fast_fill_ms().filter(|_| !self.is_divisible());
+        let fill_ms = self.local_bucket.terms().refill.fast_fill_ms().filter(|_| !self.is_divisible());
         let busy_ms = fill_ms.map_or(BUSY_MS, |fill_ms| max_request_interval_ms(fill_ms).min(BUSY_MS));
         if let Sharing::Off { waited_at, start_before, .. } = &mut self.sharing
             && waited_at.replace(now).is_some_and(|before| now.since(before) < busy_ms)
@@ -100,10 +100,10 @@ impl AllotmentState {
         }
     }
 
-    /// Records that others hold the rest of the bucket. Returns whether the allotment will ask for a share instead.
+    /// Records that others hold the rest of the bucket. Returns whether the local bucket will ask for a share instead.
     pub(super) fn note_contention(&mut self, now: NodeTime) -> bool {
         if let (Sharing::Off { start_before, .. }, Refill::EverySecond) =
-            (&mut self.sharing, self.allotment.terms().refill)
+            (&mut self.sharing, self.local_bucket.terms().refill)
         {
             *start_before = now.plus(BUSY_MS);
         }
@@ -116,7 +116,7 @@ impl AllotmentState {
     }
 
     fn bucket_capacity(&self) -> Amount {
-        let terms = self.allotment.terms();
+        let terms = self.local_bucket.terms();
         if let Refill::Rolling { burst, .. } = terms.refill { burst } else { terms.limit }
     }
 
@@ -127,7 +127,7 @@ impl AllotmentState {
     }
 
     fn can_share(&self, now: NodeTime) -> bool {
-        let terms = self.allotment.terms();
+        let terms = self.local_bucket.terms();
         let shared = &self.current().handle.shared;
         terms.enforcement == Enforcement::Strict
             && terms.refill.fast_fill_ms().is_some()
@@ -141,7 +141,7 @@ impl AllotmentState {
         if !self.should_start_sharing(now) {
             return;
         }
-        let refill = self.allotment.terms().refill;
+        let refill = self.local_bucket.terms().refill;
         let fill_ms = refill.fast_fill_ms().unwrap_or(1);
         let history = [(now, self.current().taken() + self.backlog)].into();
         let wanted = (self.backlog.max(1), now);
@@ -155,7 +155,7 @@ impl AllotmentState {
             too_small_since: None,
         };
         self.sharing = Sharing::On(Box::new(demand));
-        self.allotment.clear_denials();
+        self.local_bucket.clear_denials();
         self.next = NextLease::NotBefore(now);
         if refill != Refill::EverySecond {
             self.current_mut().start_share(wanted.0);
@@ -203,7 +203,7 @@ impl AllotmentState {
     /// Refills and resizes the shares. Returns whether the ledger should be told something now.
     pub(super) fn maintain_shares(&mut self, now: NodeTime) -> bool {
         let Some(&DemandHistory { refill, fill_ms, .. }) = self.share_demand() else { return false };
-        let is_valid = self.can_share(now) && self.allotment.terms().refill == refill;
+        let is_valid = self.can_share(now) && self.local_bucket.terms().refill == refill;
         if is_valid && self.is_refilling() {
             self.current_mut().refill_share(fill_ms, now);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Reporter;
-use super::allotment_state::NextLease;
+use super::local_bucket_state::NextLease;
 use super::wait::WaitResult;
 use crate::time::NodeTime;
 
@@ -61,7 +61,7 @@ impl Reporter {
     pub(in crate::wallet) fn drain(&mut self, now: NodeTime) -> Vec<WaitResult> {
         self.shared.start_draining();
         let results = self.finish_all_waits(now);
-        let indexes: Vec<u32> = self.entries.iter().flatten().map(|entry| entry.allotment.index).collect();
+        let indexes: Vec<u32> = self.entries.iter().flatten().map(|entry| entry.local_bucket.index).collect();
         for index in indexes {
             self.make_urgent(index);
         }
@@ -73,6 +73,6 @@ impl Reporter {
             && self.in_flight.is_none()
             && self.rows.is_empty()
             && !self.shared.expects_rows()
-            && self.entries.iter().flatten().all(super::allotment_state::AllotmentState::is_empty)
+            && self.entries.iter().flatten().all(super::local_bucket_state::LocalBucketState::is_empty)
     }
 }

@@ -6,9 +6,9 @@ use super::lease_share::LeaseShare;
 use crate::ledger::command::LeaseId;
 use crate::time::Span;
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::wallet::allotment::LeaseHandle;
+use crate::wallet::local_bucket::LeaseHandle;
 
-/// The role of a lease in its allotment.
+/// The role of a lease in its local bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// Pays for requests now.

@@ -1,5 +1,5 @@
 //! Tracks how much of a bounded budget's allowance (what a node may spend without a lease) was used in each window. The
-//! allowance applies once per window, across all balances. This matters because an allotment can return to a window
+//! allowance applies once per window, across all balances. This matters because a local bucket can return to a window
 //! that it had left, if cluster time turns out to have stalled.
 
 use crate::time::{Span, Timestamp};

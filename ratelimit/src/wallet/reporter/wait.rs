@@ -1,4 +1,4 @@
-//! Requests that wait for a lease, in a FIFO queue per allotment. They are served under the reporter's lock, so that
+//! Requests that wait for a lease, in a FIFO queue per local bucket. They are served under the reporter's lock, so that
 //! other requests cannot take their grants first.
 
 use smallvec::SmallVec;
@@ -7,11 +7,11 @@ use std::sync::Arc;
 use super::Reporter;
 use crate::time::NodeTime;
 use crate::unit::Amount;
-use crate::wallet::allotment::{Allotment, Part, Precedence};
+use crate::wallet::local_bucket::{LocalBucket, Part, Precedence};
 use crate::wallet::refused::{RefusalReason, Refused};
 use crate::wallet::reservation::{WalletReservation, reserve};
 
-/// Max waiters per allotment. More would not be served before their clients time out.
+/// Max waiters per local bucket. More would not be served before their clients time out.
 pub(super) const MAX_WAITERS: usize = 4_096;
 
 /// Identifies a waiting request.
@@ -41,7 +41,7 @@ pub struct WaitResult {
 /// A waiting request.
 #[derive(Debug)]
 pub(super) struct Waiter {
-    parts: SmallVec<[(Arc<Allotment>, Amount); 4]>,
+    parts: SmallVec<[(Arc<LocalBucket>, Amount); 4]>,
     enqueued_at: NodeTime,
     deadline: NodeTime,
 }
@@ -54,8 +54,9 @@ impl Waiter {
         now: NodeTime,
     ) -> Result<WalletReservation, Refused> {
         let parts: SmallVec<[Part<'_>; 4]> =
-            self.parts.iter().map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
-        let precedence = |allotment: &Allotment| match reporter.entries.get(allotment.index as usize) {
+            self.parts.iter().map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
+        let precedence = |local_bucket: &LocalBucket| match reporter.entries.get(local_bucket.index as usize)
+        {
             Some(Some(entry)) if entry.is_first(ticket) => Precedence::First,
             Some(_) | None => Precedence::New,
         };
@@ -67,10 +68,10 @@ impl Waiter {
         if !refused.reason.needs_lease() {
             return refused;
         }
-        let allotment = &self.parts[refused.part].0;
-        let entry = reporter.entries.get(allotment.index as usize).and_then(Option::as_ref);
+        let local_bucket = &self.parts[refused.part].0;
+        let entry = reporter.entries.get(local_bucket.index as usize).and_then(Option::as_ref);
         let has_responded = entry.is_some_and(|entry| entry.responded_at >= self.enqueued_at);
-        let budget = allotment.name().budget;
+        let budget = local_bucket.name().budget;
         Refused {
             reason: if has_responded {
                 RefusalReason::Contended { budget }
@@ -82,8 +83,8 @@ impl Waiter {
     }
 
     fn is_short_at(&self, index: u32, now: NodeTime) -> bool {
-        let mut here = self.parts.iter().filter(|(allotment, _)| allotment.index == index);
-        here.any(|(allotment, amount)| allotment.avail(now) < *amount)
+        let mut here = self.parts.iter().filter(|(local_bucket, _)| local_bucket.index == index);
+        here.any(|(local_bucket, amount)| local_bucket.avail(now) < *amount)
     }
 }
 
@@ -96,8 +97,8 @@ impl Reporter {
         on_ticket: impl FnOnce(Ticket),
     ) -> Enqueued {
         for part in parts {
-            if self.entry(part.allotment.index).is_some_and(|entry| entry.roll(now)) {
-                self.set_timer(part.allotment.index, Some(now)); // Existing waiters are served at the next tick.
+            if self.entry(part.local_bucket.index).is_some_and(|entry| entry.roll(now)) {
+                self.set_timer(part.local_bucket.index, Some(now)); // Existing waiters are served at the next tick.
             }
         }
         let refused = match reserve(&self.shared, parts, |_| Precedence::New, now) {
@@ -106,28 +107,28 @@ impl Reporter {
         };
         let short = short_parts(parts, refused.part, now);
         for part in &short {
-            let index = parts[*part].allotment.index;
+            let index = parts[*part].local_bucket.index;
             if self.entry(index).is_some_and(|entry| entry.waiting.len() >= MAX_WAITERS) {
                 let reason = RefusalReason::QueueFull { max: MAX_WAITERS };
                 return Enqueued::Ready(Err(Refused { part: *part, reason }));
             }
-            let Part { allotment, amount } = parts[*part];
+            let Part { local_bucket, amount } = parts[*part];
             if let Some(until_ms) = self.entry(index).and_then(|entry| entry.refuse_overload(amount, now)) {
-                let reason = RefusalReason::Exhausted { budget: allotment.name().budget, until_ms };
+                let reason = RefusalReason::Exhausted { budget: local_bucket.name().budget, until_ms };
                 return Enqueued::Ready(Err(Refused { part: *part, reason }));
             }
         }
         self.next_ticket += 1;
         let ticket = self.next_ticket;
         let waiter = Waiter {
-            parts: parts.iter().map(|part| (Arc::clone(part.allotment), part.amount.max(1))).collect(),
+            parts: parts.iter().map(|part| (Arc::clone(part.local_bucket), part.amount.max(1))).collect(),
             enqueued_at: now,
             deadline,
         };
         self.waiters.insert(ticket, waiter);
         self.deadlines.insert((deadline, ticket));
         for part in short {
-            let index = parts[part].allotment.index;
+            let index = parts[part].local_bucket.index;
             self.queue_at(index, ticket, now);
         }
         on_ticket(Ticket(ticket));
@@ -136,8 +137,8 @@ impl Reporter {
 
     fn queue_at(&mut self, index: u32, ticket: u64, now: NodeTime) {
         let Some(waiter) = self.waiters.get(&ticket) else { return };
-        let of_allotment = waiter.parts.iter().filter(|(allotment, _)| allotment.index == index);
-        let amount = of_allotment.fold(0, |sum: Amount, (_, amount)| sum.saturating_add(*amount));
+        let of_local_bucket = waiter.parts.iter().filter(|(local_bucket, _)| local_bucket.index == index);
+        let amount = of_local_bucket.fold(0, |sum: Amount, (_, amount)| sum.saturating_add(*amount));
         if let Some(entry) = self.entry(index) {
             entry.join_queue(ticket, amount);
             entry.note_wait(now);
@@ -156,12 +157,12 @@ impl Reporter {
     fn remove_waiter(&mut self, ticket: u64) {
         let Some(waiter) = self.waiters.remove(&ticket) else { return };
         self.deadlines.remove(&(waiter.deadline, ticket));
-        for (allotment, _) in &waiter.parts {
-            self.dequeue_at(allotment.index, ticket);
+        for (local_bucket, _) in &waiter.parts {
+            self.dequeue_at(local_bucket.index, ticket);
         }
     }
 
-    /// Serves an allotment's waiters in order, until the balance is too low for the next one.
+    /// Serves a local bucket's waiters in order, until the balance is too low for the next one.
     pub(super) fn serve(&mut self, index: u32, now: NodeTime, results: &mut Vec<WaitResult>) {
         loop {
             let Some(entry) = self.entry(index) else { return };
@@ -175,11 +176,11 @@ impl Reporter {
             match waiter.try_reserve(self, ticket, now) {
                 Err(refused) if refused.reason.needs_lease() => {
                     let short_index = waiter.parts[refused.part].0.index;
-                    // If both allotments are short, the request stays queued here, so both are requested concurrently.
+                    // If both local buckets are short, the request stays queued here, so both are requested concurrently.
                     if short_index == index || waiter.is_short_at(index, now) {
                         break;
                     }
-                    // This allotment has enough, so the request waits at the other one.
+                    // This local bucket has enough, so the request waits at the other one.
                     self.dequeue_at(index, ticket);
                     self.queue_at(short_index, ticket, now);
                 }
@@ -240,6 +241,6 @@ impl Reporter {
 
 /// The indexes of all parts that are short, so that their leases are requested together. `known` is always included.
 fn short_parts(parts: &[Part<'_>], known: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
-    let lacks = |part: &Part<'_>| part.allotment.avail(now) < part.amount.max(1);
+    let lacks = |part: &Part<'_>| part.local_bucket.avail(now) < part.amount.max(1);
     (0..parts.len()).filter(|at| *at == known || lacks(&parts[*at])).collect()
 }

@@ -1,4 +1,4 @@
-//! Finds the budgets that cover a request and the allotments that pay for it. Each worker caches the buckets that it
+//! Finds the budgets that cover a request and the local buckets that pay for it. Each worker caches the buckets that it
 //! has seen, so that a known bucket needs no store lookup, lock or allocation.
 
 use std::cell::RefCell;
@@ -38,7 +38,7 @@ pub(crate) struct Remaining {
     pub until_ms: Option<u64>,
 }
 
-/// Where allotments come from.
+/// Where local buckets come from.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     member: &'a Member,
@@ -71,9 +71,9 @@ impl Remaining {
     }
 }
 
-/// Why no allotment is available for a budget that covers a request.
+/// Why no local bucket is available for a budget that covers a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum AllotmentError {
+pub(crate) enum LocalBucketError {
     /// The request's `per` values are too long for a bucket key.
     KeyTooLong { budget: String },
     /// The budget requires a session, and the request names none.
@@ -98,12 +98,12 @@ struct WorkerCache {
     revision: u64,
     /// The budgets of that revision.
     table: BudgetTable,
-    /// The wallet that owns the cached allotments.
+    /// The wallet that owns the cached local buckets.
     wallet: Option<NodeWallet>,
     /// How often the node had switched wallets when this cache was created.
     changes: u64,
     budgets: HashMap<String, CachedBudget>,
-    allotments: usize,
+    local_buckets: usize,
     accounts: AccountCache,
     /// Whether the cached accounts use all ledger columns.
     is_detailed: bool,
@@ -113,7 +113,7 @@ struct WorkerCache {
 struct CachedBudget {
     compiled: Arc<CompiledBudget>,
     id: BudgetId,
-    allotments: HashMap<Key, Share>,
+    local_buckets: HashMap<Key, Share>,
 }
 
 /// Returns the account for a request in the given hour, with its shares in all budgets that cover the request.
@@ -122,7 +122,7 @@ pub(crate) fn account(
     config: &ActiveConfig,
     request: &BudgetRequest<'_>,
     row: RowContext<'_>,
-) -> Result<Arc<Account>, AllotmentError> {
+) -> Result<Arc<Account>, LocalBucketError> {
     let account = CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, None))?;
     if member.wallet.is_global(account.covering.wallet()) {
         return Ok(account);
@@ -145,7 +145,10 @@ pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
 fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
     let bypasses = |share: &Share| {
         matches!(share.budget.budget.window, Window::Rolling(_))
-            && member.node.replica().with_state(|state| state.quota().bypasses_groups(share.allotment.name()))
+            && member
+                .node
+                .replica()
+                .with_state(|state| state.quota().bypasses_groups(share.local_bucket.name()))
     };
     account.covering.iter().any(bypasses).then(|| member.wallet.responsive_global())?
 }
@@ -169,17 +172,17 @@ pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remain
 
 /// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
 pub fn available(member: &Member, share: &Share, requested: Amount) -> Amount {
-    let wanted = share.allotment.wanted().saturating_sub(requested);
+    let wanted = share.local_bucket.wanted().saturating_sub(requested);
     remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted)
 }
 
 /// Returns the amount of a bucket that the whole cluster has not spent, including leased and reserved amounts. The
 /// result is too high by any usage that nodes have not reported yet.
 pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
-    if member.node_count() == 1 && !share.allotment.is_held() {
+    if member.node_count() == 1 && !share.local_bucket.is_held() {
         return remaining_uncached(member, share).amount;
     }
-    BucketBalance::read(member, share).unspent(share.allotment.spent_at(member.wallet.now()))
+    BucketBalance::read(member, share).unspent(share.local_bucket.spent_at(member.wallet.now()))
 }
 
 /// Like `remaining`, but bypasses the cache. Use it for final decisions.
@@ -194,11 +197,11 @@ fn with_own_lease(
     mut read_unleased: impl FnMut(Amount) -> Remaining,
 ) -> Remaining {
     loop {
-        let leased = share.allotment.leased();
+        let leased = share.local_bucket.leased();
         let free = read_unleased(leased);
-        let amount = free.amount.saturating_add(share.allotment.avail(now));
+        let amount = free.amount.saturating_add(share.local_bucket.avail(now));
         // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
-        if share.allotment.leased() <= leased {
+        if share.local_bucket.leased() <= leased {
             return Remaining { amount, ..free };
         }
     }
@@ -208,7 +211,7 @@ fn with_own_lease(
 fn unleased(member: &Member, share: &Share) -> Remaining {
     let balance = BucketBalance::read(member, share);
     Remaining {
-        amount: balance.unleased(share.allotment.leased_at(member.wallet.now())),
+        amount: balance.unleased(share.local_bucket.leased_at(member.wallet.now())),
         until_ms: balance.until_ms,
     }
 }
@@ -219,7 +222,7 @@ pub(crate) fn invalidate(budget: &CompiledBudget) {
         cache.with_borrow_mut(|cache| {
             cache.accounts.clear();
             if let Some(removed) = cache.budgets.remove(&budget.budget.name) {
-                cache.allotments -= removed.allotments.len();
+                cache.local_buckets -= removed.local_buckets.len();
             }
         });
     }
@@ -234,11 +237,11 @@ impl WorkerCache {
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
         wallet: Option<NodeWallet>,
-    ) -> Result<Arc<Account>, AllotmentError> {
+    ) -> Result<Arc<Account>, LocalBucketError> {
         let revision = config.revision;
         let quota = &config.snapshot.quota;
         let changes = member.wallet.changes();
-        if changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
+        if changes != self.changes || self.local_buckets >= MAX_CACHED_BUCKETS {
             *self = Self { changes, ..Self::default() };
         }
         if revision > self.revision {
@@ -284,7 +287,7 @@ impl WorkerCache {
         while !self.budgets.is_empty()
             && let Some(name) = changed.next()
         {
-            self.allotments -= self.budgets.remove(name).map_or(0, |removed| removed.allotments.len());
+            self.local_buckets -= self.budgets.remove(name).map_or(0, |removed| removed.local_buckets.len());
         }
         drop(changed);
         self.accounts.clear();
@@ -297,11 +300,11 @@ impl WorkerCache {
         member: &Member,
         table: &BudgetTable,
         request: &BudgetRequest<'_>,
-    ) -> Result<Shares, AllotmentError> {
+    ) -> Result<Shares, LocalBucketError> {
         if let Some(budget) = table.find_invalid(request) {
-            return Err(AllotmentError::InvalidBudget { budget: budget.to_owned() });
+            return Err(LocalBucketError::InvalidBudget { budget: budget.to_owned() });
         }
-        let Self { budgets, allotments, buffer, wallet, .. } = self;
+        let Self { budgets, local_buckets, buffer, wallet, .. } = self;
         let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
         let mut shares = Vec::new();
         let mut failed = None;
@@ -311,12 +314,12 @@ impl WorkerCache {
             }
             let share = match key {
                 Ok(_) if compiled.requires_session() && !request.has_session() => {
-                    Err(AllotmentError::NoSession { budget: compiled.resource.clone() })
+                    Err(LocalBucketError::NoSession { budget: compiled.resource.clone() })
                 }
                 Ok(key) => {
-                    share(Source { member, wallet }, Cached { budgets, count: allotments }, compiled, key)
+                    share(Source { member, wallet }, Cached { budgets, count: local_buckets }, compiled, key)
                 }
-                Err(_too_long) => Err(AllotmentError::KeyTooLong { budget: compiled.resource.clone() }),
+                Err(_too_long) => Err(LocalBucketError::KeyTooLong { budget: compiled.resource.clone() }),
             };
             match share {
                 Ok(share) => shares.push(share),
@@ -332,17 +335,18 @@ fn share(
     Cached { budgets, count }: Cached<'_>,
     compiled: &Arc<CompiledBudget>,
     key: &str,
-) -> Result<Share, AllotmentError> {
+) -> Result<Share, LocalBucketError> {
     let name = compiled.budget.name.as_str();
     if budgets.get(name).is_none_or(|cached| !Arc::ptr_eq(&cached.compiled, compiled)) {
         let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
-        let id = id.ok_or_else(|| AllotmentError::NotInLedger { budget: compiled.resource.clone() })?;
-        let cached_budget = CachedBudget { compiled: Arc::clone(compiled), id, allotments: HashMap::new() };
+        let id = id.ok_or_else(|| LocalBucketError::NotInLedger { budget: compiled.resource.clone() })?;
+        let cached_budget =
+            CachedBudget { compiled: Arc::clone(compiled), id, local_buckets: HashMap::new() };
         *count -=
-            budgets.insert(name.to_owned(), cached_budget).map_or(0, |outdated| outdated.allotments.len());
+            budgets.insert(name.to_owned(), cached_budget).map_or(0, |outdated| outdated.local_buckets.len());
     }
     let cached_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
-    if let Some(existing) = cached_budget.allotments.get(key) {
+    if let Some(existing) = cached_budget.local_buckets.get(key) {
         return Ok(existing.clone());
     }
     let key = Key(key.into());
@@ -351,18 +355,18 @@ fn share(
     if let Some(own) = compiled.overrides.get(&key) {
         // Until the ledger has a lower override, it would grant the budget's limit.
         if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket, compiled) {
-            return Err(AllotmentError::NotInLedger { budget: compiled.resource.clone() });
+            return Err(LocalBucketError::NotInLedger { budget: compiled.resource.clone() });
         }
         own.apply_to(&mut Arc::make_mut(&mut budget).budget);
     }
     let terms = Terms::of(&budget.budget);
-    let allotment = wallet
-        .allotment(&bucket, &terms)
-        .map_err(|WalletFull { max }| AllotmentError::TooManyBuckets { max })?;
-    let share = Share { budget, allotment, cache: Arc::default() };
-    // A cached allotment would outlast its session.
+    let local_bucket = wallet
+        .local_bucket(&bucket, &terms)
+        .map_err(|WalletFull { max }| LocalBucketError::TooManyBuckets { max })?;
+    let share = Share { budget, local_bucket, cache: Arc::default() };
+    // A cached local bucket would outlast its session.
     if compiled.budget.idle_ms().is_none() {
-        cached_budget.allotments.insert(key, share.clone());
+        cached_budget.local_buckets.insert(key, share.clone());
         *count += 1;
     }
     Ok(share)

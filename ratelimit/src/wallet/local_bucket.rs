@@ -1,5 +1,5 @@
-//! An allotment: a node's current lease on one bucket, and the ledger's cached denials for that bucket. The lease is
-//! replaced when the window ends. Callers keep a consumer's allotments, so that a request needs no lookup.
+//! A local bucket: a node's current lease on one bucket, and the ledger's cached denials for that bucket. The lease is
+//! replaced when the window ends. Callers keep a consumer's local buckets, so that a request needs no lookup.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -57,26 +57,26 @@ impl Terms {
     }
 }
 
-/// The amount that a request needs from one allotment.
+/// The amount that a request needs from one local bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Part<'a> {
-    /// The allotment.
-    pub allotment: &'a Arc<Allotment>,
+    /// The local bucket.
+    pub local_bucket: &'a Arc<LocalBucket>,
     /// The amount in the budget's unit. At least 1 is reserved, because an empty reservation would not keep its lease
     /// open.
     pub amount: Amount,
 }
 
-/// A shared handle to one lease. Reservations keep it after the allotment has switched to another lease.
+/// A shared handle to one lease. Reservations keep it after the local bucket has switched to another lease.
 #[derive(Debug)]
 pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
     pub(super) usage: LeaseUse,
     /// Set when the ledger grants the lease.
     pub(super) id: OnceLock<LeaseId>,
-    /// The allotment's index in the reporter.
+    /// The local bucket's index in the reporter.
     pub(super) index: u32,
-    pub(super) allotment: Weak<Allotment>,
+    pub(super) local_bucket: Weak<LocalBucket>,
     pub(super) shared: Arc<SharedState>,
 }
 
@@ -94,7 +94,7 @@ pub(super) enum Precedence {
 
 /// A node's leases for one bucket.
 #[derive(Debug)]
-pub struct Allotment {
+pub struct LocalBucket {
     name: BucketName,
     pub(super) index: u32,
     pub(super) current: Swap<LeaseHandle>,
@@ -107,9 +107,9 @@ pub struct Allotment {
     pub(super) streams: StreamDemand,
 }
 
-impl Allotment {
+impl LocalBucket {
     pub(super) fn new(name: BucketName, terms: Terms, index: u32, shared: &Arc<SharedState>) -> Arc<Self> {
-        Arc::new_cyclic(|allotment| {
+        Arc::new_cyclic(|local_bucket| {
             let balance = Balance::new(terms.allowance());
             let shared = Arc::clone(shared);
             let handle = LeaseHandle {
@@ -117,7 +117,7 @@ impl Allotment {
                 usage: LeaseUse::default(),
                 id: OnceLock::new(),
                 index,
-                allotment: Weak::clone(allotment),
+                local_bucket: Weak::clone(local_bucket),
                 shared,
             };
             Self {
@@ -133,7 +133,7 @@ impl Allotment {
         })
     }
 
-    /// The bucket that the allotment pays from.
+    /// The bucket that the local bucket pays from.
     pub fn name(&self) -> &BucketName {
         &self.name
     }
@@ -169,7 +169,7 @@ impl Allotment {
         parts.granted.saturating_sub(parts.withdrawn)
     }
 
-    /// Like [`Allotment::leased`], but 0 outside the lease's window.
+    /// Like [`LocalBucket::leased`], but 0 outside the lease's window.
     pub fn leased_at(&self, now: NodeTime) -> Amount {
         if self.current.load().balance.is_open_at(now) { self.leased() } else { 0 }
     }
@@ -199,7 +199,7 @@ impl Allotment {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// Records that a request is waiting for `amount`. Must be paired with [`Allotment::end_wait`].
+    /// Records that a request is waiting for `amount`. Must be paired with [`LocalBucket::end_wait`].
     pub fn begin_wait(&self, amount: Amount) {
         self.wanted.fetch_add(amount, Ordering::Relaxed);
     }
@@ -229,7 +229,7 @@ impl Allotment {
             usage: LeaseUse::default(),
             id: OnceLock::new(),
             index: self.index,
-            allotment: Arc::downgrade(self),
+            local_bucket: Arc::downgrade(self),
             shared: Arc::clone(shared),
         })
     }

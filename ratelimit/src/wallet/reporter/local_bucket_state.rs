@@ -1,4 +1,4 @@
-//! The reporter's state for one allotment: its leases, waiters and spend rate. It sends nothing itself.
+//! The reporter's state for one local bucket: its leases, waiters and spend rate. It sends nothing itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use super::used_allowance::UsedAllowance;
 use crate::ledger::command::LeaseId;
 use crate::time::{NodeTime, Span};
 use crate::unit::Amount;
-use crate::wallet::allotment::Allotment;
 use crate::wallet::demand::{Demand, Sizing};
+use crate::wallet::local_bucket::LocalBucket;
 use crate::wallet::shared::SharedState;
 
 /// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
@@ -69,13 +69,13 @@ enum Race {
     Won,
 }
 
-/// The reporter's state for one allotment.
+/// The reporter's state for one local bucket.
 #[derive(Debug)]
-pub(super) struct AllotmentState {
-    pub(super) allotment: Arc<Allotment>,
+pub(super) struct LocalBucketState {
+    pub(super) local_bucket: Arc<LocalBucket>,
     pub(super) leases: Vec<TrackedLease>,
     pub(super) used_allowance: UsedAllowance,
-    /// Waiting tickets, oldest first, with the amount that each needs from this allotment.
+    /// Waiting tickets, oldest first, with the amount that each needs from this local bucket.
     pub(super) waiting: BTreeMap<u64, Amount>,
     /// The sum of the amounts in `waiting`.
     pub(super) backlog: Amount,
@@ -107,7 +107,7 @@ pub(super) struct AllotmentState {
     taken_before: Amount,
     pub(super) next: NextLease,
     pub(super) timer: Option<NodeTime>,
-    /// Whether the allotment is in the reporter's `urgent`, `reports` and `minor` lists, respectively.
+    /// Whether the local bucket is in the reporter's `urgent`, `reports` and `minor` lists, respectively.
     pub(super) in_urgent: bool,
     pub(super) in_reports: bool,
     pub(super) in_minor: bool,
@@ -115,11 +115,11 @@ pub(super) struct AllotmentState {
     pub(super) last_draft: u64,
 }
 
-impl AllotmentState {
-    pub(super) fn new(allotment: Arc<Allotment>) -> Self {
-        let current = TrackedLease::new(allotment.current.load(), Role::Current);
+impl LocalBucketState {
+    pub(super) fn new(local_bucket: Arc<LocalBucket>) -> Self {
+        let current = TrackedLease::new(local_bucket.current.load(), Role::Current);
         Self {
-            allotment,
+            local_bucket,
             leases: vec![current],
             used_allowance: UsedAllowance::default(),
             waiting: BTreeMap::new(),
@@ -166,7 +166,7 @@ impl AllotmentState {
     pub(super) fn make_current(&mut self, mut tracked: TrackedLease) {
         tracked.role = Role::Current;
         self.finalize_share(&mut tracked);
-        self.allotment.current.store(Arc::clone(&tracked.handle));
+        self.local_bucket.current.store(Arc::clone(&tracked.handle));
         self.demand.restart(tracked.taken());
         self.spend.restart(tracked.spent());
         self.taken_before = tracked.taken();
@@ -177,7 +177,7 @@ impl AllotmentState {
         // The backoff was for the previous lease, so reset it.
         self.quiet_until = NodeTime(0);
         self.recalled_until = NodeTime(0);
-        self.allotment.streams.set_obtainable(Amount::MAX);
+        self.local_bucket.streams.set_obtainable(Amount::MAX);
         self.adjust_allowances();
     }
 
@@ -197,7 +197,7 @@ impl AllotmentState {
     /// The part of a window's allowance that earlier balances have not used. A balance without a lease may belong to
     /// any window.
     fn remaining_allowance(&self, window: Option<Span>) -> Amount {
-        self.allotment.terms().allowance().saturating_sub(self.used_allowance.within(window))
+        self.local_bucket.terms().allowance().saturating_sub(self.used_allowance.within(window))
     }
 
     /// Sets the allowance of the current and next balances to what remains. Amounts that are in use cannot be
@@ -226,7 +226,7 @@ impl AllotmentState {
             Some(next) if current_is_over => {
                 let tracked = self.leases.remove(next);
                 self.last_grant = tracked.handle.balance.lease.avail();
-                self.allotment.clear_denials();
+                self.local_bucket.clear_denials();
                 self.retire_current();
                 self.make_current(tracked);
                 true
@@ -242,9 +242,9 @@ impl AllotmentState {
         for tracked in self.leases.iter_mut().filter(|tracked| tracked.role == Role::Next) {
             tracked.role = Role::Ended; // Unleased spend could not be assigned to a prefetched lease.
         }
-        let fresh = self.allotment.new_handle(0, shared);
+        let fresh = self.local_bucket.new_handle(0, shared);
         self.make_current(TrackedLease::new(fresh, Role::Current));
-        self.allotment.clear_denials(); // Without a lease, no notification would clear them.
+        self.local_bucket.clear_denials(); // Without a lease, no notification would clear them.
     }
 
     pub(super) fn join_queue(&mut self, ticket: u64, amount: Amount) {
@@ -285,7 +285,10 @@ impl AllotmentState {
     pub(super) fn sample_demand(&mut self, now: NodeTime) {
         self.clear_dirty();
         let taken = self.current().taken();
-        if taken != self.taken_before || !self.waiting.is_empty() || self.allotment.wanted_for_streams() > 0 {
+        if taken != self.taken_before
+            || !self.waiting.is_empty()
+            || self.local_bucket.wanted_for_streams() > 0
+        {
             self.taken_before = taken;
             self.used_at = now;
         }
@@ -296,7 +299,7 @@ impl AllotmentState {
     /// Records a grant of `more`, in response to a request for `want`.
     pub(super) fn granted(&mut self, more: Amount, want: Amount) {
         self.keep_for_first(more);
-        self.allotment.streams.record_grant(more, want);
+        self.local_bucket.streams.record_grant(more, want);
         if want > 0 {
             self.last_shortfall = want.saturating_sub(more);
         }
@@ -309,7 +312,7 @@ impl AllotmentState {
         if self.last_race == Race::Entered {
             self.last_race = Race::Won;
         }
-        if more >= want && self.allotment.refill().is_slow() {
+        if more >= want && self.local_bucket.refill().is_slow() {
             // The balance has reached its target, however much or little was missing.
             let avail = self.current().handle.balance.lease.avail();
             self.set_last_grant(avail.saturating_sub(self.backlog).max(1));
@@ -322,9 +325,9 @@ impl AllotmentState {
     /// first. Otherwise the nodes nearest to the ledger would get every one of a slow bucket's last units.
     pub(super) fn enter_race(&mut self, now: NodeTime, round_trip_ms: u64) {
         let yields =
-            self.last_race == Race::Won && !self.waiting.is_empty() && self.allotment.refill().is_slow();
+            self.last_race == Race::Won && !self.waiting.is_empty() && self.local_bucket.refill().is_slow();
         self.last_race = Race::Entered;
-        self.allotment.clear_denials();
+        self.local_bucket.clear_denials();
         self.retry_at = if yields { now.plus(round_trip_ms) } else { now };
         self.quiet_until = self.retry_at;
     }
@@ -356,7 +359,7 @@ impl AllotmentState {
             return;
         }
         if self.current().recalled {
-            self.allotment.streams.set_obtainable(0);
+            self.local_bucket.streams.set_obtainable(0);
             self.quiet_until = now.plus(RECALL_COOLDOWN_MS);
             self.recalled_until = now.plus(RECALL_COOLDOWN_MS);
         }
@@ -393,16 +396,16 @@ impl AllotmentState {
 
     fn release_after_ms(&self, round_trip_ms: u64) -> u64 {
         let of_session =
-            self.allotment.idle_ms().map_or(u64::MAX, |idle_ms| (idle_ms / 4).min(MAX_SESSION_LEASE_MS));
+            self.local_bucket.idle_ms().map_or(u64::MAX, |idle_ms| (idle_ms / 4).min(MAX_SESSION_LEASE_MS));
         self.horizons_ms(IDLE_HORIZONS, round_trip_ms).min(of_session)
     }
 
-    /// Whether the allotment was used recently.
+    /// Whether the local bucket was used recently.
     pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
         now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
     }
 
-    /// Whether the allotment has been unused for long enough to return its lease.
+    /// Whether the local bucket has been unused for long enough to return its lease.
     pub(super) fn is_idle(&self, now: NodeTime, round_trip_ms: u64) -> bool {
         now.since(self.used_at) >= self.release_after_ms(round_trip_ms) && self.waiting.is_empty()
     }
@@ -426,7 +429,7 @@ impl AllotmentState {
         let unreported =
             (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
         self.reported_at.is_some_and(|reported_at| now.since(reported_at) < minor_ms)
-            && unreported < self.allotment.limit() / MINOR_DIVISOR
+            && unreported < self.local_bucket.limit() / MINOR_DIVISOR
             && (self.leases.len(), tracked.recalled, self.waiting.len()) == (1, false, 0)
             && now >= self.recalled_until
             && tracked.handle.balance.is_open_at(now)
@@ -489,5 +492,5 @@ impl AllotmentState {
 }
 
 #[cfg(test)]
-#[path = "allotment_state_test.rs"]
+#[path = "local_bucket_state_test.rs"]
 mod tests;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::budget::{BucketName, BudgetId, Enforcement, Key};
 use crate::unit::Unit;
-use crate::wallet::allotment::Terms;
 use crate::wallet::balance::Usable;
+use crate::wallet::local_bucket::Terms;
 
 #[test]
 fn covered_overrun_restores_at_most_the_allowance() {
@@ -17,8 +17,8 @@ fn covered_overrun_restores_at_most_the_allowance() {
         idle_ms: None,
     };
     let name = BucketName { budget: BudgetId(1), key: Key::default() };
-    let allotment = Allotment::new(name, terms, 0, &Arc::new(SharedState::new()));
-    let mut tracked = TrackedLease::new(allotment.current.load(), Role::Current);
+    let local_bucket = LocalBucket::new(name, terms, 0, &Arc::new(SharedState::new()));
+    let mut tracked = TrackedLease::new(local_bucket.current.load(), Role::Current);
     let lent = tracked.handle.balance.take(30, Usable::Lease).expect("the allowance has it");
     tracked.handle.balance.settle(lent, 50); // 20 of it is debt, which nobody may spend again.
     #[rustfmt::skip]
