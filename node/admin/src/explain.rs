@@ -288,7 +288,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
 
 /// Returns a bucket's status. An unused bucket has its full allowance.
 fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
-    let standing = quota::standing_of_key(&gateway.member, configured, key)?;
+    let budget_status = quota::budget_status_of_key(&gateway.member, configured, key)?;
     gateway.history.cluster.with_state(|state| {
         let ledger = state.quota();
         let now = clock::stamp().max(state.quota().now());
@@ -296,8 +296,8 @@ fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> O
         let name = BucketName { budget: id, key: Key(key.into()) };
         let window = budget.window.span_at(now)?;
         let budget = Arc::new(budget.clone());
-        let spent = standing.spent;
-        let allowed = standing.limit;
+        let spent = budget_status.spent;
+        let allowed = budget_status.limit;
         Some(BucketUsage { budget, bucket: (window.end, name), window, spent, allowed })
     })
 }

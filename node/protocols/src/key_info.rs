@@ -154,8 +154,8 @@ fn serves(ingress: Ingress<'_>, Lookup { call, grant }: Lookup<'_>, rule: &Rule,
 
 fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) -> BucketInfo {
     let budget = &compiled.budget;
-    let standing = quota::standing_of_key(member, compiled, key);
-    let known = standing.filter(|_| !(model.contains('*') && budget.per.contains(&Dimension::Model)));
+    let budget_status = quota::budget_status_of_key(member, compiled, key);
+    let known = budget_status.filter(|_| !(model.contains('*') && budget.per.contains(&Dimension::Model)));
     let number = |amount: Amount| {
         if budget.unit == Unit::Cost {
             format_usd(amount).trim_end_matches(" USD").parse().ok()
@@ -174,9 +174,9 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
         models: compiled.model_patterns().cloned().collect(),
         unit: budget_headers::unit_name(&budget.unit).to_owned(),
         is_enforced: budget.enforcement != Enforcement::Shadow,
-        limit: number(standing.map_or(budget.limit, |standing| standing.limit)),
-        spent: known.and_then(|standing| number(standing.spent)),
-        left: known.and_then(|standing| number(standing.left())),
-        resets_at: known.and_then(|standing| standing.until_ms).and_then(resets_at),
+        limit: number(budget_status.map_or(budget.limit, |budget_status| budget_status.limit)),
+        spent: known.and_then(|budget_status| number(budget_status.spent)),
+        left: known.and_then(|budget_status| number(budget_status.left())),
+        resets_at: known.and_then(|budget_status| budget_status.until_ms).and_then(resets_at),
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     let amounts = estimate.amounts(smallest).map_err(refuse)?;
     let shares = &estimate.account.shares;
     let can_pay = |&(share, amount): &(&Share, u64)| {
-        let unspent = quota::unspent(member, share).min(shares.standing(member, share).left());
+        let unspent = quota::unspent(member, share).min(shares.budget_status(member, share).left());
         // A bounded budget also pays from this node's allowance. At least one unit is reserved.
         !bill::is_enforced(&share.budget)
             || amount.max(1) <= unspent.max(share.local_bucket.avail(member.wallet.now()))
@@ -45,9 +45,10 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     let Some((share, amount)) = parts().find(|part| !can_pay(part) && !has_alternative(part.0)) else {
         return Ok(());
     };
-    let standing = shares.standing(member, share);
-    let state = Box::new(BudgetState::new(&share.budget, amount, standing.remaining(), standing));
-    let is_too_large = amount.max(1) > standing.limit.max(BucketLimit::of(&share.budget.budget).capacity);
+    let budget_status = shares.budget_status(member, share);
+    let state = Box::new(BudgetState::new(&share.budget, amount, budget_status.remaining(), budget_status));
+    let is_too_large =
+        amount.max(1) > budget_status.limit.max(BucketLimit::of(&share.budget.budget).capacity);
     let refusal =
         if is_too_large { BudgetRefusal::OverBudget(state) } else { BudgetRefusal::Exhausted(state) };
     Err((refusal.into(), share.budget.budget.on_exhausted))

@@ -427,7 +427,7 @@ impl PendingReservation<'_> {
             return refused;
         }
         let is_spent = |(share, amount): (&Share, &Amount)| {
-            is_final(share) && shares.standing(member, share).left() < *amount
+            is_final(share) && shares.budget_status(member, share).left() < *amount
         };
         let Some(part) = shares.iter().zip(amounts).position(is_spent) else { return refused };
         let until_ms = quota::remaining_uncached(member, &shares[part]).until_ms.unwrap_or(u64::MAX);
@@ -458,8 +458,9 @@ impl PendingReservation<'_> {
         let remaining = quota::remaining_uncached(&self.routed.gateway.member, share);
         let state = |until_ms: Option<u64>| {
             let until_ms = until_ms.or(remaining.until_ms);
-            let standing = self.estimate.account.shares.standing(&self.routed.gateway.member, share);
-            Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, standing))
+            let budget_status =
+                self.estimate.account.shares.budget_status(&self.routed.gateway.member, share);
+            Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, budget_status))
         };
         let budget_name = || Some(budget.resource.clone());
         let inconclusive = |cause| Denial::from(BudgetRefusal::Unavailable { budget: budget_name(), cause });

@@ -173,10 +173,11 @@ impl JobCost {
         let Some((share, amount)) = self.parts.get(part) else {
             return BudgetRefusal::Unavailable { budget: None, cause: Unavailable::Rejected };
         };
-        let standing = quota::standing_of_key(member, &share.budget, &share.local_bucket.name().key.0);
+        let budget_status =
+            quota::budget_status_of_key(member, &share.budget, &share.local_bucket.name().key.0);
         let remaining = quota::remaining_uncached(member, share);
         let state =
-            Box::new(BudgetState::new(&share.budget, *amount, remaining, standing.unwrap_or_default()));
+            Box::new(BudgetState::new(&share.budget, *amount, remaining, budget_status.unwrap_or_default()));
         match wait {
             Some(wait) => BudgetRefusal::Contended { state, wait },
             None if *amount > share.budget.budget.limit => BudgetRefusal::OverBudget(state),

@@ -33,25 +33,25 @@ impl BudgetReport {
         let member = &*self.member;
         let now_ms = clock::unix_ms();
         let mut closest = None;
-        for (index, mut standing) in quota::reported_budgets(member, &self.shares) {
+        for (index, mut budget_status) in quota::reported_budgets(member, &self.shares) {
             let budget @ Budget { unit, limit, .. } = &self.shares[index].budget.budget;
-            // A running request is certain to count. The standing of a fast bucket already lacks its reservation.
+            // A running request is certain to count. The budget status of a fast bucket already lacks its reservation.
             if charged == Charged::No
                 && *unit == Unit::Requests
                 && Refill::of(budget).fast_fill_ms().is_none()
             {
-                standing.spent += 1;
+                budget_status.spent += 1;
             }
             budget_state::write_headers(
                 Limit { unit, limit: *limit },
-                standing.remaining(),
+                budget_status.remaining(),
                 Reader { dialect, now_ms },
                 headers,
             );
-            closest = Some((&self.shares[index], standing));
+            closest = Some((&self.shares[index], budget_status));
         }
-        if let Some((share, standing)) = closest {
-            share.write_headers(standing, headers);
+        if let Some((share, budget_status)) = closest {
+            share.write_headers(budget_status, headers);
         }
     }
 }

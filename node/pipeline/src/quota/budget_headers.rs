@@ -4,7 +4,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tollgate_ratelimit::money::format_dollars;
 use tollgate_ratelimit::unit::{Amount, Unit};
 
-use super::standing::Standing;
+use super::budget_status::BudgetStatus;
 
 static NAMES: [HeaderName; 5] = [
     HeaderName::from_static("x-tollgate-budget"),
@@ -36,7 +36,13 @@ pub(crate) struct BudgetHeaders {
 
 impl BudgetHeaders {
     /// Writes the headers of the budget with this name and unit, which must be the same on every call.
-    pub(crate) fn write(&mut self, name: &str, unit: &Unit, standing: Standing, headers: &mut HeaderMap) {
+    pub(crate) fn write(
+        &mut self,
+        name: &str,
+        unit: &Unit,
+        budget_status: BudgetStatus,
+        headers: &mut HeaderMap,
+    ) {
         let amount = |amount| {
             let text = if *unit == Unit::Cost {
                 format_dollars(amount)
@@ -46,12 +52,14 @@ impl BudgetHeaders {
             HeaderValue::try_from(text).ok()
         };
         let inputs @ (limit, reset_s) =
-            (standing.limit, standing.until_ms.map(|until_ms| until_ms.div_ceil(1_000)));
+            (budget_status.limit, budget_status.until_ms.map(|until_ms| until_ms.div_ceil(1_000)));
         if self.made_from.replace(inputs) != Some(inputs) {
             let [name, unit] = [name, unit_name(unit)].map(|text| HeaderValue::from_str(text).ok());
             self.values = [name, unit, amount(limit), reset_s.map(HeaderValue::from)];
         }
-        for (name, value) in NAMES.iter().zip(self.values.iter().cloned().chain([amount(standing.left())])) {
+        for (name, value) in
+            NAMES.iter().zip(self.values.iter().cloned().chain([amount(budget_status.left())]))
+        {
             // An upstream that is a Tollgate itself sends these headers too, so one without a value is removed.
             match value {
                 Some(value) => headers.insert(name, value),
@@ -79,7 +87,7 @@ mod tests {
         let mut kept = BudgetHeaders::default();
         let mut headers = HeaderMap::new();
         for (limit, spent, until_ms, want) in steps {
-            kept.write("default/b", &Unit::Requests, Standing { limit, spent, until_ms }, &mut headers);
+            kept.write("default/b", &Unit::Requests, BudgetStatus { limit, spent, until_ms }, &mut headers);
             let values = NAMES.iter().filter_map(|name| headers.get(name)?.to_str().ok());
             assert_eq!(values.collect::<Vec<_>>().join(" "), format!("default/b requests {want}"));
         }

@@ -5,20 +5,20 @@ mod account;
 mod account_cache;
 mod bucket_balance;
 pub mod budget_headers;
+mod budget_status;
 pub mod large_reservations;
 mod local_buckets;
 mod reporting;
 mod shares;
-mod standing;
 pub(crate) mod wait;
 
 pub use account::is_free;
 pub(crate) use account::{Account, Billing, Circumstances, Delivery, Pricing, RowContext, source_of};
+pub(crate) use budget_status::BudgetStatus;
+pub use budget_status::budget_status_of_key;
 pub use local_buckets::available;
 pub(crate) use local_buckets::{
     LocalBucketError, Remaining, account, has_switched, invalidate, remaining_uncached, unspent,
 };
 pub(crate) use reporting::reported_budgets;
 pub(crate) use shares::{Share, Shares};
-pub(crate) use standing::Standing;
-pub use standing::standing_of_key;

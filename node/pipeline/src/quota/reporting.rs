@@ -9,8 +9,8 @@ use tollgate_member::Member;
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::NodeTime;
 
+use super::budget_status::BudgetStatus;
 use super::shares::Shares;
-use super::standing::Standing;
 
 /// Inline capacity, enough for the budgets of most requests.
 const INLINE_BUDGETS: usize = 8;
@@ -27,18 +27,18 @@ pub(super) struct Scarcest {
 pub(crate) fn reported_budgets(
     member: &Member,
     shares: &Shares,
-) -> SmallVec<[(usize, Standing); INLINE_BUDGETS]> {
+) -> SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> {
     let now = member.wallet.now();
     let mut scarcest = shares.scarcest.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(Scarcest { indices, .. }) = scarcest.as_ref().filter(|cached| now < cached.until) {
-        return indices.iter().map(|index| (*index, shares.standing(member, &shares[*index]))).collect();
+        return indices.iter().map(|index| (*index, shares.budget_status(member, &shares[*index]))).collect();
     }
     let enforced = shares.iter().enumerate().filter(|(_, share)| {
         share.budget.budget.enforcement != Enforcement::Shadow
             && share.budget.reservation_mode != ReservationMode::Concurrency
     });
-    let mut all: SmallVec<[(usize, Standing); INLINE_BUDGETS]> =
-        enforced.map(|(index, share)| (index, shares.standing(member, share))).collect();
+    let mut all: SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> =
+        enforced.map(|(index, share)| (index, shares.budget_status(member, share))).collect();
     let budget = |index: usize| &shares[index].budget.budget;
     let ttl_ms = all.iter().map(|(index, balance)| balance.remaining().ttl_ms(budget(*index))).min();
     all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.thousandths_left()));

@@ -13,9 +13,9 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::LocalBucket;
 
 use super::budget_headers::BudgetHeaders;
+use super::budget_status::{BudgetStatus, CachedBudgetStatus, budget_status};
 use super::local_buckets::Remaining;
 use super::reporting::Scarcest;
-use super::standing::{CachedStanding, Standing, standing};
 
 /// A budget that covers a request, and the local bucket of the request's bucket.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ pub struct Share {
 #[derive(Default)]
 pub(super) struct BucketCache {
     pub(super) balance: Mutex<Option<CachedBalance>>,
-    pub(super) standing: Mutex<Option<CachedStanding>>,
+    pub(super) budget_status: Mutex<Option<CachedBudgetStatus>>,
     headers: Mutex<BudgetHeaders>,
 }
 
@@ -54,10 +54,15 @@ pub(crate) struct Shares {
 
 impl Share {
     /// Writes Tollgate's own budget headers.
-    pub(crate) fn write_headers(&self, standing: Standing, headers: &mut HeaderMap) {
+    pub(crate) fn write_headers(&self, budget_status: BudgetStatus, headers: &mut HeaderMap) {
         let budget = &self.budget.budget;
         let cached = self.cache.headers.lock();
-        cached.unwrap_or_else(PoisonError::into_inner).write(&budget.name, &budget.unit, standing, headers);
+        cached.unwrap_or_else(PoisonError::into_inner).write(
+            &budget.name,
+            &budget.unit,
+            budget_status,
+            headers,
+        );
     }
 }
 
@@ -71,8 +76,8 @@ impl Shares {
     }
 
     /// The limit and spend of one of these shares' buckets.
-    pub(crate) fn standing(&self, member: &Member, share: &Share) -> Standing {
-        standing(member, share, || member.wallet.is_global(self.wallet()))
+    pub(crate) fn budget_status(&self, member: &Member, share: &Share) -> BudgetStatus {
+        budget_status(member, share, || member.wallet.is_global(self.wallet()))
     }
 
     /// Returns the shares without those of cost budgets.

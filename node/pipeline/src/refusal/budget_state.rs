@@ -14,7 +14,7 @@ use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::{Amount, Unit};
 
 use crate::quota::budget_headers::BudgetHeaders;
-use crate::quota::{Remaining, Standing};
+use crate::quota::{BudgetStatus, Remaining};
 
 /// A reset later than this (100 years) means never. The ledger uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
@@ -81,7 +81,7 @@ pub struct BudgetState {
     /// The max amount that the request may use.
     requested: Amount,
     remaining: Remaining,
-    standing: Standing,
+    budget_status: BudgetStatus,
 }
 
 impl BudgetState {
@@ -89,14 +89,14 @@ impl BudgetState {
         budget: &CompiledBudget,
         requested: Amount,
         remaining: Remaining,
-        standing: Standing,
+        budget_status: BudgetStatus,
     ) -> Self {
         let Budget { name, unit, limit, .. } = &budget.budget;
         let is_concurrency_limit = budget.reservation_mode == ReservationMode::Concurrency;
         Self {
             budget: budget.resource.clone(),
             name: name.clone(),
-            standing,
+            budget_status,
             unit: unit.clone(),
             limit: *limit,
             is_concurrency_limit,
@@ -123,7 +123,7 @@ impl BudgetState {
 
     /// The max amount that the request may use, and what the budget had not spent.
     pub const fn requested_and_left(&self) -> (Amount, Amount) {
-        (self.requested, self.standing.left())
+        (self.requested, self.budget_status.left())
     }
 
     /// The requested amount with its unit, such as `51 tokens`.
@@ -145,7 +145,7 @@ impl BudgetState {
             headers,
         );
         if !self.is_concurrency_limit {
-            BudgetHeaders::default().write(&self.name, &self.unit, self.standing, headers);
+            BudgetHeaders::default().write(&self.name, &self.unit, self.budget_status, headers);
         }
     }
 }
@@ -269,7 +269,7 @@ mod tests {
             refusal_status: StatusCode::TOO_MANY_REQUESTS,
             budget: "Budget default/b".to_owned(),
             name: "default/b".to_owned(),
-            standing: Standing { limit: 600, spent: 567, until_ms: until },
+            budget_status: BudgetStatus { limit: 600, spent: 567, until_ms: until },
             unit,
             limit: 600,
             requested: 51,
@@ -295,7 +295,7 @@ mod tests {
             let mut got: Vec<String> =
                 headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
             let own: Vec<_> = got.extract_if(.., |line| line.starts_with("x-tollgate-budget")).collect();
-            assert_eq!(own.len(), 4 + usize::from(state.standing.until_ms.is_some()), "{why}: {own:?}");
+            assert_eq!(own.len(), 4 + usize::from(state.budget_status.until_ms.is_some()), "{why}: {own:?}");
             got.sort();
             let mut want = want.to_vec();
             want.sort_unstable();

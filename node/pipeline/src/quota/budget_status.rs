@@ -26,7 +26,7 @@ const MAX_TTL_MS: u64 = 1_000;
 
 /// A bucket's limit and spend in its current window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct BudgetStatus {
     /// The limit plus adjustments. For a rolling window, the burst.
     pub limit: Amount,
     /// For a rolling window, the spend that is not refilled yet.
@@ -36,15 +36,15 @@ pub struct Standing {
 }
 
 /// A read of the replica, which is valid while this node spends from the same lease.
-pub(super) struct CachedStanding {
+pub(super) struct CachedBudgetStatus {
     at: NodeTime,
     lease: Option<LeaseId>,
-    standing: Standing,
-    /// The spend from that lease that `standing` includes.
+    budget_status: BudgetStatus,
+    /// The spend from that lease that `budget_status` includes.
     reported: Amount,
 }
 
-impl Standing {
+impl BudgetStatus {
     pub const fn left(self) -> Amount {
         self.limit.saturating_sub(self.spent)
     }
@@ -58,43 +58,51 @@ impl Standing {
         Remaining { amount: self.left(), until_ms: self.until_ms }
     }
 
-    /// How long the standing of a share may be cached.
+    /// How long the budget status of a share may be cached.
     pub(super) fn ttl_ms(self, share: &Share) -> u64 {
         self.remaining().ttl_ms(&share.budget.budget).min(MAX_TTL_MS)
     }
 }
 
-/// The standing of a request's bucket. `is_global` tells whether the share's wallet leases from the global ledger.
-pub(super) fn standing(member: &Member, share: &Share, is_global: impl FnOnce() -> bool) -> Standing {
+/// The budget status of a request's bucket. `is_global` tells whether the share's wallet leases from the global ledger.
+pub(super) fn budget_status(
+    member: &Member,
+    share: &Share,
+    is_global: impl FnOnce() -> bool,
+) -> BudgetStatus {
     let now = member.wallet.now();
     let budget = &share.budget.budget;
     if Refill::of(budget).fast_fill_ms().is_some() {
         // The holders of such a bucket refill it themselves, faster than they report.
         let limit = BucketLimit::of(budget).capacity;
         let Remaining { amount, until_ms } = remaining(member, share, now);
-        return Standing { limit, spent: limit.saturating_sub(amount), until_ms };
+        return BudgetStatus { limit, spent: limit.saturating_sub(amount), until_ms };
     }
     let own = share.local_bucket.lease_spend(now);
-    let mut cached = share.cache.standing.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cached = share.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
     cached.take_if(|one| {
-        one.lease != own.map(|(lease, _)| lease) || now.since(one.at) >= one.standing.ttl_ms(share)
+        one.lease != own.map(|(lease, _)| lease) || now.since(one.at) >= one.budget_status.ttl_ms(share)
     });
-    let CachedStanding { at, standing, reported, .. } = cached.get_or_insert_with(|| {
+    let CachedBudgetStatus { at, budget_status, reported, .. } = cached.get_or_insert_with(|| {
         let is_global = is_global();
         let read = member
             .node
             .replica()
             .with_state(|state| read(state.quota(), share.local_bucket.name(), own, is_global));
-        let (standing, reported) = read.unwrap_or_default();
-        CachedStanding { at: now, lease: own.map(|(lease, _)| lease), standing, reported }
+        let (budget_status, reported) = read.unwrap_or_default();
+        CachedBudgetStatus { at: now, lease: own.map(|(lease, _)| lease), budget_status, reported }
     });
     let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(*reported));
-    let until_ms = standing.until_ms.map(|until_ms| until_ms.saturating_sub(now.since(*at)));
-    Standing { limit: standing.limit, spent: standing.spent.saturating_add(unreported), until_ms }
+    let until_ms = budget_status.until_ms.map(|until_ms| until_ms.saturating_sub(now.since(*at)));
+    BudgetStatus {
+        limit: budget_status.limit,
+        spent: budget_status.spent.saturating_add(unreported),
+        until_ms,
+    }
 }
 
-/// The standing of any bucket of a budget. `None` if the ledger does not have the budget yet.
-pub fn standing_of_key(member: &Member, compiled: &CompiledBudget, key: &str) -> Option<Standing> {
+/// The budget status of any bucket of a budget. `None` if the ledger does not have the budget yet.
+pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &str) -> Option<BudgetStatus> {
     let (name, limit, is_open) = member.node.replica().with_state(|state| {
         let ledger = state.quota();
         let (id, budget) = ledger.budget(&compiled.budget.name)?;
@@ -110,19 +118,19 @@ pub fn standing_of_key(member: &Member, compiled: &CompiledBudget, key: &str) ->
     let local_bucket = is_leased.then(|| wallet.local_bucket(&name, &Terms::of(&budget)).ok()).flatten();
     let own = local_bucket.and_then(|local_bucket| local_bucket.lease_spend(member.wallet.now()));
     let is_global = member.wallet.is_global(&wallet);
-    let (standing, reported) =
+    let (budget_status, reported) =
         member.node.replica().with_state(|state| read(state.quota(), &name, own, is_global))?;
     let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(reported));
-    Some(Standing { spent: standing.spent.saturating_add(unreported), ..standing })
+    Some(BudgetStatus { spent: budget_status.spent.saturating_add(unreported), ..budget_status })
 }
 
-/// Returns the standing according to the replica, and how much of the spend from this node's lease it includes.
+/// Returns the budget status according to the replica, and how much of the spend from this node's lease it includes.
 fn read(
     ledger: &Ledger,
     name: &BucketName,
     own: Option<(LeaseId, Amount)>,
     is_global: bool,
-) -> Option<(Standing, Amount)> {
+) -> Option<(BudgetStatus, Amount)> {
     let now = stamp().max(ledger.now());
     let window = &ledger.budget_by_id(name.budget)?.window;
     let span = window.span_at(now)?;
@@ -130,7 +138,7 @@ fn read(
     let until_ms = |at: Timestamp| (at < Timestamp::NEVER).then(|| at.since(now));
     let Some(view) = ledger.bucket_at(name, span.start, now) else {
         let until_ms = until_ms(if is_rolling { now } else { span.end });
-        return Some((Standing { limit: ledger.bucket_limit(name)?.capacity, spent: 0, until_ms }, 0));
+        return Some((BudgetStatus { limit: ledger.bucket_limit(name)?.capacity, spent: 0, until_ms }, 0));
     };
     let amount = |value: i128| Amount::try_from(value.max(0)).unwrap_or(Amount::MAX);
     let (limit, spent) = if is_rolling {
@@ -147,5 +155,5 @@ fn read(
         Some((_, own_spend)) => own_spend.min(view.spent),
         None => 0,
     };
-    Some((Standing { limit, spent, until_ms: until_ms(view.full_at) }, reported))
+    Some((BudgetStatus { limit, spent, until_ms: until_ms(view.full_at) }, reported))
 }
