@@ -28,7 +28,7 @@ pub enum Severity {
     /// The resource, or the part that needs the field, is not served.
     Rejected,
     /// The field is valid but ignored. The resource is still served.
-    NotHonoured,
+    Ignored,
 }
 
 /// A line in a file.
@@ -67,7 +67,7 @@ impl fmt::Display for Severity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Rejected => "rejected",
-            Self::NotHonoured => "not honoured",
+            Self::Ignored => "not honoured",
         })
     }
 }
@@ -87,7 +87,7 @@ impl fmt::Display for Problem {
         if !self.field.is_empty() {
             write!(f, "{}: ", self.field)?;
         }
-        if self.severity == Severity::NotHonoured {
+        if self.severity == Severity::Ignored {
             f.write_str("not honoured: ")?;
         }
         write!(f, "expected {}", self.expected)?;
@@ -117,7 +117,7 @@ mod tests {
         problem = Problem {
             field: String::new(),
             value: String::new(),
-            severity: Severity::NotHonoured,
+            severity: Severity::Ignored,
             location: None,
             ..problem
         };

@@ -14,7 +14,7 @@ pub(super) fn choice<T: Copy + Default>(
     let (_, value) = known.unwrap_or_else(|| {
         let names: Vec<&str> = values.iter().map(|(name, _)| *name).collect();
         let expected = format!("one of {} ({} applies)", names.join(", "), names[0]);
-        problems.push(loaded.not_honoured(&format!("metadata.annotations[{annotation}]"), expected));
+        problems.push(loaded.ignored(&format!("metadata.annotations[{annotation}]"), expected));
         &values[0]
     });
     *value

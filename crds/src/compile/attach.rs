@@ -55,7 +55,7 @@ pub(super) fn routes<'a, Spec: Attachable>(
             // Envoy AI Gateway generates an HTTPRoute for each AIGatewayRoute. Serving it would bypass that route's
             // checks.
             let expected = "a name that no AIGatewayRoute has (the AIGatewayRoute is served instead)";
-            problems.push(loaded.not_honoured("metadata.name", expected));
+            problems.push(loaded.ignored("metadata.name", expected));
             continue;
         }
         let parents = attach(index, &listeners, (loaded, spec), problems);
@@ -144,7 +144,7 @@ fn attach<'a, Spec: Attachable>(
     // MCPRoute has a single status, so its failed parents must not mark it as rejected.
     if Spec::KIND.0 == AI_GROUP && !parents.is_empty() {
         for problem in &mut refused {
-            problem.severity = Severity::NotHonoured;
+            problem.severity = Severity::Ignored;
         }
     }
     problems.extend(refused);

@@ -114,7 +114,7 @@ fn prepare_one<'a>(
     if version.is_some() && !uses_version {
         let expected =
             "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
-        problems.push(loaded.not_honoured("spec.schema.version", expected));
+        problems.push(loaded.ignored("spec.schema.version", expected));
     }
     let edits = edits::read(loaded, "spec", (header_mutation.as_ref(), body_mutation.as_ref()), problems);
     let upstream = upstreams.resolve(loaded, backend_ref, problems);
@@ -151,7 +151,7 @@ fn is_chat_only(loaded: &Loaded, schema: Schema, problems: &mut Vec<Problem>) ->
     let is_chat_only = choice(loaded, API, &[("auto", false), ("chat", true)], problems);
     if is_chat_only && !matches!(schema, Schema::OpenAi | Schema::AzureOpenAi | Schema::AwsOpenAi) {
         let expected = "no such annotation (only OpenAI, AzureOpenAI and AWSOpenAI use it)";
-        problems.push(loaded.not_honoured(&format!("metadata.annotations[{API}]"), expected));
+        problems.push(loaded.ignored(&format!("metadata.annotations[{API}]"), expected));
     }
     is_chat_only
 }
@@ -166,7 +166,7 @@ fn betas(
     let has_betas = matches!(schema, Schema::Anthropic | Schema::AwsAnthropic | Schema::GcpAnthropic);
     if !filters.is_empty() && !has_betas {
         let expected = "no filters (anthropic-beta is only sent to backends that use the Anthropic API)";
-        problems.push(loaded.not_honoured("spec.headerValueFilters", expected));
+        problems.push(loaded.ignored("spec.headerValueFilters", expected));
         return Vec::new();
     }
     let filter = |HeaderValueFilter { name: _, mode, values }: &HeaderValueFilter| match mode {

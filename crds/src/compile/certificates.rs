@@ -32,7 +32,7 @@ pub(super) fn read(
         return None;
     }
     if !options.is_empty() {
-        problems.push(loaded.not_honoured(&format!("{path}.tls.options"), "no options (none are supported)"));
+        problems.push(loaded.ignored(&format!("{path}.tls.options"), "no options (none are supported)"));
     }
     let mut found = Vec::new();
     for (i, reference) in certificate_refs.iter().enumerate() {

@@ -211,7 +211,7 @@ fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) {
         for (field, _) in
             fields.filter(|(field, value)| !value.is_null() && !supported.contains(&field.as_str()))
         {
-            problems.push(loaded.not_honoured(&format!("{path}.{field}"), expected));
+            problems.push(loaded.ignored(&format!("{path}.{field}"), expected));
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn compile(
         let path = format!("{path}[{index}]");
         if compiled.iter().any(|earlier| earlier.metadata_key == *metadata_key) {
             let field = format!("{path}.metadataKey");
-            let problem = loaded.not_honoured(&field, "a unique metadataKey (the first entry applies)");
+            let problem = loaded.ignored(&field, "a unique metadataKey (the first entry applies)");
             problems.push(Problem { value: excerpt(metadata_key), ..problem });
             continue;
         }
@@ -45,7 +45,7 @@ pub(super) fn compile(
         };
         if *cost_type != CostType::Cel && cel.is_some() {
             let expected = "no expression (cel is only used with type CEL)";
-            problems.push(loaded.not_honoured(&format!("{path}.cel"), expected));
+            problems.push(loaded.ignored(&format!("{path}.cel"), expected));
         }
         compiled.push(Cost { metadata_key: metadata_key.clone(), measure });
     }

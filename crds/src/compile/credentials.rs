@@ -182,7 +182,7 @@ fn read_override(
         let field = "spec.credentialOverride.fromDynamicMetadata";
         let expected = "fromRequestHeaders instead (dynamic metadata is not supported)";
         if *fallback_to_configured {
-            problems.push(loaded.not_honoured(field, expected));
+            problems.push(loaded.ignored(field, expected));
             return Ok(None);
         }
         problems.push(loaded.problem(field, "", expected));

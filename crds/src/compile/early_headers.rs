@@ -20,7 +20,7 @@ pub(super) fn compile(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Ea
             if add_entry(&mut changes, operation, entry).is_none() {
                 let field = format!("spec.headers.earlyRequestHeaders.{operation}[{i}]");
                 let expected = "a valid remove or removeOnMatch, or set or add with a value that has no %";
-                problems.push(loaded.not_honoured(&field, expected));
+                problems.push(loaded.ignored(&field, expected));
             }
         }
     }

@@ -32,7 +32,7 @@ pub(super) fn config_proxy(
     let field = format!("metadata.annotations[{SECRET_ANNOTATION}]");
     let Some(ForwardProxy { address }) = &spec.forward_proxy else {
         if let Some(name) = name {
-            let problem = loaded.not_honoured(&field, "spec.forwardProxy to be set as well");
+            let problem = loaded.ignored(&field, "spec.forwardProxy to be set as well");
             problems.push(Problem { value: excerpt(name), ..problem });
         }
         return Ok(None);
@@ -98,7 +98,7 @@ pub(super) fn by_backend(
         if proxies.iter().any(|candidate| **candidate != first) {
             let expected =
                 "the same forward proxy on all Gateways that use this backend (the first proxy applies)";
-            let problem = backend.loaded.not_honoured("", expected);
+            let problem = backend.loaded.ignored("", expected);
             let value = first.as_ref().map(|proxy| proxy.address.clone()).unwrap_or_default();
             problems.push(Problem { value, ..problem });
         }
@@ -115,7 +115,7 @@ fn backend_override(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Egre
         other => {
             let expected =
                 "`none`, or `environment` to use HTTPS_PROXY and NO_PROXY (the Gateway's setting applies)";
-            let problem = loaded.not_honoured(&format!("metadata.annotations[{PROXY_ANNOTATION}]"), expected);
+            let problem = loaded.ignored(&format!("metadata.annotations[{PROXY_ANNOTATION}]"), expected);
             problems.push(Problem { value: excerpt(other), ..problem });
             None
         }

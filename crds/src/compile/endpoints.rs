@@ -81,7 +81,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
                 && policies.keys().any(|(kind, target, _)| (*kind, target) == ("Backend", name))
             {
                 let expected = "no tls (the BackendTLSPolicy that targets this Backend overrides it)";
-                problems.push(backend.loaded.not_honoured("spec.tls", expected));
+                problems.push(backend.loaded.ignored("spec.tls", expected));
             }
             backends.insert(name, compile_backend(index, backend, problems));
         }
@@ -107,7 +107,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
             (ENVOY_GROUP, "Backend") => {
                 if port.is_some() {
                     let expected = "no port (the Backend sets its own)";
-                    problems.push(loaded.not_honoured("spec.backendRef.port", expected));
+                    problems.push(loaded.ignored("spec.backendRef.port", expected));
                 }
                 self.resolve_backend(&target)
             }
@@ -274,7 +274,7 @@ fn compile_backend(
     for (i, protocol) in app_protocols.iter().enumerate() {
         if !H2C.contains(&protocol.as_str()) {
             let expected = format!("one of {}", H2C.join(", "));
-            problems.push(loaded.not_honoured(&format!("spec.appProtocols[{i}]"), expected));
+            problems.push(loaded.ignored(&format!("spec.appProtocols[{i}]"), expected));
         }
     }
     let tls = tls.as_ref().map(|tls| tls::read_backend_tls(index, loaded, tls, problems)).transpose()?;
@@ -299,7 +299,7 @@ fn address(
     let path = format!("spec.endpoints[{i}]");
     if hostname.is_some() {
         let expected = "no hostname (there are no active health checks)";
-        problems.push(loaded.not_honoured(&format!("{path}.hostname"), expected));
+        problems.push(loaded.ignored(&format!("{path}.hostname"), expected));
     }
     match (fqdn, ip, unix) {
         (Some(fqdn), _, _) => Some(Endpoint::Host { host: fqdn.hostname.to_string(), port: fqdn.port }),

@@ -136,11 +136,11 @@ fn compile_config(
     if let Some(ExtProc { kubernetes, metadata_forwarding_namespaces }) = ext_proc {
         if kubernetes.is_some() {
             let expected = "no container settings (Tollgate runs no ext_proc sidecar)";
-            problems.push(config.loaded.not_honoured("spec.extProc.kubernetes", expected));
+            problems.push(config.loaded.ignored("spec.extProc.kubernetes", expected));
         }
         if !metadata_forwarding_namespaces.is_empty() {
             let expected = "no namespaces (dynamic metadata is not supported)";
-            problems.push(config.loaded.not_honoured("spec.extProc.metadataForwardingNamespaces", expected));
+            problems.push(config.loaded.ignored("spec.extProc.metadataForwardingNamespaces", expected));
         }
     }
     let costs =
@@ -245,7 +245,7 @@ fn report_unsupported(index: &Index<'_>, gateway: Entry<'_, GatewaySpec>, proble
         ),
     ];
     for (field, _, expected) in unsupported.into_iter().filter(|(_, is_set, _)| *is_set) {
-        problems.push(loaded.not_honoured(field, expected));
+        problems.push(loaded.ignored(field, expected));
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) fn compile(
         let unsupported = [("retry", retry.is_some()), ("sessionPersistence", session_persistence.is_some())];
         for (field, _) in unsupported.iter().filter(|(_, is_set)| *is_set) {
             let expected = "no value (HTTPRoutes support neither retries nor session persistence)";
-            problems.push(loaded.not_honoured(&format!("{path}.{field}"), expected));
+            problems.push(loaded.ignored(&format!("{path}.{field}"), expected));
         }
         let conditions = read_matches(loaded, (&path, matches), problems);
         let rule_filters = Filters::read(loaded, (&path, filters), problems);
@@ -165,7 +165,7 @@ fn candidate(
     let Filters { changes, host, path: other_path, redirect } = filters?;
     if host.is_some() || other_path.is_some() || redirect.is_some() {
         let expected = "only header modifiers (set rewrites and redirects on the rule)";
-        problems.push(loaded.not_honoured(&format!("{path}.filters"), expected));
+        problems.push(loaded.ignored(&format!("{path}.filters"), expected));
     }
     if *weight == 0 {
         return None;

@@ -126,7 +126,7 @@ impl<'a> Index<'a> {
                 Resource::BackendTrafficPolicy(spec) => index.traffic_policies.add(loaded, spec),
                 Resource::ClientTrafficPolicy(spec) => index.client_policies.add(loaded, spec),
                 Resource::EnvoyProxy(spec) => {
-                    problems.push(loaded.not_honoured("spec", "no settings (Tollgate does not run Envoy)"));
+                    problems.push(loaded.ignored("spec", "no settings (Tollgate does not run Envoy)"));
                     index.envoy_proxies.add(loaded, spec)
                 }
                 Resource::ExtensionPolicy(spec) => index.extension_policies.add(loaded, spec),
@@ -166,7 +166,7 @@ impl<'a> Index<'a> {
             let GatewayClassSpec { controller_name: _, parameters_ref, description: _ } = class.spec;
             if parameters_ref.is_some() {
                 let expected = "no parametersRef (GatewayClass parameters are not supported)";
-                problems.push(class.loaded.not_honoured("spec.parametersRef", expected));
+                problems.push(class.loaded.ignored("spec.parametersRef", expected));
             }
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn read(
         let number = rest.parse::<u32>().ok().filter(|number| *number > 1 && number.to_string() == rest);
         let Some(number) = number else {
             let expected = "additional keys to be named apiKey-2, apiKey-3 and so on";
-            report_once(problems, secret.loaded.not_honoured(&secret.spec.field_path(name), expected));
+            report_once(problems, secret.loaded.ignored(&secret.spec.field_path(name), expected));
             continue;
         };
         names.push((number, name));

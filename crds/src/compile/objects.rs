@@ -19,10 +19,10 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> ObjectPolicy 
         .filter(is_similar)
         .filter(|name| ![IDS, SHARING, AFFINITY].contains(&name.as_str()))
     {
-        problems.push(route.not_honoured(
-            &format!("metadata.annotations[{name}]"),
-            format!("{IDS}, {SHARING} or {AFFINITY}"),
-        ));
+        problems.push(
+            route
+                .ignored(&format!("metadata.annotations[{name}]"), format!("{IDS}, {SHARING} or {AFFINITY}")),
+        );
     }
     let ids = [
         ("gateway-only", ObjectIds::GatewayOnly),

@@ -68,7 +68,7 @@ fn report_ignored_fields(loaded: &Loaded, path: &str, problems: &mut Vec<Problem
             fields.into_iter().flat_map(serde_json::Map::keys).filter(|name| !names.contains(&name.as_str()))
         {
             let expected = "only the settings of the client credentials grant";
-            problems.push(loaded.not_honoured(&format!("{parent}.{name}"), expected));
+            problems.push(loaded.ignored(&format!("{parent}.{name}"), expected));
         }
     }
 }

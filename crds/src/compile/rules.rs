@@ -134,7 +134,7 @@ pub(super) fn read_timeouts(
         let field = format!("{path}.timeouts.backendRequest");
         let expected = format!("at most the request timeout of {total:?}, got {attempt:?}");
         // The rule is still served. The request timeout just ends the attempt early.
-        problems.push(loaded.not_honoured(&field, expected));
+        problems.push(loaded.ignored(&field, expected));
     }
     (total, attempt)
 }
@@ -163,7 +163,7 @@ fn read_matches(
                 Ok(condition) if conditions.iter().any(|other| other.name == condition.name) => {
                     // Gateway API: if a header name is repeated, only its first entry applies.
                     let expected = "each header name once, ignoring case (the first entry applies)";
-                    problems.push(route.loaded.not_honoured(&format!("{field}.name"), expected));
+                    problems.push(route.loaded.ignored(&format!("{field}.name"), expected));
                 }
                 Ok(condition) => conditions.push(condition),
                 Err((name, expected)) => {

@@ -23,7 +23,7 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
         let pairs = route.metadata().annotations.get(annotation).into_iter().flat_map(|all| all.split(','));
         for pair in pairs.map(str::trim).filter(|pair| !pair.is_empty()) {
             if let Err(expected) = add(&mut tags, annotation, pair) {
-                let problem = route.not_honoured(&format!("metadata.annotations[{annotation}]"), expected);
+                let problem = route.ignored(&format!("metadata.annotations[{annotation}]"), expected);
                 report_once(problems, problem);
             }
         }

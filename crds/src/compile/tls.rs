@@ -67,7 +67,7 @@ fn read_options(loaded: &Loaded, options: &BTreeMap<String, String>, problems: &
             (ALPN, "h2,http/1.1") => {}
             (_, _) => {
                 let expected = format!("{ALPN} set to `{H1}` or `h2,{H1}` (no other option is supported)");
-                let problem = loaded.not_honoured(&format!("spec.options[{name}]"), expected);
+                let problem = loaded.ignored(&format!("spec.options[{name}]"), expected);
                 problems.push(Problem { value: excerpt(value), ..problem });
             }
         }
@@ -135,15 +135,14 @@ pub(super) fn read_backend_tls(
         ("signatureAlgorithms", signature_algorithms.is_some(), not_configurable),
     ];
     let set = unsupported.into_iter().filter(|(_, set, _)| *set);
-    problems
-        .extend(set.map(|(name, _, expected)| loaded.not_honoured(&format!("spec.tls.{name}"), expected)));
+    problems.extend(set.map(|(name, _, expected)| loaded.ignored(&format!("spec.tls.{name}"), expected)));
     let offers_h2 = alpn_protocols.as_ref().is_none_or(|offered| offered.iter().any(|name| name == H2));
     let known = |name: &String| [H1, H2].contains(&name.as_str());
     if let Some(offered) = alpn_protocols
         && !(offered.iter().all(known) && offered.iter().any(|name| name == H1))
     {
         let expected = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
-        let problem = loaded.not_honoured("spec.tls.alpnProtocols", expected);
+        let problem = loaded.ignored("spec.tls.alpnProtocols", expected);
         problems.push(Problem { value: excerpt(&offered.join(", ")), ..problem });
     }
     let skip_verify = insecure_skip_verify.unwrap_or(false);

@@ -180,7 +180,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
         location: Some(SourceLocation { file: source.file.clone(), line: error.line }),
     };
     let mut problems: Vec<Problem> = errors.into_iter().map(problem).collect();
-    let warning = |error| Problem { severity: Severity::NotHonoured, ..problem(error) };
+    let warning = |error| Problem { severity: Severity::Ignored, ..problem(error) };
     problems.extend(warnings.into_iter().map(warning));
     let mut loaded = Vec::new();
     let origin = object::Origin { label: source.label.clone(), is_complete, source: &source };
@@ -335,8 +335,8 @@ impl Loaded {
     }
 
     /// Creates a warning for a field that is valid but has no effect in Tollgate.
-    pub(crate) fn not_honoured(&self, field: &str, expected: impl Into<String>) -> Problem {
-        Problem { severity: Severity::NotHonoured, ..self.problem(field, "", expected) }
+    pub(crate) fn ignored(&self, field: &str, expected: impl Into<String>) -> Problem {
+        Problem { severity: Severity::Ignored, ..self.problem(field, "", expected) }
     }
 }
 

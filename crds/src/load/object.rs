@@ -244,7 +244,7 @@ fn find(
     let is_kind = |known: &&KindVersion| known.definition.kind == kind && known.definition.group == group;
     let Some(any) = KIND_VERSIONS.iter().find(is_kind) else {
         let problem = origin.problem(lines, "kind", String::new(), &unsupported_kind_message(group, kind));
-        return Err(vec![Problem { severity: Severity::NotHonoured, ..problem }]);
+        return Err(vec![Problem { severity: Severity::Ignored, ..problem }]);
     };
     if let Some(known) = KIND_VERSIONS.iter().filter(is_kind).find(|known| known.version == version) {
         return Ok(known);

@@ -160,7 +160,7 @@ mod tests {
                 &|_| None,
             );
             assert!(loaded.is_empty(), "{kind}");
-            assert_eq!(problems[0].severity, Severity::NotHonoured, "{kind}");
+            assert_eq!(problems[0].severity, Severity::Ignored, "{kind}");
         }
     }
 }

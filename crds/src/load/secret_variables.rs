@@ -52,6 +52,6 @@ mod tests {
         );
         let (loaded, problems) = parse("a.yaml", text, &|_| None);
         assert_eq!(loaded[0].json()["stringData"]["apiKey"], "placeholder");
-        assert!(problems[0].severity == Severity::NotHonoured && problems[0].expected.contains("TOKEN"));
+        assert!(problems[0].severity == Severity::Ignored && problems[0].expected.contains("TOKEN"));
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn warnings(loaded: &Loaded, mut suspects: Vec<Suspect>) -> Vec<Probl
             suspects.extend(check(&secret.field_path(key), text.expose()));
         }
     }
-    suspects.iter().map(|suspect| loaded.not_honoured(&suspect.field, suspect.expected)).collect()
+    suspects.iter().map(|suspect| loaded.ignored(&suspect.field, suspect.expected)).collect()
 }
 
 fn search(value: &Value, path: &mut String, suspects: &mut Vec<Suspect>) {
@@ -101,7 +101,7 @@ mod tests {
             let expected = if warns { "spec.apiKeys[0].key stringData.token spec.apiKey" } else { "" };
             assert_eq!(fields.join(" "), expected, "{problems:?}");
             for problem in &problems {
-                assert!(problem.severity == Severity::NotHonoured && !problem.to_string().contains(value));
+                assert!(problem.severity == Severity::Ignored && !problem.to_string().contains(value));
             }
             let (snapshot, _) = compile(&loaded);
             assert_eq!(snapshot.quota.consumers.find(value.as_bytes(), 0).is_ok(), works, "{value}");

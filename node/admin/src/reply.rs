@@ -206,7 +206,7 @@ impl From<&Problem> for ConfigProblem {
         let Problem { resource, field, value, expected, severity, location: at } = problem.clone();
         let severity = match severity {
             Severity::Rejected => "rejected",
-            Severity::NotHonoured => "not honoured",
+            Severity::Ignored => "not honoured",
         };
         let at = at.map(|at| Location { file: at.file, line: at.line });
         Self { resource, field, value, expected, severity, at }

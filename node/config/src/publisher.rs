@@ -207,7 +207,7 @@ fn log_new_problems(problems: &[Problem], known: &[Problem]) {
     for problem in new.by_ref().take(MAX_LOGGED_PROBLEMS) {
         match problem.severity {
             Severity::Rejected => tracing::error!("{problem}"),
-            Severity::NotHonoured => tracing::warn!("{problem}"),
+            Severity::Ignored => tracing::warn!("{problem}"),
         }
     }
     if let more @ 1.. = new.count() {

@@ -123,7 +123,7 @@ pub(super) fn mismatch(object: &Object, served: &ResourceMap, config_cluster: &s
     let problem = copy.written.as_ref()?.problem("", "", expected);
     // The Gateway's address keeps serving, with the config cluster's version.
     let is_serving = object.key.kind == "Gateway" && served.contains_key(&object.key);
-    Some(if is_serving { Problem { severity: Severity::NotHonoured, ..problem } } else { problem })
+    Some(if is_serving { Problem { severity: Severity::Ignored, ..problem } } else { problem })
 }
 
 /// Whether two versions of an object are equal, apart from what their API servers and deployment tools add.

@@ -167,7 +167,7 @@ fn read(files: &[PathBuf], variable: &dyn Fn(&str) -> Option<String>) -> Result<
         for problem in problems.into_iter().chain(file.server_list.into_iter().flatten()) {
             match problem.severity {
                 Severity::Rejected => rejected.push(format!("\n{problem}")),
-                Severity::NotHonoured => super::report(&problem.to_string()),
+                Severity::Ignored => super::report(&problem.to_string()),
             }
         }
     }

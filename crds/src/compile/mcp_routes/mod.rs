@@ -80,7 +80,7 @@ fn read<'a>(
     let loaded = route.loaded;
     let spec = route.spec;
     if spec.backend_traffic_policy.is_some() {
-        problems.push(loaded.not_honoured("spec.backendTrafficPolicy", "a Budget instead"));
+        problems.push(loaded.ignored("spec.backendTrafficPolicy", "a Budget instead"));
     }
     let policy = spec.security_policy.as_ref();
     let access = policy

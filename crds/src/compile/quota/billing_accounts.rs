@@ -41,7 +41,7 @@ pub(in crate::compile) fn compile(
         } else {
             if covered().next().is_none() && !backends.is_empty() {
                 let expected = "the backends that this account pays for (none matches, so all its cost counts as bypass)";
-                problems.push(loaded.not_honoured("spec.backends", expected));
+                problems.push(loaded.ignored("spec.backends", expected));
             }
             accounts.push(account);
         }

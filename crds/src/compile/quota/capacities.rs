@@ -49,7 +49,7 @@ pub(super) fn compile(
                 }
                 for (i, (selector, _)) in capacity.selectors.iter().enumerate() {
                     if capacity.selectors[..i].iter().any(|(earlier, _)| earlier.matchers.is_empty()) {
-                        problems.push(loaded.not_honoured(
+                        problems.push(loaded.ignored(
                             &format!("spec.classes[{i}]"),
                             "a place before the class that matches all requests",
                         ));
@@ -104,7 +104,7 @@ pub(in crate::compile) fn check_rule_names(route: &Loaded, rules: &[RouteRule], 
         let suffix = name.strip_prefix(ON_FULL).filter(|suffix| !suffix.is_empty());
         if suffix.is_some_and(|suffix| suffix.strip_prefix('.').is_none_or(|rule| !has_rule(rule))) {
             let expected = format!("{ON_FULL}, alone or followed by a dot and the name of a rule");
-            problems.push(route.not_honoured(&format!("metadata.annotations[{name}]"), expected));
+            problems.push(route.ignored(&format!("metadata.annotations[{name}]"), expected));
         }
     }
 }

@@ -26,7 +26,7 @@ impl ConsumerCheck {
             for pattern in patterns.iter().filter(|_| is_consumer_attribute(dimension) && !is_claim) {
                 let expected =
                     format!("a value that a Consumer has (no {dimension} matches {})", excerpt(pattern));
-                checks.push(Self(dimension.clone(), pattern.clone(), loaded.not_honoured(field, expected)));
+                checks.push(Self(dimension.clone(), pattern.clone(), loaded.ignored(field, expected)));
             }
         }
         checks

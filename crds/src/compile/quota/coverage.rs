@@ -60,7 +60,7 @@ fn report_unmatched(
         };
         for pattern in patterns.iter().filter(|pattern| !names.iter().any(|name| matches(pattern, name))) {
             let expected = format!("an existing {dimension} (none matches {})", excerpt(pattern));
-            problems.push(loaded.not_honoured("spec.match", expected));
+            problems.push(loaded.ignored("spec.match", expected));
         }
     }
 }

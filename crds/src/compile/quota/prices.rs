@@ -39,7 +39,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
         let is_tenant = index.is_tenant(loaded);
         if *built_in == BuiltInPrices::Drop && is_tenant {
             let expected = "Keep (only platform namespaces may drop the built-in prices)";
-            problems.push(loaded.not_honoured("spec.builtIn", expected));
+            problems.push(loaded.ignored("spec.builtIn", expected));
         }
         drops_built_in_prices |= *built_in == BuiltInPrices::Drop && !is_tenant;
         let scoped = |mut row: PriceRow| {
@@ -59,7 +59,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
                 Ok(rows) => {
                     if *layer != PriceLayer::Catalog && lacks_output(entry) {
                         let field = format!("spec.prices[{i}].perMillionTokens.output");
-                        problems.push(loaded.not_honoured(&field, NO_OUTPUT));
+                        problems.push(loaded.ignored(&field, NO_OUTPUT));
                     }
                     layers[*layer as usize].extend(rows.into_iter().map(scoped));
                 }

@@ -232,7 +232,7 @@ fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec
     let QuotaValue { limit, duration, from_metadata } = value;
     if from_metadata.is_some() {
         let expected = "no fromMetadata (dynamic metadata is not supported, so the written limit applies)";
-        crate::problem::report_once(problems, loaded.not_honoured(path, expected));
+        crate::problem::report_once(problems, loaded.ignored(path, expected));
     }
     let target =
         if backend.namespace == loaded.name.namespace { backend.name.clone() } else { backend.to_string() };

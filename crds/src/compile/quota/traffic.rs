@@ -69,7 +69,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             let expected = format!(
                 "a target with rules to apply to ({label} has none, or more specific policies cover them all)"
             );
-            problems.push(loaded.not_honoured("spec.targetRefs", expected));
+            problems.push(loaded.ignored("spec.targetRefs", expected));
         }
         let max = spec.circuit_breaker.as_ref().and_then(|breaker| breaker.max_parallel_requests);
         if let Some(max) = max.filter(|max| *max > 0) {
@@ -100,7 +100,7 @@ fn report_unsupported(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems
     for field in unsupported_fields(&loaded.json()["spec"], "") {
         let expected =
             "only rate limits, retries, timeouts and maxParallelRequests (other settings are not supported)";
-        problems.push(loaded.not_honoured(&format!("spec.{field}"), expected));
+        problems.push(loaded.ignored(&format!("spec.{field}"), expected));
     }
     if target_refs(spec).is_empty() {
         problems.push(loaded.problem("spec.targetRefs", "none", "at least one target"));
@@ -117,7 +117,7 @@ fn report_retries(
     let triggers = spec.retry.iter().flat_map(|retry| &retry.retry_on).flat_map(|on| &on.triggers);
     for (i, _) in triggers.enumerate().filter(|(_, trigger)| !RETRY_TRIGGERS.contains(&&***trigger)) {
         let field = format!("spec.retry.retryOn.triggers[{i}]");
-        problems.push(loaded.not_honoured(&field, format!("one of {}", RETRY_TRIGGERS.join(", "))));
+        problems.push(loaded.ignored(&field, format!("one of {}", RETRY_TRIGGERS.join(", "))));
     }
     let mut routes = claims.iter().flat_map(|claim| &claim.rules).map(|rule| &context.rules[*rule].route);
     let index = context.index;
@@ -130,7 +130,7 @@ fn report_retries(
         {
             let expected =
                 format!("only AIGatewayRoutes as targets (it has no effect on the HTTPRoute {route})");
-            problems.push(loaded.not_honoured(field, expected));
+            problems.push(loaded.ignored(field, expected));
         }
     }
 }
@@ -236,7 +236,7 @@ fn compile_rule(
     let RateLimitRule { client_selectors: _, limit, cost, shared, shadow_mode } = rule;
     if limit.from_metadata.is_some() {
         let expected = "requests and unit instead (limits from dynamic metadata are not supported)";
-        problems.push(loaded.not_honoured(&format!("{path}.limit.fromMetadata"), expected));
+        problems.push(loaded.ignored(&format!("{path}.limit.fromMetadata"), expected));
     }
 
     let claimed: Vec<(String, Vec<usize>)> = if *shared {
@@ -256,7 +256,7 @@ fn compile_rule(
         };
         if *shared && groups.len() > 1 {
             let expected = "the same cost on all routes (routes with different costs get separate counters)";
-            problems.push(loaded.not_honoured(&format!("{path}.shared"), expected));
+            problems.push(loaded.ignored(&format!("{path}.shared"), expected));
         }
         for group in groups {
             let compiled = rule_budget(loaded, (rule_label, limit, *shadow_mode), (group, *shared), selected);

@@ -32,7 +32,7 @@ pub(in crate::compile) fn compile(
         (spec.include_route_metadata, "no includeRouteMetadata (routes have no Envoy metadata)"),
     ];
     problems.extend(
-        unsupported.iter().filter(|(is_set, _)| *is_set).map(|(_, text)| loaded.not_honoured(path, *text)),
+        unsupported.iter().filter(|(is_set, _)| *is_set).map(|(_, text)| loaded.ignored(path, *text)),
     );
     let compiled = read(context, loaded, spec, problems);
     let report = |(field, value, expected): FieldError| {

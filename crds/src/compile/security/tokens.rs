@@ -131,7 +131,7 @@ pub(super) fn read_remote_jwks(
     ];
     for (field, _) in unsupported.iter().filter(|(_, value)| value.is_some()) {
         let expected = "only uri (the key set is fetched directly from it)";
-        problems.push(loaded.not_honoured(&format!("{path}.remoteJWKS.{field}"), expected));
+        problems.push(loaded.ignored(&format!("{path}.remoteJWKS.{field}"), expected));
     }
     Jwks::Remote { uri: uri.clone() }
 }

@@ -53,5 +53,5 @@ fn group(loaded: &Loaded) -> Option<(String, &'static str)> {
 }
 
 fn warning(loaded: &Loaded) -> Problem {
-    loaded.not_honoured("metadata.namespace", EXPECTED)
+    loaded.ignored("metadata.namespace", EXPECTED)
 }
