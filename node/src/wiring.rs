@@ -18,7 +18,7 @@ use tollgate_admin::doctor::Exposure;
 use tollgate_admin::port::AdminPort;
 use tollgate_admin::starting::StartupServer;
 use tollgate_admin::{self as admin, Admin};
-use tollgate_cluster::run::InquiryHandler;
+use tollgate_cluster::run::PeerQueryHandler;
 use tollgate_config::{self as config, Config, ConfigSources, Reloader, Store, environment};
 use tollgate_crds::Locality;
 use tollgate_kubernetes::{self as kubernetes, DifferenceRequests, JoinSecret};
@@ -207,7 +207,7 @@ impl Node {
         let exposure = exposure(settings, &admin_port);
         spawn_background_tasks(&gateway, &workers, breakers);
         let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
-        gateway.member.node.inquiry().set_handler(handler);
+        gateway.member.node.peer_query().set_handler(handler);
         let (drain, draining) = watch::channel(false);
         let (serving, is_serving) = watch::channel(false);
         let admin_state = Admin {
@@ -276,7 +276,7 @@ fn spawn_background_tasks(
     member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
     member.runtime().spawn(config::expiry::log_warnings(config.clone()));
     member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
-    member.node.inquiry().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
+    member.node.peer_query().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
     member.runtime().spawn(shared_health::run(Arc::clone(&gateway.pipeline), breakers));
     member.runtime().spawn(capacity::reports::run(Arc::clone(&gateway.pipeline.queues)));
     // Reading the results of a batch takes CPU, which must not delay consensus.
@@ -377,7 +377,7 @@ fn peer_handler(
     gateway: &Arc<McpGateway>,
     differences: DifferenceRequests,
     exposure: Exposure,
-) -> InquiryHandler {
+) -> PeerQueryHandler {
     let history = Arc::clone(&gateway.history);
     let config = gateway.config.clone();
     let gateway = Arc::clone(gateway);

@@ -43,7 +43,8 @@ struct Queue {
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<QueueList> {
     let gateway = &admin.gateway;
     let config = admin.gateway.config.latest();
-    let asked = gateway.member.node.inquiry().clone().query_all(PeerRequest::Queues.encode(), PEER_TIMEOUT);
+    let asked =
+        gateway.member.node.peer_query().clone().query_all(PeerRequest::Queues.encode(), PEER_TIMEOUT);
     let mut states = overview::of(&gateway.queues);
     let mut unanswered = Vec::new();
     for result in gateway.member.runtime().spawn(asked).await.unwrap_or_default() {

@@ -148,10 +148,10 @@ async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Diffe
     }
     let address =
         member.node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
-    let inquiry = member.node.inquiry().clone();
+    let peer_query = member.node.peer_query().clone();
     let target = (watcher, address.unwrap_or_default());
     let query = async move {
-        inquiry.query(target, PeerRequest::KubernetesDifference.encode(), DIFFERENCE_TIMEOUT).await
+        peer_query.query(target, PeerRequest::KubernetesDifference.encode(), DIFFERENCE_TIMEOUT).await
     };
     let result: Result<Difference, String> =
         serde_json::from_slice(&on_cluster_runtime(member, query).await?)?;

@@ -185,12 +185,12 @@ async fn a_node_reports_its_data_format_once_it_is_ready() {
     .await;
     // The query is spelled out because released versions send it.
     let ask_peer = async |node: &Node| {
-        node.inquiry().clone().query_all(r#"ledger:"Format""#.into(), TIMEOUT).await.remove(0).response
+        node.peer_query().clone().query_all(r#"ledger:"Format""#.into(), TIMEOUT).await.remove(0).response
     };
 
     assert!(ask_peer(&second).await.is_err(), "a node that is still starting accepts no upgrade");
     for node in [&first, &second] {
-        node.inquiry().set_handler(Arc::new(|_| Vec::new()));
+        node.peer_query().set_handler(Arc::new(|_| Vec::new()));
     }
     assert_eq!(ask_peer(&second).await.unwrap(), FORMAT.to_string());
     assert_eq!(ask_peer(&first).await.unwrap(), "0", "--keep-format");

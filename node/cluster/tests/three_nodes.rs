@@ -155,13 +155,13 @@ async fn query_all_returns_each_peers_response_or_error() {
     let mut nodes = three().await;
     let ask = async |node: &Node| {
         node.forward.catch_up(TIMEOUT).await.unwrap();
-        let results = node.inquiry.clone().query_all("you?".into(), Duration::from_secs(2)).await;
+        let results = node.peer_query.clone().query_all("you?".into(), Duration::from_secs(2)).await;
         let responses =
             results.into_iter().map(|one| (one.node, one.response.map(|response| response.to_vec())));
         responses.collect::<std::collections::BTreeMap<_, _>>()
     };
     let [one, two, three] = [nodes[0].id, nodes[1].id, nodes[2].id];
-    nodes[1].inquiry.set_handler(std::sync::Arc::new(|query| [query, b" two"].concat()));
+    nodes[1].peer_query.set_handler(std::sync::Arc::new(|query| [query, b" two"].concat()));
     let responses = ask(&nodes[0]).await;
     assert_eq!(responses.keys().copied().collect::<BTreeSet<_>>(), [two, three].into(), "all but node {one}");
     assert_eq!(responses[&two], Ok(b"you? two".to_vec()));

@@ -128,7 +128,8 @@ impl Cluster {
             } else {
                 CALL_TIMEOUT
             };
-        let responses = self.block_on(self.node().inquiry().clone().query_all(request.encode(), timeout))?;
+        let responses =
+            self.block_on(self.node().peer_query().clone().query_all(request.encode(), timeout))?;
         let decode = |bytes: Bytes| {
             serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned())
         };
@@ -142,9 +143,9 @@ impl Cluster {
 
     /// Asks one peer, given by its ID and address, for a large response.
     pub fn fetch(&self, from: (u64, String), request: &LedgerRequest) -> Option<Bytes> {
-        let inquiry = self.node().inquiry().clone();
+        let peer_query = self.node().peer_query().clone();
         let request = request.encode();
-        self.block_on(async move { inquiry.fetch(from, request, 2 * CALL_TIMEOUT).await }).ok()?.ok()
+        self.block_on(async move { peer_query.fetch(from, request, 2 * CALL_TIMEOUT).await }).ok()?.ok()
     }
 
     fn block_on<T: Send + 'static>(

@@ -1,4 +1,4 @@
-//! The requests that nodes send each other through [`tollgate_cluster::run::Node::inquiry`].
+//! The requests that nodes send each other through [`tollgate_cluster::run::Node::peer_query`].
 //!
 //! Released versions use these encodings, so they must not change. The query for a node's data format uses the same
 //! channel, but the cluster crate handles it.

@@ -99,7 +99,7 @@ async fn run_of_parent(lineage: &Lineage, member: &Member, parent: Arc<str>) -> 
     }
     let node = &member.node;
     let request = PeerRequest::Session(parent.to_string()).encode();
-    let results = node.inquiry().clone().query_all(request, PEER_TIMEOUT + 2 * node.round_trip()).await;
+    let results = node.peer_query().clone().query_all(request, PEER_TIMEOUT + 2 * node.round_trip()).await;
     let mut known = results
         .into_iter()
         .filter_map(|result| serde_json::from_slice::<Arc<str>>(&result.response.ok()?).ok());

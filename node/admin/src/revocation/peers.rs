@@ -151,11 +151,11 @@ pub(crate) async fn query<T: DeserializeOwned>(
     peer: &Peer,
     request: &PeerRequest,
 ) -> Result<T, ConfirmError> {
-    let inquiry = member.node.inquiry().clone();
+    let peer_query = member.node.peer_query().clone();
     let target = (peer.id, peer.member.address.clone());
     let query = request.encode();
     let within = CALL_TIMEOUT.0 + CALL_TIMEOUT.1 * member.node.round_trip();
-    decode(&on_cluster_runtime(member, async move { inquiry.query(target, query, within).await }).await?)
+    decode(&on_cluster_runtime(member, async move { peer_query.query(target, query, within).await }).await?)
 }
 
 /// An older version sends an empty or unrelated response.

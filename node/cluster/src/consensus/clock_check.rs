@@ -88,7 +88,7 @@ fn ask(peers: &Peers, targets: &[Target]) -> impl Stream<Item = (NodeTime, Readi
 
 async fn ask_one(peers: &Peers, target: &Target) -> Option<(NodeTime, Reading)> {
     let started = Instant::now();
-    let response = peers.call(target, Method::Inquire, Bytes::from_static(QUERY), TIMEOUT).await.ok()?;
+    let response = peers.call(target, Method::QueryPeer, Bytes::from_static(QUERY), TIMEOUT).await.ok()?;
     let (wall, cluster, is_verified): (Timestamp, Timestamp, bool) = postcard::from_bytes(&response).ok()?;
     let latency_ms = u64::try_from(started.elapsed().as_millis() / 2).unwrap_or(u64::MAX).min(MAX_LATENCY_MS);
     Some((NodeTime(clock::now().0.saturating_sub(latency_ms)), Reading { wall, cluster, is_verified }))

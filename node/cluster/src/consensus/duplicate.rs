@@ -22,7 +22,7 @@ pub(super) async fn find_running(
     let local_id = peers.local_id();
     let previous = members.get_node(&local_id).filter(|previous| previous.address != current.address)?;
     let target = Target { node: local_id, address: previous.address.clone(), lane: Lane::Control };
-    let response = peers.call(&target, Method::Inquire, Bytes::new(), PROBE_TIMEOUT).await;
+    let response = peers.call(&target, Method::QueryPeer, Bytes::new(), PROBE_TIMEOUT).await;
     peers.forget(local_id);
     // A refusal also proves that the duplicate is running, because the peer presented this node's certificate. The
     // exception is a refusal that says that the peer is a different node.

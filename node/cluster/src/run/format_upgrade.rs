@@ -9,7 +9,7 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use super::inquiry::{FORMAT_QUERY, Inquiry};
+use super::peer_query::{FORMAT_QUERY, PeerQuery};
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
@@ -35,7 +35,7 @@ pub(super) struct FormatUpgrade {
     pub(super) raft: Raft<Types, StateMachine>,
     pub(super) replica: Replica,
     pub(super) forward: Forward,
-    pub(super) inquiry: Inquiry,
+    pub(super) peer_query: PeerQuery,
 }
 
 impl FormatUpgrade {
@@ -46,7 +46,7 @@ impl FormatUpgrade {
             sleep(POLL_INTERVAL).await;
             let is_leader = self.raft.metrics().borrow_watched().current_leader == Some(self.node);
             // A node that fails during startup must not have upgraded the format: that would prevent a rollback.
-            if !is_leader || !self.inquiry.is_ready() {
+            if !is_leader || !self.peer_query.is_ready() {
                 continue;
             }
             let outdated_revision = self.replica.with_state(|state| {
@@ -67,7 +67,7 @@ impl FormatUpgrade {
     /// Upgrades the format if all nodes accept it and the cluster's settings are still at revision `expects`.
     async fn attempt(&self, expects: u64) -> Result<(), String> {
         let format = self.format;
-        let responses = self.inquiry.clone().query_all(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
+        let responses = self.peer_query.clone().query_all(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
         let peers = responses.into_iter().filter_map(|response| {
             let accepted: u32 = str::from_utf8(&response.response.ok()?).ok()?.parse().ok()?;
             (accepted >= format).then_some(response.node)

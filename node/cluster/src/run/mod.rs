@@ -9,10 +9,10 @@
 
 mod discovery;
 mod format_upgrade;
-mod inquiry;
 mod join_hooks;
 mod liveness;
 mod maintenance;
+mod peer_query;
 mod recovery;
 mod refusals;
 mod settings;
@@ -34,7 +34,7 @@ use tokio::time::sleep;
 use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{Group, Phase, Rules};
 
-pub use self::inquiry::{Inquiry, InquiryHandler, InquiryResult, RelayHandler};
+pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
 pub use self::refusals::Refusing;
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
 pub use self::start::StartError;
@@ -73,7 +73,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct Node {
     identity: Arc<Mutex<NodeIdentity>>,
     member: Member,
-    inquiry: Inquiry,
+    peer_query: PeerQuery,
     gossip: Arc<Gossip>,
     past_incarnations: liveness::PastIncarnations,
     server: Mutex<Option<Server>>,
@@ -96,7 +96,7 @@ impl Node {
         let listener = listener.map_err(|error| StartError::Failed(error.to_string()))?;
         let started = start::start(&mut settings, listener).await?;
         let gossip = Arc::new(start_gossip(&settings, &started)?);
-        let Started { identity, member, keys, global, inquiry, group_handlers, server } = started;
+        let Started { identity, member, keys, global, peer_query, group_handlers, server } = started;
         let Consensus { peers, raft, forward, replica, events, .. } = &global;
         let groups = Groups::new(regional::Setup {
             data: settings.data.clone(),
@@ -115,7 +115,7 @@ impl Node {
             node: peers.local_id(),
             replica: replica.clone(),
             forward: forward.clone(),
-            inquiry: inquiry.clone(),
+            peer_query: peer_query.clone(),
         };
         let past_incarnations = Arc::default();
         let mut tasks = vec![
@@ -149,7 +149,7 @@ impl Node {
         Ok(Self {
             identity,
             member,
-            inquiry,
+            peer_query,
             gossip,
             past_incarnations,
             server: Mutex::new(Some(server)),
@@ -233,8 +233,8 @@ impl Node {
     }
 
     /// Returns the handle for sending and serving queries between nodes.
-    pub const fn inquiry(&self) -> &Inquiry {
-        &self.inquiry
+    pub const fn peer_query(&self) -> &PeerQuery {
+        &self.peer_query
     }
 
     /// Returns the gossip handle.

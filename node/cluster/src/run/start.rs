@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
-use super::inquiry::Inquiry;
 use super::join_hooks::join_hooks;
+use super::peer_query::PeerQuery;
 use super::settings::{MissingAdvertiseAddress, Settings};
 use crate::backup::prepare_first_start;
 use crate::consensus::{Consensus, ConsensusError};
@@ -24,7 +24,7 @@ use crate::state::{Applied, Proposal};
 use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
-use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, detour};
+use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, peer_relay};
 
 /// Timeout for writing a new cluster's first entries, which needs disk syncs but no network.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ pub(super) struct Started {
     pub(super) member: Member,
     pub(super) keys: Keys,
     pub(super) global: Consensus,
-    pub(super) inquiry: Inquiry,
+    pub(super) peer_query: PeerQuery,
     pub(super) group_handlers: GroupHandlers,
     pub(super) server: Server,
 }
@@ -153,9 +153,9 @@ async fn start_services(
     let Consensus { peers, replica, forward, .. } = &global;
     let identity = Arc::new(Mutex::new(identity));
     let group_handlers = handlers.groups().clone();
-    let inquiry = Inquiry::new(peers.clone(), replica.clone());
-    inquiry.serve(&mut handlers, settings.max_format());
-    detour::serve(&mut handlers, peers);
+    let peer_query = PeerQuery::new(peers.clone(), replica.clone());
+    peer_query.serve(&mut handlers, settings.max_format());
+    peer_relay::serve(&mut handlers, peers);
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
     let is_member = Arc::new(move |node| known.with_state(|state| !state.nodes().is_forgotten(node)));
@@ -163,7 +163,7 @@ async fn start_services(
     let server =
         Server::start(listener, Setup { keys: keys.clone(), handlers, is_member, join_hooks: hooks })
             .map_err(|error| failed(&error))?;
-    Ok(Started { identity, member, keys, global, inquiry, group_handlers, server })
+    Ok(Started { identity, member, keys, global, peer_query, group_handlers, server })
 }
 
 /// Bootstraps a cluster with this node as its only member.

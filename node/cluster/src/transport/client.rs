@@ -16,11 +16,11 @@ use super::Method;
 use super::call::CallError;
 use super::codec::RawCodec;
 use super::connect::{Connector, MissingNodes};
-use super::detour::Detours;
 use super::envelope::{CallHeader, GROUP_HEADER};
 use super::lane::{Lane, Target};
 use super::method::MAX_RESPONSE_BYTES;
 use super::monitor::{HYPER_PING_TIMEOUT, PING_INTERVAL};
+use super::peer_relay::PeerRelays;
 use super::progress::{self, Progress};
 use super::rtt::RoundTripTimes;
 use super::server::{CONNECTION_WINDOW, STREAM_WINDOW};
@@ -38,7 +38,7 @@ pub struct Peers {
     keys: Keys,
     channels: Arc<Mutex<Channels>>,
     /// Tunnels to nodes that cannot be reached directly.
-    detours: Option<Arc<Detours>>,
+    peer_relays: Option<Arc<PeerRelays>>,
     round_trips: Arc<RoundTripTimes>,
     missing: MissingNodes,
     replication: Progress,
@@ -68,13 +68,17 @@ impl Peers {
         let members = Self {
             keys,
             channels: Arc::default(),
-            detours: None,
+            peer_relays: None,
             round_trips: Arc::default(),
             missing: MissingNodes::default(),
             replication: Progress::default(),
             group: None,
         };
-        Self { channels: Arc::default(), detours: Some(Arc::new(Detours::new(members.clone()))), ..members }
+        Self {
+            channels: Arc::default(),
+            peer_relays: Some(Arc::new(PeerRelays::new(members.clone()))),
+            ..members
+        }
     }
 
     /// Returns a client that shares these connections and addresses its calls to a regional group.
@@ -116,8 +120,8 @@ impl Peers {
 
     /// Closes the connections to a removed node.
     pub fn forget(&self, node: u64) {
-        if let Some(detours) = &self.detours {
-            detours.members().forget(node);
+        if let Some(peer_relays) = &self.peer_relays {
+            peer_relays.members().forget(node);
         }
         let mut channels = lock(&self.channels);
         channels.open.retain(|(peer, _), _| *peer != node);
@@ -127,15 +131,15 @@ impl Peers {
     /// Sets the latest known addresses. They override the addresses in the Raft membership, which are stale for a node
     /// that moved while there was no leader. A wrong address is harmless, because TLS verifies the peer's identity.
     pub fn set_addresses(&self, addresses: BTreeMap<u64, String>) {
-        if let Some(detours) = &self.detours {
-            detours.members().set_addresses(addresses.clone());
+        if let Some(peer_relays) = &self.peer_relays {
+            peer_relays.members().set_addresses(addresses.clone());
         }
         lock(&self.channels).addresses = addresses;
     }
 
     #[cfg(test)]
-    pub(super) const fn detours(&self) -> Option<&Arc<Detours>> {
-        self.detours.as_ref()
+    pub(super) const fn peer_relays(&self) -> Option<&Arc<PeerRelays>> {
+        self.peer_relays.as_ref()
     }
 
     /// Returns the addresses set by `set_addresses`.
@@ -244,7 +248,7 @@ impl Peers {
             node: target.node,
             lane: target.lane,
             address,
-            detours: self.detours.clone(),
+            peer_relays: self.peer_relays.clone(),
             last_error: Arc::default(),
             missing: Arc::clone(&self.missing),
             round_trips: Arc::clone(&self.round_trips),

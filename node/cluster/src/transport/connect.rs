@@ -19,9 +19,9 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tonic::codegen::{Service, http::Uri};
 
-use super::detour::Detours;
 use super::lane::Lane;
 use super::monitor::Monitored;
+use super::peer_relay::PeerRelays;
 use super::progress::Progress;
 use super::rtt::RoundTripTimes;
 use super::tls::Keys;
@@ -29,7 +29,7 @@ use super::verify::describe_handshake_error;
 use crate::identity::NodeName;
 use crate::sync::lock;
 
-/// How long only a direct connection is tried. Two round-trip times are added to this. After that, a detour through
+/// How long only a direct connection is tried. Two round-trip times are added to this. After that, a peer relay through
 /// another member is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(300);
 
@@ -57,7 +57,7 @@ impl Attempts {
     }
 }
 
-/// A direct TCP connection, or a detour through another member.
+/// A direct TCP connection, or a peer relay through another member.
 pub(super) type PeerStream = Either<TcpStream, DuplexStream>;
 
 /// Connects to one node whenever its channel needs a connection, using the current DNS records and credentials.
@@ -67,8 +67,8 @@ pub(super) struct Connector {
     pub(super) node: u64,
     pub(super) lane: Lane,
     pub(super) address: String,
-    /// `None` for the first hop of a detour.
-    pub(super) detours: Option<Arc<Detours>>,
+    /// `None` for the first hop of a peer relay.
+    pub(super) peer_relays: Option<Arc<PeerRelays>>,
     /// The last logged error, so that an unreachable node is logged once instead of on every attempt.
     pub(super) last_error: Arc<Mutex<Option<String>>>,
     pub(super) round_trips: Arc<RoundTripTimes>,
@@ -129,10 +129,10 @@ impl Connector {
         let mut direct = pin!(self.connect_direct());
         match timeout(HEAD_START + 2 * self.round_trips.farthest(), &mut direct).await {
             Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => self.connect_by_detour().await.ok_or(error),
-            Err(_elapsed) => match select(direct, pin!(self.connect_by_detour())).await {
+            Ok(Err(error)) => self.connect_by_peer_relay().await.ok_or(error),
+            Err(_elapsed) => match select(direct, pin!(self.connect_by_peer_relay())).await {
                 First::Left((Ok(connection), _)) | First::Right((Some(connection), _)) => Ok(connection),
-                First::Left((Err(error), detour)) => detour.await.ok_or(error),
+                First::Left((Err(error), peer_relay)) => peer_relay.await.ok_or(error),
                 First::Right((None, direct)) => direct.await,
             },
         }
@@ -145,8 +145,8 @@ impl Connector {
         tls_handshake(Either::Left(stream), (&self.address, name), config).await
     }
 
-    async fn connect_by_detour(&self) -> Option<TlsStream<PeerStream>> {
-        let stream = self.detours.as_ref()?.open((self.node, self.lane), &self.address).await?;
+    async fn connect_by_peer_relay(&self) -> Option<TlsStream<PeerStream>> {
+        let stream = self.peer_relays.as_ref()?.open((self.node, self.lane), &self.address).await?;
         let (name, config) = self.tls_params();
         let result = tls_handshake(Either::Right(stream), (&self.address, name), config).await;
         result.inspect_err(|error| tracing::debug!("cannot connect through another member: {error}")).ok()

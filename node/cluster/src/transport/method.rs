@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tollgate_ratelimit::wire::MAX_COMMAND_BYTES;
 
-use super::detour::MAX_CHUNK_BYTES as MAX_DETOUR_BYTES;
+use super::peer_relay::MAX_CHUNK_BYTES as MAX_PEER_RELAY_BYTES;
 
 /// An RPC method between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,9 +28,9 @@ pub enum Method {
     /// A wallet's stream: batches to the leader, responses and notifications back.
     Wallet,
     /// A query for a node's local data.
-    Inquire,
+    QueryPeer,
     /// A tunnel to a node that the caller cannot reach directly.
-    Detour,
+    PeerRelay,
     /// An empty call that measures the round-trip time.
     Ping,
     /// The leader tells a follower that it needs a snapshot.
@@ -64,8 +64,8 @@ impl Method {
         Self::Write,
         Self::ReadIndex,
         Self::Wallet,
-        Self::Inquire,
-        Self::Detour,
+        Self::QueryPeer,
+        Self::PeerRelay,
         Self::Ping,
         Self::Offer,
         Self::Fetch,
@@ -119,8 +119,8 @@ impl Method {
             Self::Write => ("/tollgate.Forward/Write", MAX_COMMAND_BYTES + FRAMING_BYTES, 30),
             Self::ReadIndex => ("/tollgate.Forward/ReadIndex", 4 * KIB, 10),
             Self::Wallet => ("/tollgate.Wallet/Batches", MAX_COMMAND_BYTES + FRAMING_BYTES, 30),
-            Self::Inquire => ("/tollgate.Node/Inquire", 4 * KIB, 10),
-            Self::Detour => ("/tollgate.Node/Detour", MAX_DETOUR_BYTES, 30),
+            Self::QueryPeer => ("/tollgate.Node/Inquire", 4 * KIB, 10),
+            Self::PeerRelay => ("/tollgate.Node/Detour", MAX_PEER_RELAY_BYTES, 30),
             Self::Ping => ("/tollgate.Node/Ping", 4 * KIB, 10),
             Self::Offer => ("/tollgate.Raft/Offer", 2 * MIB, 10),
             Self::Fetch => ("/tollgate.Raft/Fetch", 2 * MIB, 30),

@@ -13,7 +13,7 @@
 //! 3. Connections, streams per connection, message sizes, handshakes and response times all have limits. A call times
 //!    out on lack of [`progress`], not on total time. The [`monitor`] closes connections that a silent partition leaves
 //!    open.
-//! 4. A node that is not directly reachable is reached through another member ([`detour`]), with end-to-end TLS.
+//! 4. A node that is not directly reachable is reached through another member ([`peer_relay`]), with end-to-end TLS.
 //! 5. An error tells whether the call may have taken effect. After a connection error, or any refusal other than
 //!    `OutcomeUnknown`, it has not.
 //!
@@ -23,7 +23,6 @@ pub mod call;
 mod client;
 mod codec;
 mod connect;
-pub(crate) mod detour;
 pub(crate) mod envelope;
 mod frames;
 pub mod handlers;
@@ -33,6 +32,7 @@ mod join_service;
 mod lane;
 mod method;
 mod monitor;
+pub(crate) mod peer_relay;
 mod peer_service;
 pub(crate) mod progress;
 pub mod refusal;

@@ -10,11 +10,11 @@ use crate::transport::{CallError, Handlers, Method};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// `Write` takes a large request, `Inquire` has a large response, and `ReadIndex` never responds.
+/// `Write` takes a large request, `QueryPeer` has a large response, and `ReadIndex` never responds.
 fn handlers() -> Handlers {
     let mut handlers = Handlers::default();
     handlers.unary(Method::Write, async |_, _| Ok(Bytes::new()));
-    handlers.unary(Method::Inquire, async |_, _| Ok(Bytes::from(vec![7; LARGE_BYTES])));
+    handlers.unary(Method::QueryPeer, async |_, _| Ok(Bytes::from(vec![7; LARGE_BYTES])));
     handlers.unary(Method::ReadIndex, async |_, _| std::future::pending().await);
     handlers
 }
@@ -34,14 +34,14 @@ async fn transfer(methods: &[Method], max_bytes: u64) -> Vec<Result<(), CallErro
 
 #[tokio::test]
 async fn a_slow_transfer_completes_in_either_direction_and_in_both() {
-    let rows: [&[Method]; 3] = [&[Method::Write], &[Method::Inquire], &[Method::Write, Method::Inquire]];
+    let rows: [&[Method]; 3] = [&[Method::Write], &[Method::QueryPeer], &[Method::Write, Method::QueryPeer]];
     let results = join_all(rows.map(|methods| transfer(methods, u64::MAX))).await;
     assert!(results.iter().flatten().all(Result::is_ok), "{results:?}");
 }
 
 #[tokio::test]
 async fn a_transfer_that_stalls_times_out() {
-    let rows: [&[Method]; 2] = [&[Method::Write], &[Method::Inquire]];
+    let rows: [&[Method]; 2] = [&[Method::Write], &[Method::QueryPeer]];
     for results in join_all(rows.map(|methods| transfer(methods, 100_000))).await {
         assert_eq!(results, [Err(CallError::TimedOut { within: TIMEOUT })]);
     }

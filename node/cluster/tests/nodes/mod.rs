@@ -20,7 +20,7 @@ use tollgate_cluster::raft::network::{self, HandlerContext, Network};
 use tollgate_cluster::raft::replica::Replica;
 use tollgate_cluster::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
 use tollgate_cluster::raft::types::{Member, Types};
-use tollgate_cluster::run::Inquiry;
+use tollgate_cluster::run::PeerQuery;
 use tollgate_cluster::snapshots::SnapshotStore;
 use tollgate_cluster::snapshots::directory::Disk;
 use tollgate_cluster::state::ciphertext::Ciphertext;
@@ -41,7 +41,7 @@ pub(crate) struct Node {
     pub(crate) raft: Raft<Types, StateMachine>,
     pub(crate) forward: Forward,
     pub(crate) replica: Replica,
-    pub(crate) inquiry: Inquiry,
+    pub(crate) peer_query: PeerQuery,
     server: Option<Server>,
     _log: WriterThread,
     _data: tempfile::TempDir,
@@ -122,7 +122,7 @@ async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpLis
     };
     let config = Arc::new(config.validate().unwrap());
     let raft = Raft::new(id, config, Network::new(peers.clone()), log, machine).await.unwrap();
-    let inquiry = Inquiry::new(peers.clone(), replica.clone());
+    let peer_query = PeerQuery::new(peers.clone(), replica.clone());
     let forward = Forward::new(raft.clone(), peers.clone());
     let identity = Arc::new(Mutex::new(identity));
 
@@ -132,7 +132,7 @@ async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpLis
     let context = HandlerContext { raft: raft.clone(), snapshots, peers: peers.clone(), region, abstention };
     network::serve(&mut handlers, &context);
     forward::serve(&mut handlers, &raft);
-    inquiry.serve(&mut handlers, FORMAT);
+    peer_query.serve(&mut handlers, FORMAT);
     let hooks = Some(join_hooks(replica.clone(), forward.clone(), Arc::clone(&identity)));
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
@@ -140,7 +140,7 @@ async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpLis
         known.with_state(|state| state.nodes().forgotten().all(|(gone, _)| gone != node))
     });
     let server = Server::start(listener, Setup { keys, handlers, is_member, join_hooks: hooks }).unwrap();
-    Node { id, member, raft, forward, replica, inquiry, server: Some(server), _log: thread, _data: data }
+    Node { id, member, raft, forward, replica, peer_query, server: Some(server), _log: thread, _data: data }
 }
 
 fn join_hooks(replica: Replica, forward: Forward, identity: Arc<Mutex<NodeIdentity>>) -> JoinHooks {

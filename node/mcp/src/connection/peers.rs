@@ -88,10 +88,10 @@ fn can_serve(gateway: &McpGateway, operation: &Operation) -> bool {
 async fn start_on(gateway: &McpGateway, node: u64, operation: &Operation) -> Option<Events> {
     let interrupted = || Failure::Interrupted("the node that holds its connection failed".to_owned());
     let request = Bytes::from(serde_json::to_vec(operation).expect("an operation is plain JSON"));
-    let inquiry = gateway.member.node.inquiry().clone();
+    let peer_query = gateway.member.node.peer_query().clone();
     // The connections between nodes belong to the cluster's runtime.
     let opening = gateway.member.runtime().spawn(async move {
-        let mut responses = inquiry.relay(node, request, PEER_TIMEOUT).await?;
+        let mut responses = peer_query.relay(node, request, PEER_TIMEOUT).await?;
         responses.next().await.transpose().map(|first| first.map(|_| responses))
     });
     let responses = match opening.await.ok()? {
@@ -150,7 +150,7 @@ pub fn deliver_response(gateway: &McpGateway, response: &RawValue) -> bool {
 
 /// Sends a request to all other nodes, also if the result is not awaited. The result is whether it concerned one.
 pub(crate) fn broadcast(gateway: &McpGateway, request: &PeerRequest) -> JoinHandle<bool> {
-    let query = gateway.member.node.inquiry().clone().query_all(request.encode(), PEER_TIMEOUT);
+    let query = gateway.member.node.peer_query().clone().query_all(request.encode(), PEER_TIMEOUT);
     gateway.member.runtime().spawn(async {
         query.await.iter().any(|reply| reply.response.as_ref().is_ok_and(|response| response == "true"))
     })

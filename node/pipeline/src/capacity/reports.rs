@@ -56,7 +56,7 @@ async fn fetch(all: Arc<Queues>, peer: (u64, String), queues: Vec<(QueueId, Arc<
     let node = peer.0;
     let started = Instant::now();
     let request = PeerRequest::Capacity(queues.iter().map(|(id, _)| *id).collect()).encode();
-    let response = all.member.node.inquiry().query(peer, request, TIMEOUT).await;
+    let response = all.member.node.peer_query().query(peer, request, TIMEOUT).await;
     let reports: Option<Vec<Option<Report>>> =
         response.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
     for ((_, queue), report) in queues.iter().zip(reports.unwrap_or_default()) {

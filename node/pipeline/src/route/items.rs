@@ -65,7 +65,7 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
     let Some(target) = holder.and_then(address) else { return BTreeMap::new() };
     let is_there = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == holder;
     let ids: Vec<String> = ids.iter().take(16 * MAX_IDS).filter(is_there).take(MAX_IDS).cloned().collect();
-    let inquiry = node.inquiry().clone();
+    let peer_query = node.peer_query().clone();
     let asking = owners.iter().map(|owner| owner.0).collect::<Vec<_>>();
     // The connections between nodes belong to the cluster's runtime.
     let call = gateway.member.runtime().spawn(async move {
@@ -76,7 +76,7 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
                 ids: ids.clone(),
                 offset: result.len(),
             });
-            let page = inquiry.fetch(target.clone(), query.encode(), FETCH_TIMEOUT).await.ok()?;
+            let page = peer_query.fetch(target.clone(), query.encode(), FETCH_TIMEOUT).await.ok()?;
             result.extend_from_slice(&page);
             if page.len() < PAGE_BYTES {
                 return Some(result);

@@ -1,4 +1,4 @@
-//! Tests of detours through another member.
+//! Tests of peer relays through another member.
 
 use std::net::SocketAddr;
 
@@ -60,13 +60,13 @@ async fn unreachable_node_is_reached_through_another_member() {
     let responses: Vec<_> = responses.map(|response| response.unwrap()).collect().await;
     assert!(responses == (0..50).map(large).collect::<Vec<_>>(), "all of it, in its order");
 
-    // When the intermediate member stops, its detours close and no call hangs.
+    // When the intermediate member stops, its peer relays close and no call hangs.
     between.stop().await;
     assert!(call(&peers, &one).await.is_err());
 }
 
 #[tokio::test]
-async fn detours_lead_only_to_members() {
+async fn peer_relays_lead_only_to_members() {
     let cluster = Cluster::new();
     let (_stranger, elsewhere) = silent_listener().await;
     let between = member(&cluster, 2, &[]).await;
@@ -77,14 +77,14 @@ async fn detours_lead_only_to_members() {
         (Bytes::new(), "malformed message"),
     ] {
         let messages = stream::iter([first]);
-        let refused = peers.stream(&target(2, between.address()), Method::Detour, messages, SOON).await;
+        let refused = peers.stream(&target(2, between.address()), Method::PeerRelay, messages, SOON).await;
         let refused = refused.err().expect("no way").to_string();
         assert!(refused.contains(why), "{refused}");
     }
 }
 
 #[tokio::test]
-async fn failed_detour_is_not_retried_on_every_call() {
+async fn failed_peer_relay_is_not_retried_on_every_call() {
     let cluster = Cluster::new();
     let (gone, nowhere) = silent_listener().await;
     drop(gone);
@@ -94,8 +94,8 @@ async fn failed_detour_is_not_retried_on_every_call() {
     for _ in 0..20 {
         assert!(matches!(call(&peers, &target(1, nowhere)).await, Err(CallError::Unreachable { .. })));
     }
-    let detours = peers.detours().expect("it may ask others");
-    let failed_at = lock(&detours.failed_at).get(&1).copied().expect("it asked");
+    let peer_relays = peers.peer_relays().expect("it may ask others");
+    let failed_at = lock(&peer_relays.failed_at).get(&1).copied().expect("it asked");
     assert!(call(&peers, &target(1, nowhere)).await.is_err());
-    assert_eq!(lock(&detours.failed_at).get(&1), Some(&failed_at), "once");
+    assert_eq!(lock(&peer_relays.failed_at).get(&1), Some(&failed_at), "once");
 }

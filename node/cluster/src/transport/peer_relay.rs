@@ -1,12 +1,12 @@
-//! Detours: tunnels through another member to a node that cannot be reached directly.
+//! Peer relays: tunnels through another member to a node that cannot be reached directly.
 //!
 //! ```text
 //!  this node ──TLS──▶ member ──TCP──▶ target      the member forwards bytes
 //!  this node ═════════════TLS═══════▶ target      encrypted end to end
 //! ```
 //!
-//! All RPCs work over a detour, so Raft, wallets and reads keep working on a node that can reach a quorum but not the
-//! leader. A detour has one hop: the intermediate member connects directly, and only to other members. The detour
+//! All RPCs work over a peer relay, so Raft, wallets and reads keep working on a node that can reach a quorum but not the
+//! leader. A peer relay has one hop: the intermediate member connects directly, and only to other members. The peer relay
 //! closes when a direct connection is possible again.
 
 use std::collections::BTreeMap;
@@ -33,25 +33,25 @@ use crate::sync::lock;
 
 /// Timeout for the intermediate member's connection to the target.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum number of members that are asked for a detour in parallel.
+/// Maximum number of members that are asked for a peer relay in parallel.
 const MAX_CANDIDATES: usize = 3;
-/// If no member can reach the target, it is probably down, and no detour is tried for this long.
+/// If no member can reach the target, it is probably down, and no peer relay is tried for this long.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time between two checks whether a direct connection is possible again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of detours through one member.
-const MAX_DETOURS: usize = 256;
+/// Maximum number of peer relays through one member.
+const MAX_PEER_RELAYS: usize = 256;
 /// Maximum size of a forwarded chunk.
 pub(super) const MAX_CHUNK_BYTES: usize = 64 << 10;
 
-/// Opens detours through other members.
-pub(super) struct Detours {
+/// Opens peer relays through other members.
+pub(super) struct PeerRelays {
     /// The client for intermediate members. It uses direct connections only.
     members: Peers,
     failed_at: Mutex<BTreeMap<u64, Instant>>,
 }
 
-impl Detours {
+impl PeerRelays {
     pub(super) fn new(members: Peers) -> Self {
         Self { members, failed_at: Mutex::default() }
     }
@@ -60,7 +60,7 @@ impl Detours {
         &self.members
     }
 
-    /// Opens a detour to `node` through the first member that reaches it. `address` is probed to detect when the direct
+    /// Opens a peer relay to `node` through the first member that reaches it. `address` is probed to detect when the direct
     /// connection recovers.
     pub(super) async fn open(&self, (node, lane): (u64, Lane), address: &str) -> Option<DuplexStream> {
         if lock(&self.failed_at).get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
@@ -89,7 +89,8 @@ impl Detours {
         let outgoing =
             ReaderStream::with_capacity(outgoing, MAX_CHUNK_BYTES).filter_map(|read| ready(read.ok()));
         let messages = stream::once(ready(pack(&node))).chain(outgoing);
-        let responses = self.members.stream(&member, Method::Detour, messages, 2 * CONNECT_TIMEOUT).await?;
+        let responses =
+            self.members.stream(&member, Method::PeerRelay, messages, 2 * CONNECT_TIMEOUT).await?;
         Ok((member.node, responses, local_end, incoming))
     }
 }
@@ -122,11 +123,11 @@ async fn wait_for_direct(address: &str) {
     }
 }
 
-/// Registers the handler that makes this node an intermediate member for detours.
+/// Registers the handler that makes this node an intermediate member for peer relays.
 pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
-    let state = (peers.clone(), Arc::new(Semaphore::new(MAX_DETOURS)));
-    handlers.streaming_with(Method::Detour, state, |(peers, permits), _caller, mut messages| async move {
-        let full = |_| Refusal::busy(format!("{MAX_DETOURS} detours already go through this node"));
+    let state = (peers.clone(), Arc::new(Semaphore::new(MAX_PEER_RELAYS)));
+    handlers.streaming_with(Method::PeerRelay, state, |(peers, permits), _caller, mut messages| async move {
+        let full = |_| Refusal::busy(format!("{MAX_PEER_RELAYS} detours already go through this node"));
         let permit = permits.try_acquire_owned().map_err(full)?;
         let stream = connect_to_target(&peers, &mut messages).await?;
         let (reader, mut writer) = stream.into_split();
@@ -158,5 +159,5 @@ async fn connect_to_target(peers: &Peers, messages: &mut Messages) -> Result<Tcp
 }
 
 #[cfg(test)]
-#[path = "detour_test.rs"]
+#[path = "peer_relay_test.rs"]
 mod tests;

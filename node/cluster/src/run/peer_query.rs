@@ -25,23 +25,23 @@ const RELAY_CONNECTIONS: u8 = 4;
 pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
 
 /// Computes this node's response to a query.
-pub type InquiryHandler = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
+pub type PeerQueryHandler = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 
 /// Serves a relayed request with a stream of responses. The stream is dropped when the caller disconnects.
 pub type RelayHandler = Arc<dyn Fn(Bytes) -> BoxStream<'static, Bytes> + Send + Sync>;
 
 /// Sends queries to other nodes and serves theirs.
 #[derive(Clone)]
-pub struct Inquiry {
+pub struct PeerQuery {
     peers: Peers,
     replica: Replica,
-    handler: Arc<OnceLock<InquiryHandler>>,
+    handler: Arc<OnceLock<PeerQueryHandler>>,
     relay_handler: Arc<OnceLock<RelayHandler>>,
 }
 
 /// The result of querying one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InquiryResult {
+pub struct PeerQueryResult {
     /// The node's id.
     pub node: u64,
     /// The node's display name.
@@ -50,7 +50,7 @@ pub struct InquiryResult {
     pub response: Result<Bytes, CallError>,
 }
 
-impl Inquiry {
+impl PeerQuery {
     /// Creates an instance without a handler. It refuses queries until `set_handler` is called.
     pub fn new(peers: Peers, replica: Replica) -> Self {
         Self { peers, replica, handler: Arc::default(), relay_handler: Arc::default() }
@@ -59,7 +59,7 @@ impl Inquiry {
     /// Registers the RPC that serves queries. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
         let handler = Arc::clone(&self.handler);
-        handlers.unary_with(Method::Inquire, handler, move |handler, _caller, query| async move {
+        handlers.unary_with(Method::QueryPeer, handler, move |handler, _caller, query| async move {
             if query == clock_check::QUERY {
                 return Ok(clock_check::response());
             }
@@ -106,7 +106,7 @@ impl Inquiry {
     }
 
     /// Sets the handler for queries from other nodes. Later calls are ignored.
-    pub fn set_handler(&self, handler: InquiryHandler) {
+    pub fn set_handler(&self, handler: PeerQueryHandler) {
         _ = self.handler.set(handler);
     }
 
@@ -122,7 +122,9 @@ impl Inquiry {
         query: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
-        self.peers.call(&Target { node, address, lane: Lane::Control }, Method::Inquire, query, within).await
+        self.peers
+            .call(&Target { node, address, lane: Lane::Control }, Method::QueryPeer, query, within)
+            .await
     }
 
     /// Queries one node for a large response. Uses the snapshot lane, so that urgent calls are not delayed.
@@ -132,11 +134,13 @@ impl Inquiry {
         query: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
-        self.peers.call(&Target { node, address, lane: Lane::Snapshot }, Method::Inquire, query, within).await
+        self.peers
+            .call(&Target { node, address, lane: Lane::Snapshot }, Method::QueryPeer, query, within)
+            .await
     }
 
     /// Queries all other nodes, with a timeout of `within` for each.
-    pub async fn query_all(self, query: Bytes, within: Duration) -> Vec<InquiryResult> {
+    pub async fn query_all(self, query: Bytes, within: Duration) -> Vec<PeerQueryResult> {
         let local_id = self.peers.local_id();
         let others: Vec<_> = self.replica.with_state(|state| {
             let others = state.nodes().all().filter(|(id, _)| *id != local_id);
@@ -147,16 +151,16 @@ impl Inquiry {
             let query = query.clone();
             async move {
                 let target = Target { node, address: member.address, lane: Lane::Control };
-                let response = peers.call(&target, Method::Inquire, query, within).await;
-                InquiryResult { node, name: member.name, response }
+                let response = peers.call(&target, Method::QueryPeer, query, within).await;
+                PeerQueryResult { node, name: member.name, response }
             }
         });
         stream::iter(calls).buffer_unordered(MAX_CONCURRENT).collect().await
     }
 }
 
-impl fmt::Debug for Inquiry {
+impl fmt::Debug for PeerQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Inquiry(of node {})", self.peers.local_id())
+        write!(f, "PeerQuery(of node {})", self.peers.local_id())
     }
 }
