@@ -117,9 +117,10 @@ impl World {
         let now_ms = self.now_ms;
         let latency_ms = self.latency_ms(region);
         let (group, notices_sent, reported) = self.ledgers.groups[region];
-        let borrower = self.ledgers.all[region].ledger.borrower().expect("a group's ledger is a borrower");
-        let is_due = borrower.notices_applied == notices_sent && borrower.is_due(START.plus(now_ms));
-        let report = borrower
+        let group_state =
+            self.ledgers.all[region].ledger.group_state().expect("a group's ledger is a borrower");
+        let is_due = group_state.notices_applied == notices_sent && group_state.is_due(START.plus(now_ms));
+        let report = group_state
             .report
             .as_ref()
             .filter(|report| report.sequence > reported && latency_ms.is_some())

@@ -72,9 +72,9 @@ impl World {
         match message {
             Message::Proposed(id, command) => {
                 let Some(at) = self.leader_time(id) else { return };
-                let borrower = self.ledgers[&id].ledger.borrower();
+                let group_state = self.ledgers[&id].ledger.group_state();
                 if matches!(command, Command::Batches(_))
-                    && borrower.is_some_and(|own| own.is_mandate_expired(at))
+                    && group_state.is_some_and(|own| own.is_grant_permit_expired(at))
                 {
                     return;
                 }
@@ -131,27 +131,27 @@ impl World {
         for id in self.groups() {
             let Some(at) = self.leader_time(id) else { continue };
             let Replica { ledger, region, voters, sent_report, sent_notices } = &self.ledgers[&id];
-            let borrower = ledger.borrower().expect("a group is a borrower");
+            let group_state = ledger.group_state().expect("a group is a borrower");
             let region = *region;
             let now_ms = self.now_ms;
-            let applied = borrower.notices_applied;
-            let is_due = borrower.is_due(at.max(ledger.now()));
+            let applied = group_state.notices_applied;
+            let is_due = group_state.is_due(at.max(ledger.now()));
             let is_new =
                 |report: &&Report| sent_report.0 < report.sequence || now_ms >= sent_report.1 + RESEND_MS;
             let mut commands = Vec::new();
-            if let Some(report) = borrower.report.as_ref().filter(is_new) {
+            if let Some(report) = group_state.report.as_ref().filter(is_new) {
                 let voters: Vec<_> = voters.iter().map(|voter| NodeId(*voter as u64)).collect();
                 let by = voters[0];
                 let sessions = ledger.last_sequences();
                 commands.push(RegionCommand::Report { group: id, voters, report: report.clone() });
-                if borrower.has_closed() && self.version == Version::Current {
+                if group_state.has_closed() && self.version == Version::Current {
                     commands.push(RegionCommand::ListSessions { group: id, by, sessions });
                 }
             }
             let from =
                 if now_ms >= sent_notices.1 + RESEND_MS { applied } else { sent_notices.0.max(applied) };
             let pending = self.global().groups().get(&id).and_then(|group| group.notices(from));
-            let sequence = borrower.report.as_ref().map_or(0, |report| report.sequence);
+            let sequence = group_state.report.as_ref().map_or(0, |report| report.sequence);
             let replica = self.ledgers.get_mut(&id).expect("the group exists");
             if !commands.is_empty() {
                 replica.sent_report = (sequence, now_ms);
@@ -233,7 +233,7 @@ impl World {
         let Replica { ledger, voters, .. } = &self.ledgers[&id];
         let reports = self.global().ended_group(id).map(|ended| ended.reports);
         let rows =
-            reports.and_then(|reports| ledger.borrower()?.unreported_rows(reports)).unwrap_or_default();
+            reports.and_then(|reports| ledger.group_state()?.unreported_rows(reports)).unwrap_or_default();
         let survivor =
             voters.iter().find(|voter| self.nodes[**voter].is_up()).map(|voter| NodeId(*voter as u64));
         let sessions = ledger.last_sequences();

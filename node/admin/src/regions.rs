@@ -106,7 +106,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
         let nearest = nodes.iter().filter_map(|id| node.peers().round_trips().to(*id)).min();
         let own_groups = || groups.iter().filter(|group| group.region == *name);
         let group = own_groups().next_back();
-        let mandate_ms =
+        let grant_permit_ms =
             group.filter(|group| group.phase == Phase::Open).map(|group| group.until.since(clock::stamp()));
         RegionStatus {
             name: (*name).to_owned(),
@@ -120,10 +120,10 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
-            // Without a majority of the voters, a region can serve until its group's mandate (the time-limited right to
+            // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited right to
             // grant leases) expires. Without a group, it can serve until its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
-                .then(|| mandate_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
+                .then(|| grant_permit_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
             may_be_lost: 2 * voting < voters.len(),
         }
     });

@@ -190,7 +190,7 @@ impl Ledger {
     /// Refills a rolling bucket up to now. Call this before recording spend, because a bucket that was full gained
     /// nothing in the meantime.
     pub(super) fn mint(&mut self, bucket: u32) {
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             return self.refill(bucket);
         }
         self.mint_until(bucket, self.now);

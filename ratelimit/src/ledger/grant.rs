@@ -104,7 +104,7 @@ impl Ledger {
     }
 
     fn is_scarce(&self, bucket: u32) -> bool {
-        let elsewhere = if self.borrower().is_some() { self.global_remaining(bucket) } else { Some(0) };
+        let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
         let bucket = &self.buckets[bucket];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
@@ -134,11 +134,11 @@ impl Ledger {
         }
         let session = lease.session;
         let mut holders = bucket.leases;
-        if self.has_lost_mandate() {
+        if self.has_lost_grant_permit() {
             return Decision::Deny(Verdict::Unreachable);
         }
         self.mint(bucket_slot);
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             self.mark_used(bucket_slot);
             // In a region, idle leases are missed sooner and another request costs less.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
@@ -149,7 +149,7 @@ impl Ledger {
             return Decision::Grant(granted);
         }
         let shortfall = self.shortfall(slot, request);
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             self.refuse_borrowed(bucket_slot, request, shortfall)
         } else {
             self.refuse(bucket_slot, request, shortfall)
@@ -279,7 +279,7 @@ impl Ledger {
         if self.buckets.get(bucket).is_none() {
             return;
         }
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             self.mark_changed(bucket);
         }
         self.serve_groups(bucket);

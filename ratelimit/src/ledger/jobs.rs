@@ -118,7 +118,7 @@ impl Ledger {
         let (JobCommand::Reserve { id, task: text, .. }
         | JobCommand::Update { id, task: text }
         | JobCommand::Settle { id, receipt: (text, _), .. }) = command;
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             return Err(Rejected::invalid("command", "a command for a regional ledger"));
         } else if text.len() > MAX_TASK_BYTES {
             return Err(Rejected::invalid("task", format!("at most {MAX_TASK_BYTES} bytes")));

@@ -222,7 +222,7 @@ impl Ledger {
     /// Adds usage to a row. A future hour means that the node's clock is ahead, so the current hour is used instead.
     fn record_row(&mut self, key: &RowKey, row: &Row) {
         let now = self.now.hour();
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             self.queue_row(key, row);
         } else if key.hour > now {
             let key = RowKey { hour: now, ..key.clone() };

@@ -199,7 +199,7 @@ impl Ledger {
     /// Closes a bucket without leases if its window has ended or it is equivalent to a new bucket. For a rolling bucket
     /// that is still refilling, schedules another check.
     pub(super) fn close_if_over(&mut self, slot: u32) {
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             return self.mark_changed(slot); // In a regional ledger, a report closes the bucket.
         }
         let now = self.now;

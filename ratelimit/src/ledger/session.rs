@@ -6,7 +6,7 @@ use super::Ledger;
 use super::command::{LeaseId, NodeId, SessionId};
 use super::limits::{MAX_NODES, MAX_SESSIONS};
 use super::outcome::{BatchResponse, LeaseRecord, Outcome, Rejected, UnfinishedSession};
-use super::regions::Borrower;
+use super::regions::GroupState;
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::window::Refill;
@@ -87,7 +87,7 @@ impl Ledger {
             None if newest.is_some_and(|newest| incarnation <= newest) => {
                 return Outcome::Rejected(Rejected::OldIncarnation { newest: newest.unwrap_or_default() });
             }
-            None if self.borrower().is_some_and(Borrower::has_closed) => {
+            None if self.group_state().is_some_and(GroupState::has_closed) => {
                 return Outcome::Rejected(Rejected::UnknownSession);
             }
             None if !self.ensure_session_capacity() => {

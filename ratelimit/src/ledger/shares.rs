@@ -151,7 +151,7 @@ impl Ledger {
         if self.budgets[&self.buckets[slot].budget].deleted {
             return Verdict::NotKept;
         }
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             self.mark_used(slot);
         }
         let all = self.allocate(slot);
@@ -162,7 +162,7 @@ impl Ledger {
         if is_short {
             self.recall(slot, Some(session), notifications);
         }
-        if self.borrower().is_some() && (is_short || share.is_limited) {
+        if self.group_state().is_some() && (is_short || share.is_limited) {
             self.mark_urgent(slot);
         }
         Verdict::Share { size: share.size }
@@ -310,9 +310,9 @@ impl Ledger {
         let leases = self.bucket_leases(bucket).filter(|(_, lease)| self.is_active(lease.session));
         let active: i128 = leases.map(|(_, lease)| i128::from(lease.outstanding())).sum();
         let withheld = self.withheld(slot, self.leases[holder].session);
-        let pool = match self.borrower() {
-            _ if entry.deleted || bucket.window.end <= self.now || self.has_lost_mandate() => 0,
-            Some(borrower) if borrower.is_partitioned(self.now) => {
+        let pool = match self.group_state() {
+            _ if entry.deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() => 0,
+            Some(group_state) if group_state.is_partitioned(self.now) => {
                 free + active + i128::from(self.unrefilled(slot))
             }
             Some(_) => match self.shares.borrowed(slot).unwrap_or_default() {

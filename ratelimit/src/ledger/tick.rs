@@ -60,7 +60,7 @@ impl Ledger {
         let is_idle = is_session
             && bucket.minted.is_none()
             && self.now < bucket.window.end
-            && self.borrower().is_none()
+            && self.group_state().is_none()
             && !with_jobs.get_or_init(reserved).contains(&slot);
         if is_idle {
             self.overruns.remove(&slot);

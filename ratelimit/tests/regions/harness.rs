@@ -130,12 +130,12 @@ impl Harness {
     }
 
     pub(crate) fn report(&self, group: SessionId) -> Option<RegionCommand> {
-        let report = self.ledgers[&group].borrower()?.report.clone()?;
+        let report = self.ledgers[&group].group_state()?.report.clone()?;
         Some(RegionCommand::Report { group, voters: vec![], report })
     }
 
     pub(crate) fn notices(&self, group: SessionId) -> Option<RegionCommand> {
-        let heard = self.ledgers[&group].borrower()?.notices_applied;
+        let heard = self.ledgers[&group].group_state()?.notices_applied;
         self.global().groups().get(&group)?.notices(heard).map(RegionCommand::ApplyNotices)
     }
 
@@ -161,7 +161,7 @@ impl Harness {
             for (group, ledger) in self
                 .ledgers
                 .iter()
-                .map(|(id, one)| (*id, one.borrower().map(|own| own.notices_applied)))
+                .map(|(id, one)| (*id, one.group_state().map(|own| own.notices_applied)))
                 .collect::<Vec<_>>()
             {
                 if nodes.iter().any(|node| node.ledger == group) {

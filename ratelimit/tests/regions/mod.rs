@@ -12,7 +12,7 @@ use harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, bucket, item, minutes};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Item, Target};
 use tollgate_ratelimit::ledger::outcome::Verdict::{self, Exhausted, Granted, TooLarge, Unreachable};
-use tollgate_ratelimit::ledger::regions::{MANDATE_MS, RegionCommand};
+use tollgate_ratelimit::ledger::regions::{GRANT_PERMIT_MS, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
@@ -77,7 +77,7 @@ fn a_credit_and_a_limit_reach_regions() {
 }
 
 #[test]
-fn a_region_that_is_cut_off_has_its_advance_in_each_window_of_its_mandate() {
+fn a_region_that_is_cut_off_has_its_advance_in_each_window_of_its_grant_permit() {
     let (mut sim, [ap, eu, us]) = three(minutes());
     sim.sync(&[eu, us], 3_600);
     assert_eq!(sim.spend(ap, "alice", ADVANCE, &[]), Granted);
@@ -85,7 +85,7 @@ fn a_region_that_is_cut_off_has_its_advance_in_each_window_of_its_mandate() {
     assert_eq!(sim.spend(eu, "alice", LIMIT - ADVANCE, &[eu, us]), Granted);
     assert!(is_spent(sim.spend(us, "alice", 1, &[eu, us])));
 
-    sim.sync(&[eu, us], MANDATE_MS / 1_000 - 3_600 + 45);
+    sim.sync(&[eu, us], GRANT_PERMIT_MS / 1_000 - 3_600 + 45);
     assert_eq!(sim.spend(ap, "bob", 1, &[]), Unreachable);
     assert_eq!(sim.spend(eu, "alice", LIMIT, &[eu, us]), Granted, "the others have all again");
     sim.sync(&[ap, eu, us], 3);
@@ -112,7 +112,7 @@ fn a_rate_is_divided_while_a_region_is_cut_off() {
 fn what_a_lost_group_may_have_spent_is_withheld_until_an_operator_frees_it() {
     let (mut sim, [ap, eu, us]) = three(Window::Lifetime);
     sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.ledger });
-    sim.advance(2 * MANDATE_MS);
+    sim.advance(2 * GRANT_PERMIT_MS);
     sim.sync(&[eu, us], 2);
     assert_eq!(sim.spend(eu, "alice", LIMIT - ADVANCE, &[eu, us]), Granted);
     assert!(is_spent(sim.spend(eu, "alice", 1, &[eu, us])));
@@ -121,7 +121,7 @@ fn what_a_lost_group_may_have_spent_is_withheld_until_an_operator_frees_it() {
 
     let (mut sim, [ap, ..]) = three(minutes());
     sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.ledger });
-    sim.advance(MANDATE_MS + 60_000);
+    sim.advance(GRANT_PERMIT_MS + 60_000);
     assert!(!sim.global().groups().contains_key(&ap.ledger), "or until its windows are over");
 }
 
@@ -176,10 +176,10 @@ fn larger_advance_skips_a_closing_bucket() {
 }
 
 #[test]
-fn new_mandate_excludes_earlier_spend() {
+fn new_grant_permit_excludes_earlier_spend() {
     let mut sim = Harness::new(minutes());
     let ap = sim.create_group(0).unwrap();
-    sim.advance(2 * MANDATE_MS);
+    sim.advance(2 * GRANT_PERMIT_MS);
     assert_eq!(sim.spend(sim.direct[1], "alice", LIMIT, &[]), Granted);
     sim.sync(&[ap], 2);
     assert_ne!(sim.spend(ap, "alice", 1, &[]), Granted);

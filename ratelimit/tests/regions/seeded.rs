@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::SessionId;
 use tollgate_ratelimit::ledger::outcome::LeaseState;
-use tollgate_ratelimit::ledger::regions::{MANDATE_MS, Phase, RegionCommand, Rules};
+use tollgate_ratelimit::ledger::regions::{GRANT_PERMIT_MS, Phase, RegionCommand, Rules};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
@@ -108,7 +108,7 @@ impl Run {
             176..186 => sim.advance(pick(rng, &[300, 300, 1_000, 11_000, 35_000])),
             186..192 => self.nodes.extend([sim.create_group(pick(rng, &[0, 1, 2])); 2].into_iter().flatten()),
             192..197 => sim.reserve([0; 3].map(|_| pick(rng, &[0, 0, 100, 500]))),
-            197 if rng.below(3) == 0 => sim.advance(MANDATE_MS),
+            197 if rng.below(3) == 0 => sim.advance(GRANT_PERMIT_MS),
             198 if rng.below(3) == 0 => drop(sim.apply(GLOBAL, RegionCommand::Close { group })),
             // A rolling budget refills forfeited amounts, which is correct only if their holder is gone.
             199 if self.seed.is_multiple_of(4) && sim.budget.window != ROLLING => {

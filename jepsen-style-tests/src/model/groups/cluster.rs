@@ -156,14 +156,14 @@ impl Cluster {
     /// The message of this kind that its receiver has not applied yet, if any.
     pub(super) fn pending(&self, message: Message) -> Option<RegionCommand> {
         let group = self.global.groups().get(&GROUP).filter(|group| group.phase != Phase::Lost)?;
-        let borrower = self.regional.borrower()?;
+        let group_state = self.regional.group_state()?;
         match message {
             Message::Report => {
-                let report = borrower.report.as_ref().filter(|report| report.sequence > group.reports)?;
+                let report = group_state.report.as_ref().filter(|report| report.sequence > group.reports)?;
                 Some(RegionCommand::Report { group: GROUP, voters: Vec::new(), report: report.clone() })
             }
             Message::Notices => {
-                let batch = group.notices(borrower.notices_applied)?;
+                let batch = group.notices(group_state.notices_applied)?;
                 (!batch.notices.is_empty()).then_some(RegionCommand::ApplyNotices(batch))
             }
         }

@@ -67,9 +67,9 @@ const NOON: Timestamp = Timestamp(12 * HOUR_MS);
 /// So close to midnight that no session is fenced by `TO_MIDNIGHT`.
 const EVE: Timestamp = Timestamp(DAY_MS - 25_000);
 const TO_MIDNIGHT: Event = Wait(26_000);
-/// So early that the mandate ends before midnight.
+/// So early that the grant permit ends before midnight.
 const DUSK: Timestamp = Timestamp(DAY_MS - 2 * HOUR_MS);
-const PAST_MANDATE: Event = Wait(3 * HOUR_MS);
+const PAST_GRANT_PERMIT: Event = Wait(3 * HOUR_MS);
 
 #[rustfmt::skip]
 const TABLE: [(&str, GroupScope); 13] = [
@@ -77,7 +77,7 @@ const TABLE: [(&str, GroupScope); 13] = [
     ("sharing",        scope(NOON, [&[1, 3], &[3, 4]], (AtOnce, 6, 0), &[])),
     ("delays",         scope(NOON, [&[1, 3], &[6]],    (AtOnce, 4, 1), &[])),
     ("midnight",       scope(EVE,  [&[1, 3], &[6]],    (Late,   4, 0), &[TO_MIDNIGHT])),
-    ("mandate",        scope(DUSK, [&[1, 1], &[8]],    (AtOnce, 4, 0), &[PAST_MANDATE])),
+    ("mandate",        scope(DUSK, [&[1, 1], &[8]],    (AtOnce, 4, 0), &[PAST_GRANT_PERMIT])),
     ("clock ahead",    scope(NOON, [&[1, 3], &[3]],    (AtOnce, 4, 0), &[ClockAhead])),
     ("lower limit",    scope(NOON, [&[1, 2], &[3]],    (Late,   4, 0), &[Apply(4)])),
     ("reapply",        scope(NOON, [&[2],    &[6]],    (AtOnce, 3, 0), &[Remove, Remove, Apply(LIMIT)])),

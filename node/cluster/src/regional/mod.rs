@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
-use tollgate_ratelimit::ledger::regions::{Borrower, Group, Phase, RegionCommand, VOTERS};
+use tollgate_ratelimit::ledger::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
 
 use crate::clock::stamp;
 use crate::consensus::{Consensus, ConsensusError};
@@ -142,7 +142,7 @@ impl Groups {
         let deadline = Instant::now() + ROWS_CONFIRM_TIMEOUT;
         for local_group in self.local_groups() {
             while local_group.consensus.is_leader()
-                && local_group.with_borrower(Borrower::unconfirmed_rows) > Some(0)
+                && local_group.with_group_state(GroupState::unconfirmed_rows) > Some(0)
                 && Instant::now() < deadline
             {
                 sleep(POLL_INTERVAL).await;
@@ -244,7 +244,7 @@ impl LocalGroup {
     }
 
     /// Whether this node's replica of the global state is recent enough to serve from it during a partition.
-    pub(crate) fn has_mandate(&self) -> bool {
+    pub(crate) fn has_grant_permit(&self) -> bool {
         self.with_global_record(|group| stamp() < group.expires_at()) == Some(true)
     }
 
@@ -285,7 +285,7 @@ impl LocalGroup {
         self.setup.global.with_state(|state| state.quota().groups().get(&self.id).map(read))
     }
 
-    fn with_borrower<T>(&self, read: impl FnOnce(&Borrower) -> T) -> Option<T> {
-        self.consensus.replica.with_state(|state| state.quota().borrower().map(read))
+    fn with_group_state<T>(&self, read: impl FnOnce(&GroupState) -> T) -> Option<T> {
+        self.consensus.replica.with_state(|state| state.quota().group_state().map(read))
     }
 }

@@ -56,7 +56,7 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
     };
     let copy = state.as_ref().ok().map(State::quota);
     let known = copy.and_then(|ledger| {
-        Some((ledger.borrower()?.unreported_rows(ended.reports)?, ledger.last_sequences()))
+        Some((ledger.group_state()?.unreported_rows(ended.reports)?, ledger.last_sequences()))
     });
     // The other nodes wait for the list, so it is also sent if the log is unreadable or out of date.
     let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::regions::{Borrower, Notices, RegionCommand};
+use tollgate_ratelimit::ledger::regions::{GroupState, Notices, RegionCommand};
 
 use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
@@ -46,7 +46,7 @@ async fn relay_notices(local_group: &LocalGroup) {
         }
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
         let (received, is_due) = local_group
-            .with_borrower(|borrower| (borrower.notices_applied, borrower.is_due(now)))
+            .with_group_state(|group_state| (group_state.notices_applied, group_state.is_due(now)))
             .unwrap_or((0, true));
         let pending = local_group.with_global_record(|group| group.notices(received));
         let pending = pending.flatten().unwrap_or(Notices::none(received));
@@ -61,8 +61,8 @@ async fn relay_reports(local_group: &LocalGroup) {
     let mut sent = 0;
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
-        let report = local_group.with_borrower(|borrower| {
-            borrower.report.as_ref().filter(|report| report.sequence > sent).cloned()
+        let report = local_group.with_group_state(|group_state| {
+            group_state.report.as_ref().filter(|report| report.sequence > sent).cloned()
         });
         let Some(report) = report.flatten() else { continue };
         let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
@@ -73,9 +73,12 @@ async fn relay_reports(local_group: &LocalGroup) {
         let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
         let (is_closing, sessions) = consensus.replica.with_state(|state| {
             let ledger = state.quota();
-            let borrower = state.quota().borrower();
-            let is_last = ledger.rules().is_some() && borrower.is_some_and(Borrower::has_closed);
-            (borrower.is_some_and(|borrower| borrower.is_closing), is_last.then(|| ledger.last_sequences()))
+            let group_state = state.quota().group_state();
+            let is_last = ledger.rules().is_some() && group_state.is_some_and(GroupState::has_closed);
+            (
+                group_state.is_some_and(|group_state| group_state.is_closing),
+                is_last.then(|| ledger.last_sequences()),
+            )
         });
         // Nodes that the group gave up on still have rows in their journals.
         let by = NodeId(setup.peers.local_id());

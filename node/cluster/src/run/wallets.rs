@@ -70,8 +70,10 @@ impl Wallets {
         let started = Instant::now();
         let first = loop {
             let is_finished = timeout(POLL_INTERVAL, &mut opening).await.is_ok();
-            let usable =
-                groups.local_groups().into_iter().filter(|group| group.is_wanted() && group.has_mandate());
+            let usable = groups
+                .local_groups()
+                .into_iter()
+                .filter(|group| group.is_wanted() && group.has_grant_permit());
             let mut regional = usable.filter_map(|group| group.wallet.get().cloned());
             match global.get() {
                 Some(Ok(wallet)) => break wallet.clone(),

@@ -39,7 +39,8 @@ pub(super) fn apply(
     }
     let mut notifications = Vec::new();
     let outcomes = commands.iter().map(|command| {
-        if let Some(rejected) = check_against_registry(command, nodes).filter(|_| ledger.borrower().is_none())
+        if let Some(rejected) =
+            check_against_registry(command, nodes).filter(|_| ledger.group_state().is_none())
         {
             return Outcome::Rejected(rejected);
         }

@@ -185,7 +185,7 @@ impl Batcher {
         }
     }
 
-    /// Returns `false` if this is a regional group whose mandate has expired. The mandate is a deadline that the group
+    /// Returns `false` if this is a regional group whose grant permit has expired. The grant permit is a deadline that the group
     /// renews by reporting to the global ledger. A group may learn of a new budget slightly later than its nodes, so
     /// this first waits for any budget in the batch that the group does not know yet.
     async fn may_serve(&self, batch: &Batch) -> bool {
@@ -194,10 +194,10 @@ impl Batcher {
             let status = self.0.replica.with_state(|state| {
                 let ledger = state.quota();
 let now = stamp();
-                let borrower = ledger.borrower()?;
+                let group_state = ledger.group_state()?;
                 let is_new =
                     |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits_budget(name.budget));
-                Some((borrower.is_mandate_expired(now), !borrower.is_partitioned(now) && batch.items.iter().any(is_new)))
+                Some((group_state.is_grant_permit_expired(now), !group_state.is_partitioned(now) && batch.items.iter().any(is_new)))
             });
             let (is_expired, has_unknown_budget) = status.unwrap_or_default();
             if !has_unknown_budget || started.elapsed() >= CATCH_UP_TIMEOUT {

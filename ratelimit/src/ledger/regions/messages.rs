@@ -40,7 +40,7 @@ pub enum RegionCommand {
         group: SessionId,
     },
     /// Abandons a group that will never report again. Its leases count as spent, and its advances stay withheld for the
-    /// windows that its mandate covers.
+    /// windows that its grant permit covers.
     GiveUp {
         /// The group.
         group: SessionId,
@@ -164,8 +164,8 @@ pub(super) enum NoticeKind {
     ReportApplied { at: Timestamp },
     /// A budget was created or updated, or deleted if `budget` is `None`.
     Terms { id: BudgetId, budget: Option<Box<Budget>>, advance: Advance },
-    /// Renews the group's mandate: advances apply to windows that begin before `until`.
-    Mandate { until: Timestamp },
+    /// Renews the group's grant permit: advances apply to windows that begin before `until`.
+    GrantPermit { until: Timestamp },
     /// Grants more of a bucket and updates its availability. `covered` is reported overrun that the bucket has now paid
     /// for.
     Lent { bucket: BucketName, window: Span, granted: Amount, covered: Amount, availability: Availability },

@@ -3,14 +3,14 @@
 //!
 //! ```text
 //!  wallets ── batches ──▶ regional ledger ── reports ──▶ global ledger ◀── batches ── wallets of other regions
-//!          ◀─ responses ─   (borrower)    ◀── notices ──    (lender)
+//!          ◀─ responses ─   (group state)    ◀── notices ──    (lender)
 //! ```
 //!
 //! | term | meaning |
 //! | --- | --- |
 //! | advance | the amount that a group may spend from any bucket of a budget without asking |
 //! | claim | a group's report that it took its advance of a bucket, which turns the advance into a lease |
-//! | mandate | a deadline that reports renew; advances apply only to windows that begin before it |
+//! | grant permit | a deadline that reports renew; advances apply only to windows that begin before it |
 //! | reserve | the part of each bucket that only one region may spend, with or without a group |
 //!
 //! Reports and notices are numbered and applied exactly once, in order. They therefore carry deltas, not totals.
@@ -25,9 +25,9 @@
 //!    first. A bucket that fills within seconds is always refilled by whoever holds it (see `shares`).
 //! 6. Advances do not apply to a bucket whose override is below the budget's limit (see `lender::exemptions`).
 
-mod borrower;
 mod bypass;
 mod ended;
+mod group_state;
 mod lender;
 mod lifecycle;
 mod messages;
@@ -38,14 +38,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::borrower::Borrower;
 pub use self::ended::EndedGroup;
+pub use self::group_state::GroupState;
 pub(super) use self::lender::{Exemptions, GroupDemand};
 pub use self::lender::{Group, Phase};
 pub use self::lifecycle::{NodeFacts, NodeState, VOTERS};
 pub(super) use self::messages::Urgency;
 pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report};
-pub use self::rules::{MANDATE_MS, Rules};
+pub use self::rules::{GRANT_PERMIT_MS, Rules};
 pub use self::withheld::MAX_REGIONS;
 use super::Ledger;
 use super::command::{NodeId, SessionId};
@@ -55,7 +55,7 @@ use crate::unit::Amount;
 
 /// After this long without contact, a group refills rolling buckets itself. Longer than a leader election.
 const DISCONNECTED_AFTER_MS: u64 = 8_000;
-/// A group stops this long before its mandate ends, because its clock may be behind.
+/// A group stops this long before its grant permit ends, because its clock may be behind.
 const SKEW_MS: u64 = 60_000;
 
 /// A ledger's regional state. In a cluster without groups or reserves, it is empty and omitted from snapshots.
@@ -67,7 +67,7 @@ pub(super) struct Regions {
     /// Only in the global ledger. A group is identified by its session.
     groups: BTreeMap<SessionId, Group>,
     /// Only in a regional ledger.
-    borrower: Option<Box<Borrower>>,
+    group_state: Option<Box<GroupState>>,
 }
 
 impl Ledger {
@@ -83,8 +83,8 @@ impl Ledger {
     }
 
     /// The group's record of its exchange with the global ledger. `None` unless this is a regional ledger.
-    pub fn borrower(&self) -> Option<&Borrower> {
-        self.regions.borrower.as_deref()
+    pub fn group_state(&self) -> Option<&GroupState> {
+        self.regions.group_state.as_deref()
     }
 
     pub(super) fn region_command(

@@ -9,10 +9,10 @@ use crate::ledger::Ledger;
 use crate::ledger::outcome::Rejected;
 use crate::time::DAY_MS;
 
-/// The default length of a mandate, which is a group's time-limited permission to grant leases. It bounds how long a
+/// The default length of a grant permit, which is a group's time-limited permission to grant leases. It bounds how long a
 /// disconnected region accepts a revoked API key.
-pub const MANDATE_MS: u64 = 75 * 60_000;
-/// The interval between renewals of a mandate of the default length. Each renewal scans all buckets.
+pub const GRANT_PERMIT_MS: u64 = 75 * 60_000;
+/// The interval between renewals of a grant permit of the default length. Each renewal scans all buckets.
 const RENEWAL_MS: u64 = 10 * 60_000;
 
 /// The settings of regional quota.
@@ -24,7 +24,7 @@ pub struct Rules {
 
 impl Default for Rules {
     fn default() -> Self {
-        Self { partition_ms: MANDATE_MS - SKEW_MS }
+        Self { partition_ms: GRANT_PERMIT_MS - SKEW_MS }
     }
 }
 
@@ -32,12 +32,12 @@ impl Rules {
     /// The valid values of `partition_ms`.
     pub const PARTITION_MS: RangeInclusive<u64> = 60_000..=7 * DAY_MS;
 
-    pub(super) const fn mandate_ms(self) -> u64 {
+    pub(super) const fn grant_permit_ms(self) -> u64 {
         self.partition_ms + SKEW_MS
     }
 
     pub(super) const fn renewal_ms(self) -> u64 {
-        self.partition_ms * RENEWAL_MS / (MANDATE_MS - SKEW_MS)
+        self.partition_ms * RENEWAL_MS / (GRANT_PERMIT_MS - SKEW_MS)
     }
 }
 
@@ -56,9 +56,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether this is a regional ledger that may not grant leases, because its time has passed the end of its mandate.
+    /// Whether this is a regional ledger that may not grant leases, because its time has passed the end of its grant permit.
     /// A leader whose clock is far ahead therefore cannot grant the quota of a later window.
-    pub(in crate::ledger) fn has_lost_mandate(&self) -> bool {
-        self.rules.is_some() && self.borrower().is_some_and(|borrower| borrower.is_mandate_expired(self.now))
+    pub(in crate::ledger) fn has_lost_grant_permit(&self) -> bool {
+        self.rules.is_some()
+            && self.group_state().is_some_and(|group_state| group_state.is_grant_permit_expired(self.now))
     }
 }

@@ -60,14 +60,14 @@ impl Ledger {
         }
     }
 
-    /// Renews the mandate and updates the advances of a group that has reported. Its demand has changed for `outgrown`.
+    /// Renews the grant permit and updates the advances of a group that has reported. Its demand has changed for `outgrown`.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
         if let Some(rules) = self.rules
             && self.demand.entry(id).or_default().announced_rules.replace(rules) != Some(rules)
         {
             self.group_mut(id).push_notice(NoticeKind::Rules(rules));
         }
-        self.renew_mandate(id);
+        self.renew_grant_permit(id);
         self.age_demand(id);
         let regions = self.region_count();
         if std::mem::replace(&mut self.group_mut(id).regions, regions) != regions {
@@ -78,21 +78,21 @@ impl Ledger {
         }
     }
 
-    /// Extends the mandate if that is due, or shortens it if the rules have changed.
-    fn renew_mandate(&mut self, id: SessionId) {
+    /// Extends the grant permit if that is due, or shortens it if the rules have changed.
+    fn renew_grant_permit(&mut self, id: SessionId) {
         let rules = self.rules.unwrap_or_default();
-        let announced = self.demand.get(&id).and_then(|demand| demand.announced_mandate);
+        let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
         let before = announced.map_or(self.groups()[&id].until, |(until, _)| until);
-        let until = self.now.plus(rules.mandate_ms());
+        let until = self.now.plus(rules.grant_permit_ms());
         if before <= until && until.since(before) < rules.renewal_ms() {
             return;
         }
         let group = self.group_mut(id);
-        group.until = group.until.max(until); // A shorter mandate applies once the group has confirmed it.
+        group.until = group.until.max(until); // A shorter grant permit applies once the group has confirmed it.
         self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
-        self.group_mut(id).push_notice(NoticeKind::Mandate { until });
+        self.group_mut(id).push_notice(NoticeKind::GrantPermit { until });
         let notice = self.groups()[&id].notice_count();
-        self.demand.entry(id).and_modify(|demand| demand.announced_mandate = Some((until, notice)));
+        self.demand.entry(id).and_modify(|demand| demand.announced_grant_permit = Some((until, notice)));
     }
 
     /// Whether a group may still spend an advance on the budget.
@@ -121,8 +121,8 @@ impl Ledger {
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
         self.confirm_exemptions(id);
         let confirmed = self.groups()[&id].confirmed;
-        let mandate = self.demand.get(&id).and_then(|demand| demand.announced_mandate);
-        if let Some((until, _)) = mandate.filter(|(_, notice)| *notice <= confirmed) {
+        let grant_permit = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
+        if let Some((until, _)) = grant_permit.filter(|(_, notice)| *notice <= confirmed) {
             self.group_mut(id).until = until;
         }
         let is_due = |state: &AdvanceState| state.notice <= confirmed && state.withheld != state.announced;

@@ -20,8 +20,8 @@ const PERIOD_MS: u64 = 10 * 60_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::ledger) struct GroupDemand {
     pub(super) announced_rules: Option<Rules>,
-    /// The end of the mandate that was last announced, and the number of that notice.
-    pub(super) announced_mandate: Option<(Timestamp, u64)>,
+    /// The end of the grant permit that was last announced, and the number of that notice.
+    pub(super) announced_grant_permit: Option<(Timestamp, u64)>,
     period_start: Timestamp,
     /// By budget, the highest spend of any bucket in one period.
     peaks: BTreeMap<BudgetId, Amount>,

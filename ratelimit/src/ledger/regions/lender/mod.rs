@@ -43,7 +43,7 @@ pub struct Group {
     pub phase: Phase,
     /// The number of reports applied.
     pub reports: u64,
-    /// The end of the group's mandate.
+    /// The end of the group's grant permit.
     until: Timestamp,
     advances: BTreeMap<BudgetId, AdvanceState>,
     /// Budgets that changed since they were last sent to the group.
@@ -96,7 +96,7 @@ impl Group {
         Some(Notices { after: applied, is_complete: notices.len() == left, notices })
     }
 
-    /// When the group stops granting leases, unless its mandate is renewed.
+    /// When the group stops granting leases, unless its grant permit is renewed.
     pub const fn expires_at(&self) -> Timestamp {
         Timestamp(self.until.0.saturating_sub(SKEW_MS))
     }
@@ -126,7 +126,7 @@ impl Ledger {
         if self.groups().values().any(|group| group.region == region && group.phase != Phase::Lost) {
             return Ok(());
         }
-        if self.borrower().is_some() || region.len() > MAX_NAME_BYTES {
+        if self.group_state().is_some() || region.len() > MAX_NAME_BYTES {
             let expected = format!("at most {MAX_NAME_BYTES} bytes, in the global ledger");
             return Err(Rejected::invalid("region", expected));
         }
@@ -192,7 +192,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Frees the advances of lost groups for windows that began after their mandates ended.
+    /// Frees the advances of lost groups for windows that began after their grant permits ended.
     pub(in crate::ledger) fn expire_lost_groups(&mut self) {
         let now = self.now;
         let lapsed =

@@ -22,25 +22,26 @@ impl Ledger {
     pub(super) fn draft_report(&mut self) {
         let mut deltas = Vec::new();
         while deltas.len() < MAX_ITEMS {
-            let borrower = self.borrower_mut();
-            let Some(slot) = borrower.urgent.pop_first().or_else(|| borrower.changed.pop_first()) else {
+            let group_state = self.group_state_mut();
+            let Some(slot) = group_state.urgent.pop_first().or_else(|| group_state.changed.pop_first())
+            else {
                 break;
             };
-            borrower.changed.remove(&slot);
+            group_state.changed.remove(&slot);
             deltas.push(self.bucket_delta(slot));
         }
         let rows = self.take_unreported_rows();
         let now = self.now;
         let is_empty = self.buckets.len() == 0 && self.sessions().next().is_none();
-        let borrower = self.borrower_mut();
-        borrower.drafted_at = now;
-        borrower.report = Some(Report {
-            sequence: borrower.confirmed_reports + 1,
-            notices_applied: borrower.notices_applied,
+        let group_state = self.group_state_mut();
+        group_state.drafted_at = now;
+        group_state.report = Some(Report {
+            sequence: group_state.confirmed_reports + 1,
+            notices_applied: group_state.notices_applied,
             deltas,
             rows,
-            is_complete: borrower.urgent.is_empty() && borrower.changed.is_empty(),
-            is_last: borrower.is_closing && is_empty && borrower.rows.is_empty(),
+            is_complete: group_state.urgent.is_empty() && group_state.changed.is_empty(),
+            is_last: group_state.is_closing && is_empty && group_state.rows.is_empty(),
         });
     }
 
@@ -49,7 +50,7 @@ impl Ledger {
         let mut bytes = 0;
         while rows.len() < MAX_BATCH_ROWS
             && bytes < MAX_ROW_BYTES
-            && let Some((key, row)) = self.borrower_mut().rows.pop_first()
+            && let Some((key, row)) = self.group_state_mut().rows.pop_first()
         {
             bytes += key.consumer.len() + key.model.len() + key.backend.len();
             rows.push((key, row));
@@ -60,7 +61,7 @@ impl Ledger {
     fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
         let request = self.bucket_request(slot);
         let idle = self.unlent(slot);
-        let sequence = self.borrower_mut().confirmed_reports + 1;
+        let sequence = self.group_state_mut().confirmed_reports + 1;
         let lacking = Amount::try_from(-self.free(slot)).unwrap_or(0);
         let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
         let bucket = &self.buckets[slot];
@@ -87,7 +88,7 @@ impl Ledger {
         };
         own.claimed_in.get_or_insert(sequence);
         if request == BucketRequest::Close {
-            self.borrower_mut().buckets.remove(&slot);
+            self.group_state_mut().buckets.remove(&slot);
             self.close(slot);
         }
         delta

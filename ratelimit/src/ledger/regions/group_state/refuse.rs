@@ -33,7 +33,7 @@ impl Ledger {
         let own = self.borrowed_mut(slot);
         own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
         let lacking = request.need.saturating_sub(self.unlent(slot));
-        let is_partitioned = self.borrower_mut().is_partitioned(now);
+        let is_partitioned = self.group_state_mut().is_partitioned(now);
         let verdict = match global {
             Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
                 Verdict::TooLarge { limit: capacity }
@@ -80,7 +80,7 @@ impl Ledger {
 
     /// The last availability from the global ledger, plus what was returned and refilled since.
     pub(super) fn current_availability(&self, slot: u32) -> Option<Availability> {
-        let own = self.borrower()?.buckets.get(&slot)?;
+        let own = self.group_state()?.buckets.get(&slot)?;
         let (at, global) = own.availability?;
         let returned = own.returned_ever.saturating_sub(global.returned);
         let rule = self.rule_of(slot);

@@ -29,7 +29,7 @@ const CUT_OFF_MS: u64 = 4_000;
 
 /// A regional group's record of its exchange with the global ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Borrower {
+pub struct GroupState {
     /// The number of notices applied.
     pub notices_applied: u64,
     /// The report that the global ledger has not confirmed yet.
@@ -39,7 +39,7 @@ pub struct Borrower {
     confirmed_at: Timestamp,
     /// When the last report was drafted.
     drafted_at: Timestamp,
-    /// The end of the mandate. Advances apply only to windows that begin before this time.
+    /// The end of the grant permit. Advances apply only to windows that begin before this time.
     until: Timestamp,
     advances: BTreeMap<BudgetId, Advance>,
     /// The global ledger has told the group to shut down.
@@ -93,7 +93,7 @@ struct Recalled {
     keep: Amount,
 }
 
-impl Borrower {
+impl GroupState {
     /// Whether applying an empty list of notices would draft a report.
     pub fn is_due(&self, now: Timestamp) -> bool {
         let pause_ms = if self.changed.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
@@ -107,9 +107,9 @@ impl Borrower {
         self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
     }
 
-    /// Whether the mandate, the group's time-limited permission to grant leases, has expired. Nodes' leases must not be
+    /// Whether the grant permit, the group's time-limited permission to grant leases, has expired. Nodes' leases must not be
     /// renewed after that.
-    pub fn is_mandate_expired(&self, now: Timestamp) -> bool {
+    pub fn is_grant_permit_expired(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
     }
 
@@ -141,32 +141,33 @@ impl Borrower {
 impl Ledger {
     /// Whether this is a regional ledger that has not received `budget` yet.
     pub fn awaits_budget(&self, budget: BudgetId) -> bool {
-        self.borrower().is_some() && budget.0 > self.next_budget
+        self.group_state().is_some() && budget.0 > self.next_budget
     }
 
     /// Funds a new bucket with the advance.
     pub(in crate::ledger) fn take_advance(&mut self, slot: u32) {
         let advance = self.advance_of(slot).amount;
-        let Some(borrower) = &mut self.regions.borrower else { return };
+        let Some(group_state) = &mut self.regions.group_state else { return };
         let bucket = &mut self.buckets[slot];
-        let advance = if bucket.window.start < borrower.until { advance } else { 0 };
+        let advance = if bucket.window.start < group_state.until { advance } else { 0 };
         let state = rolling::Minted { upto: self.now, remainder: 0 };
         bucket.minted = Some(Box::new(Minted { total: advance, state }));
-        borrower.buckets.insert(slot, Borrowed { advance, ..Borrowed::default() });
-        borrower.changed.insert(slot);
+        group_state.buckets.insert(slot, Borrowed { advance, ..Borrowed::default() });
+        group_state.changed.insert(slot);
     }
 
     /// The group's advance on a bucket. A bucket with a reduced limit has none.
     fn advance_of(&self, slot: u32) -> Advance {
         let bucket = &self.buckets[slot];
-        let borrower = self.borrower().filter(|_| !self.budgets[&bucket.budget].is_reduced(&bucket.key));
-        borrower.map(|borrower| borrower.advance(bucket.budget)).unwrap_or_default()
+        let group_state =
+            self.group_state().filter(|_| !self.budgets[&bucket.budget].is_reduced(&bucket.key));
+        group_state.map(|group_state| group_state.advance(bucket.budget)).unwrap_or_default()
     }
 
     /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's capacity.
     fn stock_level(&self, slot: u32) -> Amount {
         let budget = self.buckets[slot].budget;
-        let advance = self.borrower().map_or(0, |borrower| borrower.advance(budget).amount);
+        let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
         let own = base_capacity(self.rule_of(slot));
         let default = base_capacity(&self.budgets[&budget].budget);
         if own >= default {
@@ -178,7 +179,7 @@ impl Ledger {
 
     /// Queues a row for the next report.
     pub(in crate::ledger) fn queue_row(&mut self, key: &RowKey, row: &Row) {
-        self.borrower_mut().rows.entry(key.clone()).or_default().merge(row);
+        self.group_state_mut().rows.entry(key.clone()).or_default().merge(row);
     }
 
     /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global ledger still
@@ -188,12 +189,14 @@ impl Ledger {
             return self.refill_fast(slot);
         }
         let rate = self.advance_of(slot).rate;
-        let (Some(borrower), bucket) = (&mut self.regions.borrower, &mut self.buckets[slot]) else { return };
+        let (Some(group_state), bucket) = (&mut self.regions.group_state, &mut self.buckets[slot]) else {
+            return;
+        };
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
-        let from = borrower.confirmed_at.plus(DISCONNECTED_AFTER_MS);
+        let from = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
         if from < self.now
-            && !borrower.is_mandate_expired(self.now)
-            && let (Some(minted), Some(own)) = (&mut bucket.minted, borrower.buckets.get_mut(&slot))
+            && !group_state.is_grant_permit_expired(self.now)
+            && let (Some(minted), Some(own)) = (&mut bucket.minted, group_state.buckets.get_mut(&slot))
         {
             minted.state.upto = minted.state.upto.max(from);
             let fresh =
@@ -211,7 +214,7 @@ impl Ledger {
     }
 
     fn refill_fast(&mut self, slot: u32) {
-        let headroom = if self.has_lost_mandate() { 0 } else { self.unrefilled(slot) };
+        let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(slot) };
         let capacity = headroom.saturating_add(self.unlent(slot));
         let bucket = &mut self.buckets[slot];
         let rule = self.budgets[&bucket.budget].rule(&bucket.key);
@@ -224,22 +227,22 @@ impl Ledger {
     /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
     pub(in crate::ledger) fn unrefilled(&self, slot: u32) -> Amount {
         let own = self
-            .borrower()
-            .and_then(|borrower| borrower.buckets.get(&slot))
+            .group_state()
+            .and_then(|group_state| group_state.buckets.get(&slot))
             .filter(|_| self.is_rolling(slot));
         own.map_or(0, |own| self.buckets[slot].spent - own.spent - own.refilled)
     }
 
     /// In a regional ledger, adds a refill by the group or by one of its nodes to the next report.
     pub(in crate::ledger) fn report_refilled(&mut self, slot: u32, amount: Amount) {
-        if self.borrower().is_some() {
+        if self.group_state().is_some() {
             self.borrowed_mut(slot).refilled += amount;
         }
     }
 
     /// Includes a bucket in the next report, and makes that report due.
     pub(in crate::ledger) fn mark_urgent(&mut self, slot: u32) {
-        self.borrower_mut().urgent.insert(slot);
+        self.group_state_mut().urgent.insert(slot);
     }
 
     /// Marks a bucket as changed for the next report.
@@ -254,9 +257,9 @@ impl Ledger {
         if self.restock_amount(slot) > 0
             && self.current_availability(slot).is_none_or(|availability| availability.soon > 0)
         {
-            self.borrower_mut().urgent.insert(slot);
+            self.group_state_mut().urgent.insert(slot);
         }
-        self.borrower_mut().changed.insert(slot);
+        self.group_state_mut().changed.insert(slot);
     }
 
     /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its
@@ -268,7 +271,7 @@ impl Ledger {
         let own = self.borrowed_mut(slot);
         own.returned += amount;
         own.returned_ever = own.returned_ever.saturating_add(amount);
-        self.borrower_mut().urgent.insert(slot);
+        self.group_state_mut().urgent.insert(slot);
     }
 
     /// The part of a bucket that the group holds and has not leased to a node.
@@ -276,11 +279,11 @@ impl Ledger {
         Amount::try_from(self.free(slot)).unwrap_or(0)
     }
 
-    fn borrower_mut(&mut self) -> &mut Borrower {
-        self.regions.borrower.get_or_insert_default()
+    fn group_state_mut(&mut self) -> &mut GroupState {
+        self.regions.group_state.get_or_insert_default()
     }
 
     fn borrowed_mut(&mut self, slot: u32) -> &mut Borrowed {
-        self.borrower_mut().buckets.entry(slot).or_default()
+        self.group_state_mut().buckets.entry(slot).or_default()
     }
 }

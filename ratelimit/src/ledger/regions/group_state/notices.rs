@@ -23,25 +23,25 @@ impl Ledger {
         batch: &Notices,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
-        if self.borrower().is_none() && (self.next_budget > 0 || self.next_session > 0) {
+        if self.group_state().is_none() && (self.next_budget > 0 || self.next_session > 0) {
             return Err(Rejected::invalid("command", "a command for the global ledger"));
         }
-        if batch.after != self.borrower_mut().notices_applied {
+        if batch.after != self.group_state_mut().notices_applied {
             return Ok(()); // Another leader already applied these notices.
         }
         let mut changed = BTreeSet::new();
         let mut resized = BTreeSet::new();
         for Notice(kind) in &batch.notices {
-            self.borrower_mut().notices_applied += 1;
-            self.borrower_mut().is_behind = !batch.is_complete;
+            self.group_state_mut().notices_applied += 1;
+            self.group_state_mut().is_behind = !batch.is_complete;
             match kind {
                 NoticeKind::ReportApplied { at } => {
                     self.now = self.now.max(*at);
                     let now = self.now;
-                    let borrower = self.borrower_mut();
-                    borrower.report = None;
-                    borrower.confirmed_reports = borrower.confirmed_reports + 1;
-                    borrower.confirmed_at = now;
+                    let group_state = self.group_state_mut();
+                    group_state.report = None;
+                    group_state.confirmed_reports = group_state.confirmed_reports + 1;
+                    group_state.confirmed_at = now;
                 }
                 NoticeKind::Terms { id, budget, advance } => {
                     self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
@@ -51,7 +51,7 @@ impl Ledger {
                     self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
                     changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
                 }
-                NoticeKind::Mandate { until } => self.borrower_mut().until = *until,
+                NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
                 NoticeKind::Lent { bucket, window, granted, covered, availability } => {
                     if let Some(slot) = self.find(bucket, window.start) {
                         self.apply_grant(slot, (*granted, *covered), *availability, notifications);
@@ -64,7 +64,7 @@ impl Ledger {
                         self.apply_recall(slot, *urgency, *keep, notifications);
                     }
                 }
-                NoticeKind::Close => self.borrower_mut().is_closing = true,
+                NoticeKind::Close => self.group_state_mut().is_closing = true,
                 NoticeKind::Rules(rules) => self.rules = Some(*rules),
                 NoticeKind::Share { bucket, window, share } => {
                     if let Some(slot) = self.find(bucket, window.start).filter(|slot| self.has_shares(*slot))
@@ -83,8 +83,8 @@ impl Ledger {
         }
         let now = self.now;
         // A closing group reports at once, because its time may be standing still (see `is_ahead_of`).
-        let is_closing = self.rules.is_some() && self.borrower_mut().is_closing;
-        if self.borrower_mut().is_due(if is_closing { Timestamp::NEVER } else { now }) {
+        let is_closing = self.rules.is_some() && self.group_state_mut().is_closing;
+        if self.group_state_mut().is_due(if is_closing { Timestamp::NEVER } else { now }) {
             self.draft_report();
         }
         Ok(())
@@ -120,11 +120,11 @@ impl Ledger {
             let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
             entry.budget = budget.clone();
             entry.set_overrides(overrides);
-            self.borrower_mut().advances.insert(id, advance);
+            self.group_state_mut().advances.insert(id, advance);
         } else {
             self.budgets.entry(id).and_modify(|entry| entry.deleted = true);
             self.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
-            self.borrower_mut().advances.remove(&id);
+            self.group_state_mut().advances.remove(&id);
         }
     }
 
@@ -136,7 +136,7 @@ impl Ledger {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let now = self.now;
-        let taken = self.borrower_mut().confirmed_reports;
+        let taken = self.group_state_mut().confirmed_reports;
         let before = self.current_availability(slot);
         let borrowed = self.borrowed_mut(slot);
         if borrowed.claimed_in.is_none_or(|report| report > taken) {
