@@ -1,8 +1,8 @@
 //! Budgets, batch items and snapshots that several simulators share.
 
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::command::{Item, Keep, Target};
+use tollgate_ratelimit::quota_state::command::{Item, Keep, Target};
 use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
@@ -32,9 +32,9 @@ pub(crate) const fn empty_item(target: Target) -> Item {
     Item { target, want: 0, need: 0, settled: 0, overrun: 0, returned: 0, idle: 0, keep: Keep::Open }
 }
 
-/// Serializes a ledger. Replicas with the same state produce the same bytes.
-pub(crate) fn snapshot(ledger: &Ledger) -> Vec<u8> {
+/// Serializes a quota state. Replicas with the same state produce the same bytes.
+pub(crate) fn snapshot(quota_state: &QuotaState) -> Vec<u8> {
     let mut writer = Writer::begin([0; 16], Vec::with_capacity(512)).expect("writing to a Vec cannot fail");
-    ledger.write(&mut writer).expect("writing to a Vec cannot fail");
+    quota_state.write(&mut writer).expect("writing to a Vec cannot fail");
     writer.finish().expect("writing to a Vec cannot fail")
 }

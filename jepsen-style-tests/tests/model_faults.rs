@@ -26,11 +26,11 @@ const fn scope_of(fault: PlantedFault) -> Scope {
 /// Longer than the shortest path to any fault's violation.
 const MAX_STEPS: usize = 12;
 
-/// Suppresses panic messages from the ledger's assertions, which the model reports as violations.
-fn silence_ledger_panics() {
+/// Suppresses panic messages from the quota state's assertions, which the model reports as violations.
+fn silence_quota_state_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        let from_ledger = panic.location().is_some_and(|location| location.file().contains("ratelimit"));
-        if !from_ledger {
+        let from_quota_state = panic.location().is_some_and(|location| location.file().contains("ratelimit"));
+        if !from_quota_state {
             eprintln!("{panic}");
         }
     }));
@@ -41,7 +41,7 @@ fn every_planted_fault_violates_a_property() {
     if !crate::has_planted_faults() {
         return;
     }
-    silence_ledger_panics();
+    silence_quota_state_panics();
     // These two faults need streaming rates or real wallets, which only the simulator has.
     for fault in ALL
         .into_iter()
@@ -64,7 +64,7 @@ fn faults_that_overspend_violate_the_limit_property() {
     if !crate::has_planted_faults() {
         return;
     }
-    silence_ledger_panics();
+    silence_quota_state_panics();
     for fault in [
         PlantedFault::ReturnedTwice,
         PlantedFault::ReclaimedByTimeout,

@@ -71,7 +71,7 @@ fn a_lost_group_strands_an_amount_that_follows_its_demand() {
 }
 
 #[test]
-fn the_rows_of_a_lost_group_reach_the_ledger() {
+fn the_rows_of_a_lost_group_reach_the_quota_state() {
     let faults = [(20_000, Fault::Partition(1)), (40_000, Fault::LoseTwo(1)), (41_000, Fault::Heal(1))];
     assert_fixed("rows are complete", &plan(Kind::EverySecond, 100, &faults));
 }

@@ -8,9 +8,11 @@ use std::thread;
 use std::time::Instant;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
-use tollgate_ratelimit::ledger::command::{Batch, LeaseId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict};
-use tollgate_ratelimit::ledger::rows::{Row, RowKey};
+use tollgate_ratelimit::quota_state::command::{Batch, LeaseId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{
+    BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict,
+};
+use tollgate_ratelimit::quota_state::rows::{Row, RowKey};
 use tollgate_ratelimit::time::{NodeTime, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::wallet::{LocalBucket, Part, Settings, Terms, Wallet};

@@ -4,12 +4,12 @@
 use serde::{Deserialize, Serialize};
 
 use crate::invalid::InvalidField;
-use crate::ledger::limits::{MAX_EXPRESSION_BYTES, MAX_NAME_BYTES};
+use crate::quota_state::limits::{MAX_EXPRESSION_BYTES, MAX_NAME_BYTES};
 use crate::selector::{self, BudgetSelector, Dimension};
 use crate::unit::{Amount, MAX_AMOUNT, Unit};
 use crate::window::Window;
 
-/// A budget's ID in the ledger. IDs are never reused.
+/// A budget's ID in the quota state. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BudgetId(pub u32);
 
@@ -47,7 +47,7 @@ pub enum Enforcement {
     /// debt that the next window pays.
     Bounded {
         /// The maximum that one node process may spend per bucket and window without a lease. Spend stops counting
-        /// towards this maximum once the ledger has covered it from the bucket.
+        /// towards this maximum once the quota state has covered it from the bucket.
         per_node: Amount,
     },
     /// Counts usage but never refuses a request.

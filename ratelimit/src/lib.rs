@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!            a node                                    the cluster
-//!  request ──reserve──▶ Wallet ──Batch──▶ (Raft) ──▶ Ledger::apply ──▶ BatchResponse ──▶ Wallet
+//!  request ──reserve──▶ Wallet ──Batch──▶ (Raft) ──▶ Quota state::apply ──▶ BatchResponse ──▶ Wallet
 //!     │                   │ leases                     │ buckets, leases, sessions
 //!     └──settle / drop──▶ │ rows ─────────────────────▶│ rows: usage totals
 //!                         ▼
 //!                      journal: state for crash recovery
 //! ```
 //!
-//! Suggested reading order: [`budget`] and [`window`] (definitions), [`ledger`] (the replicated state machine),
+//! Suggested reading order: [`budget`] and [`window`] (definitions), [`quota_state`] (the replicated state machine),
 //! [`wallet`] (a node's leases), [`capacity`] (who goes first at a provider's limit), `response` (how much to reserve), [`journal`] (a node's write-ahead log), [`wire`]
 //! (versioned encodings).
 //!
@@ -25,7 +25,7 @@
 //! | reservation | the amount held for a running request; it may grow with the response, and is settled, released or forfeited |
 //! | allowance | what a node may spend without a lease: nothing for a strict budget, `per_node` for a bounded one |
 //! | overrun | spend without a lease: by bounded and shadow budgets, or by a response that exceeds its reservation |
-//! | recall | the ledger's request that a node return the part of a lease that it does not need |
+//! | recall | the quota state's request that a node return the part of a lease that it does not need |
 //! | settlement | a request's actual usage, which replaces its reservation |
 //! | row | the sum of settlements for one consumer, model, backend and hour |
 //! | forfeit | the balance of a closed session's leases, which counts as spent |
@@ -42,7 +42,7 @@
 //! 6. The same commands produce the same bytes, and a snapshot restores to the same bytes.
 //! 7. A reservation ends exactly once.
 //!
-//! [`Ledger::check`] checks the invariants that the ledger can see. The simulator and the model checker check all of
+//! [`QuotaState::check`] checks the invariants that the quota state can see. The simulator and the model checker check all of
 //! them, and use planted faults ([`fault`]) to prove that they detect violations.
 
 pub mod budget;
@@ -52,11 +52,11 @@ pub mod fault;
 pub mod invalid;
 pub mod journal;
 pub mod key;
-pub mod ledger;
 pub mod modalities;
 pub mod money;
 pub mod overrides;
 pub mod price;
+pub mod quota_state;
 pub mod response;
 pub mod searches;
 pub mod selector;
@@ -70,6 +70,6 @@ pub mod wallet;
 pub mod window;
 pub mod wire;
 
-pub use ledger::rows::{Row, RowKey, Rows};
-pub use ledger::{Ledger, command::Command, outcome::Outcome};
+pub use quota_state::rows::{Row, RowKey, Rows};
+pub use quota_state::{QuotaState, command::Command, outcome::Outcome};
 pub use usage::{Certainty, Usage};

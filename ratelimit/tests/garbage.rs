@@ -6,8 +6,8 @@ use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::journal::{
     BootId, FundingSource, Intent, Opened, Part, Record, Spent, Writer, replay, settle_previous_session,
 };
-use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{LeaseRecord, UnfinishedSession};
+use tollgate_ratelimit::quota_state::command::{Batch, Command, Item, Keep, LeaseId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{LeaseRecord, UnfinishedSession};
 use tollgate_ratelimit::wire::{self, snapshot};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 

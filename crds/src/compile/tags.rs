@@ -1,7 +1,7 @@
 //! Reads a route's tags from its annotations. The route schemas belong to other projects and have no field for tags.
 
 use http::HeaderName;
-use tollgate_ratelimit::ledger::rows::PROVISIONAL_TAG;
+use tollgate_ratelimit::quota_state::rows::PROVISIONAL_TAG;
 
 use crate::problem::report_once;
 use crate::snapshot::tags::{MAX_VALUE_BYTES, Tags};

@@ -1,8 +1,8 @@
 //! Simulates three nodes that share a provider's capacity, from a seed and in virtual time. The queues, the wallets and
-//! the ledger are the real ones, and the provider enforces its vendor's rule.
+//! the quota state are the real ones, and the provider enforces its vendor's rule.
 //!
 //! ```text
-//!  Team ─▶ Node: Queue ⇄ Wallet ──network──▶ Ledger
+//!  Team ─▶ Node: Queue ⇄ Wallet ──network──▶ Quota state
 //!            │     ⇅ reports to and from the other nodes
 //!            ▼
 //!         provider ─▶ Outcome

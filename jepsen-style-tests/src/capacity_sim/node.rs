@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::capacity::{
     self, Admission, Draw, DrawResult, Event, Meter, Queue, Settings, Source, Supply,
 };
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{
     self, Enqueued, LocalBucket, Part, Refused, Terms, WaitResult, Wallet, WalletReservation,
@@ -39,7 +39,7 @@ pub(super) struct Turn {
 
 impl Node {
     pub(super) fn new(
-        ledger: &Ledger,
+        quota_state: &QuotaState,
         session: SessionId,
         settings: &Arc<Settings>,
         latency_ms: u64,
@@ -48,7 +48,7 @@ impl Node {
         let buckets =
             Meter::ALL.map(|meter| (meter.source(), meter.name())).into_iter().chain([(Source::Slots, "")]);
         let local_buckets = buckets.map(|(source, key)| {
-            let (id, budget) = ledger.budget(&source.budget_name(CAPACITY))?;
+            let (id, budget) = quota_state.budget(&source.budget_name(CAPACITY))?;
             wallet.local_bucket(&BucketName { budget: id, key: Key(key.into()) }, &Terms::of(budget)).ok()
         });
         Self {

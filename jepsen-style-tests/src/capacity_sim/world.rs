@@ -1,15 +1,15 @@
-//! The event loop: clients, nodes, the ledger, the network and the provider.
+//! The event loop: clients, nodes, the quota state, the network and the provider.
 
 use std::sync::Arc;
 
 use tollgate_ratelimit::capacity::{
     Class, Counting, Ending, Flow, Meter, RateLimitStatus, Report, Request, Settings, Size, Source,
 };
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, LeaseNotification};
-use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{Applied, BatchResponse, LeaseNotification};
+use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
-use tollgate_ratelimit::{Command, Ledger, Outcome as LedgerOutcome, Usage};
+use tollgate_ratelimit::{Command, Outcome as QuotaStateOutcome, QuotaState, Usage};
 use tollgate_simulator::rate_limit::{Demand, RateLimiter, Standing, Vendor};
 
 use super::node::{CAPACITY, Node, Turn};
@@ -56,7 +56,7 @@ pub(super) struct World<'a> {
     now_ms: u64,
     events: Queue<Event>,
     rng: Rng,
-    ledger: Ledger,
+    quota_state: QuotaState,
     sessions: Vec<SessionId>,
     nodes: Vec<Node>,
     provider: RateLimiter,
@@ -68,28 +68,30 @@ pub(super) struct World<'a> {
 impl<'a> World<'a> {
     pub(super) fn new(scenario: &'a Scenario) -> Self {
         let settings = Arc::new(settings(scenario));
-        let mut ledger = Ledger::new(1);
+        let mut quota_state = QuotaState::new(1);
         for budget in Source::ALL.into_iter().filter_map(|source| source.budget(CAPACITY, &settings)) {
-            ledger.apply(&Command::SetBudget(Box::new(budget)), START);
+            quota_state.apply(&Command::SetBudget(Box::new(budget)), START);
         }
-        ledger.apply(&RegionCommand::Configure(Rules::default()).into(), START);
+        quota_state.apply(&RegionCommand::Configure(Rules::default()).into(), START);
         let open = |node| {
-            let applied = ledger.apply(&Command::OpenSession { node: NodeId(node), incarnation: 1 }, START);
-            let LedgerOutcome::SessionOpened { session, .. } = applied.outcome else {
+            let applied =
+                quota_state.apply(&Command::OpenSession { node: NodeId(node), incarnation: 1 }, START);
+            let QuotaStateOutcome::SessionOpened { session, .. } = applied.outcome else {
                 unreachable!("three sessions are below the limit")
             };
             session
         };
         let sessions: Vec<_> = (0..NODES as u64).map(open).collect();
         let latency_ms = |node: usize| scenario.round_trip_ms * (1 + u64::from(node > 0)) + STEP_MS;
-        let nodes =
-            (0..NODES).map(|node| Node::new(&ledger, sessions[node], &settings, latency_ms(node))).collect();
+        let nodes = (0..NODES)
+            .map(|node| Node::new(&quota_state, sessions[node], &settings, latency_ms(node)))
+            .collect();
         Self {
             scenario,
             now_ms: 0,
             events: Queue::default(),
             rng: Rng::new(scenario.seed, 6),
-            ledger,
+            quota_state,
             sessions,
             nodes,
             provider: RateLimiter::new(scenario.provider),
@@ -122,7 +124,7 @@ impl<'a> World<'a> {
             }
             (0..NODES).for_each(|node| self.step(node));
         }
-        assert_eq!(self.ledger.check(), Ok(()));
+        assert_eq!(self.quota_state.check(), Ok(()));
         let (sent, throttled, busy_ms) = self.totals;
         let used = match self.scenario.limits {
             Limits::Concurrency(slots) => ratio(busy_ms, slots * MEASURED_MS),
@@ -276,10 +278,11 @@ impl<'a> World<'a> {
             return;
         }
         let at = START.plus(self.now_ms);
-        let mut notifications = self.ledger.apply(&Command::Tick, at).notifications;
-        let Applied { outcome, notifications: more } = self.ledger.apply(&Command::Batches(vec![batch]), at);
+        let mut notifications = self.quota_state.apply(&Command::Tick, at).notifications;
+        let Applied { outcome, notifications: more } =
+            self.quota_state.apply(&Command::Batches(vec![batch]), at);
         notifications.extend(more);
-        let LedgerOutcome::Answers(responses) = outcome else { return };
+        let QuotaStateOutcome::Answers(responses) = outcome else { return };
         let sessions = self.sessions.clone();
         let node_of = |session| sessions.iter().position(|known| *known == session).expect("a known session");
         for response in responses {

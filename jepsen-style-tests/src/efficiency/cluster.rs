@@ -1,12 +1,16 @@
-//! Wraps one ledger, either the global ledger or a regional group's, and counts the batch items that it applies.
+//! Wraps one quota state, either the global quota state or a regional group's, and counts the batch items that it applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{Budget, BudgetId};
-use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, ItemResponse, LeaseNotification, Outcome};
-use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::command::{
+    Batch, Command, Item, Keep, LeaseId, NodeId, SessionId, Target,
+};
+use tollgate_ratelimit::quota_state::outcome::{
+    Applied, BatchResponse, ItemResponse, LeaseNotification, Outcome,
+};
+use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Period;
@@ -20,10 +24,10 @@ pub(super) const START: Timestamp = Timestamp(20_700 * 24 * 3_600_000);
 pub(super) const ORGANISATION: BudgetId = BudgetId(1);
 pub(super) const USER: BudgetId = BudgetId(2);
 
-/// A ledger with its pending batches and the node of each session.
+/// A quota state with its pending batches and the node of each session.
 #[derive(Default)]
 pub(super) struct Cluster {
-    pub(super) ledger: Ledger,
+    pub(super) quota_state: QuotaState,
     pub(super) inbox: Vec<Batch>,
     /// The index of the node that owns each session.
     pub(super) holders: BTreeMap<SessionId, usize>,
@@ -38,20 +42,20 @@ pub(super) struct Committed {
 }
 
 impl Cluster {
-    /// Creates the global ledger with the user budget and the organisation budget.
+    /// Creates the global quota state with the user budget and the organisation budget.
     pub(super) fn global(scenario: &Scenario) -> Self {
         let mut global = Self::default();
         let user = budget("user", vec![Dimension::User], scenario.user_limit());
         for budget in [budget("organisation", vec![], scenario.limit()), user] {
-            global.ledger.apply(&Command::SetBudget(Box::new(budget)), START);
+            global.quota_state.apply(&Command::SetBudget(Box::new(budget)), START);
         }
-        global.ledger.apply(&RegionCommand::Configure(Rules::default()).into(), START);
+        global.quota_state.apply(&RegionCommand::Configure(Rules::default()).into(), START);
         global
     }
 
     pub(super) fn open_session(&mut self, node: usize) -> SessionId {
         let command = Command::OpenSession { node: NodeId(node as u64), incarnation: 1 };
-        let Outcome::SessionOpened { session, .. } = self.ledger.apply(&command, START).outcome else {
+        let Outcome::SessionOpened { session, .. } = self.quota_state.apply(&command, START).outcome else {
             panic!("the node count is below the ledger's session limit")
         };
         self.holders.insert(session, node);
@@ -60,7 +64,7 @@ impl Cluster {
 
     /// Applies a command that a quorum has accepted.
     pub(super) fn commit(&mut self, command: Command, timestamp: Timestamp) -> Committed {
-        let Applied { outcome, notifications } = self.ledger.apply(&command, timestamp);
+        let Applied { outcome, notifications } = self.quota_state.apply(&command, timestamp);
         let mut items = ItemCounts::default();
         let (Command::Batches(batches), Outcome::Answers(responses)) = (command, outcome) else {
             return Committed { responses: Vec::new(), notifications, items };

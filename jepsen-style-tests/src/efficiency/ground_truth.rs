@@ -1,4 +1,4 @@
-//! The amounts actually spent and reserved in each bucket, tracked independently of the wallets and the ledger.
+//! The amounts actually spent and reserved in each bucket, tracked independently of the wallets and the quota state.
 
 use std::collections::BTreeMap;
 

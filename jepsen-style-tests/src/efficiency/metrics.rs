@@ -13,7 +13,7 @@ pub struct Metrics {
     pub users: Vec<Unused>,
     /// Tokens that each region spent.
     pub spent: [u64; super::REGIONS],
-    /// Tokens spent in any window that are missing from the global ledger's rows at the end.
+    /// Tokens spent in any window that are missing from the global quota state's rows at the end.
     pub unrecorded: i128,
 }
 
@@ -38,7 +38,7 @@ pub struct Phase {
     pub entries: u64,
     /// The total size of those entries.
     pub bytes: u64,
-    /// Batch items applied by all ledgers.
+    /// Batch items applied by all quota states.
     pub items: ItemCounts,
 }
 

@@ -1,8 +1,8 @@
-//! Measures lease overhead and unused budget. Runs real wallets and the real ledger without faults, on one thread and
+//! Measures lease overhead and unused budget. Runs real wallets and the real quota state without faults, on one thread and
 //! in virtual time. The offered load is three times the organisation's budget.
 //!
 //! ```text
-//!  Load ─▶ Node (wallet) ──network──▶ Leader: batches for 2 ms ──quorum──▶ Ledger::apply ──network──▶ Node
+//!  Load ─▶ Node (wallet) ──network──▶ Leader: batches for 2 ms ──quorum──▶ Quota state::apply ──network──▶ Node
 //!            │ admitted, refused, waited                      │ entries, items
 //!            ▼                                                ▼
 //!          ground truth: actually spent and reserved ─────▶ Metrics ─▶ table
@@ -13,10 +13,10 @@
 
 mod cluster;
 mod ground_truth;
-mod ledgers;
 mod load;
 mod metrics;
 mod node;
+mod quota_states;
 pub mod table;
 mod world;
 
@@ -50,7 +50,7 @@ pub struct Regions {
 /// The multi-region designs to compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Design {
-    /// Each node leases from the global ledger.
+    /// Each node leases from the global quota state.
     Direct,
     /// Like `Direct`, but the first lease is ten times larger.
     LongLeases,

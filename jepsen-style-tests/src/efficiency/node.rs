@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::wallet::{Settings, Ticket, Wallet, WalletReservation};
 
 use super::load::Request;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::wallet::{
@@ -14,10 +14,10 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::cluster::{ORGANISATION, START, USER};
 use super::ground_truth::{BucketKey, BucketUsage, Buckets, Refusal};
-use super::ledgers::{LedgerEvent, Ledgers, REGION_LATENCY_MS};
 use super::load::{Load, Request};
 use super::metrics::{Metrics, Phase};
 use super::node::{Node, Running, Waiting};
+use super::quota_states::{QuotaStateEvent, QuotaStates, REGION_LATENCY_MS};
 use super::{Design, REGIONS, Scenario, WINDOW_MS};
 use crate::sim::queue::Queue;
 use crate::sim::rng::Rng;
@@ -34,7 +34,7 @@ pub(super) enum Event {
     Arrive,
     PeriodicPoll(usize),
     UrgentPoll(usize),
-    Ledger(LedgerEvent),
+    QuotaState(QuotaStateEvent),
     Response(usize, BatchResponse),
     Notification(usize, LeaseNotification),
     End(usize, Box<Running>),
@@ -47,7 +47,7 @@ pub(super) struct World {
     pub(super) queue: Queue<Event>,
     pub(super) rng: Rng,
     load: Load,
-    pub(super) ledgers: Ledgers,
+    pub(super) quota_states: QuotaStates,
     nodes: Vec<Node>,
     buckets: Buckets,
     metrics: Metrics,
@@ -57,12 +57,14 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(scenario: Scenario) -> Self {
-        let mut ledgers = Ledgers::new(&scenario);
+        let mut quota_states = QuotaStates::new(&scenario);
         let mut queue = Queue::default();
         for node in 0..scenario.nodes {
             queue.push(node as u64 % POLL_INTERVAL_MS, Event::PeriodicPoll(node));
         }
-        ledgers.initial_events().for_each(|ledger_event| queue.push(0, Event::Ledger(ledger_event)));
+        quota_states
+            .initial_events()
+            .for_each(|quota_state_event| queue.push(0, Event::QuotaState(quota_state_event)));
         let mut load = Load::new(&scenario, (scenario.measured_window() + 1) * WINDOW_MS);
         if let Some(at_ms) = load.next_arrival_ms() {
             queue.push(at_ms, Event::Arrive);
@@ -73,8 +75,8 @@ impl World {
             queue,
             rng: Rng::new(scenario.seed, 5),
             load,
-            nodes: (0..scenario.nodes).map(|node| Node::new(ledgers.open_session(node))).collect(),
-            ledgers,
+            nodes: (0..scenario.nodes).map(|node| Node::new(quota_states.open_session(node))).collect(),
+            quota_states,
             buckets: Buckets::new(),
             metrics: Metrics::default(),
             tail_since_ms: None,
@@ -99,7 +101,7 @@ impl World {
         let measured = self.buckets.range((last, Some(0))..(last + 1, None));
         let refused = measured.map(|(_, bucket)| bucket).filter(|bucket| bucket.was_refused());
         self.metrics.users = refused.map(BucketUsage::unused).collect();
-        self.metrics.unrecorded -= self.ledgers.recorded_tokens();
+        self.metrics.unrecorded -= self.quota_states.recorded_tokens();
         self.metrics
     }
 
@@ -124,7 +126,7 @@ impl World {
                 self.nodes[node].is_poll_scheduled = false;
                 self.poll(node);
             }
-            Event::Ledger(ledger_event) => self.handle_ledger_event(ledger_event),
+            Event::QuotaState(quota_state_event) => self.handle_quota_state_event(quota_state_event),
             Event::Response(node, response) => {
                 self.nodes[node].has_batch_in_flight = false;
                 let woken = self.nodes[node].wallet.handle(&response, self.clock());

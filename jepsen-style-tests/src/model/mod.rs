@@ -1,13 +1,13 @@
-//! A model check of the quota core: an exhaustive search of small clusters against the real ledger. Nodes spend and
+//! A model check of the quota core: an exhaustive search of small clusters against the real quota state. Nodes spend and
 //! crash, and the network drops, duplicates and reorders messages.
 //!
 //! ```text
-//!  node ── batch ──▶ network ── any time, any order, any number of times ──▶ Ledger::apply
+//!  node ── batch ──▶ network ── any time, any order, any number of times ──▶ Quota state::apply
 //!    ◀── response, or none ◀─────────────────────────────────────────────────────┘
 //! ```
 //!
 //! The network may deliver a batch at any time and repeatedly; a batch that is never delivered is lost. Recalls (the
-//! ledger asks a node to return part of a lease) are not modelled separately, because a node may return part of a lease
+//! quota state asks a node to return part of a lease) are not modelled separately, because a node may return part of a lease
 //! at any time. Batches are never merged, because one log entry with many batches is equivalent to many entries with
 //! the same timestamp.
 //!
@@ -18,7 +18,7 @@ mod node;
 mod properties;
 pub mod scopes;
 pub mod search;
-mod shared_ledger;
+mod shared_quota_state;
 mod world;
 
 use std::hash::{Hash, Hasher};

@@ -6,8 +6,8 @@
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::fault::PlantedFault;
-use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{
+use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, LeaseState, Rejected, UnfinishedSession,
 };
 use tollgate_ratelimit::unit::Amount;
@@ -43,7 +43,7 @@ pub(super) struct Run {
 #[derive(Clone, Serialize)]
 pub(super) struct Journal {
     pub(super) run: Run,
-    /// The sequence number of the last batch that the ledger had applied when the next run started.
+    /// The sequence number of the last batch that the quota state had applied when the next run started.
     pub(super) applied: Option<u64>,
     /// Whether the batch that was in flight has been resent.
     pub(super) resent: bool,
@@ -68,7 +68,7 @@ pub(super) struct LocalLease {
     pub(super) reserved: Amount,
     /// The part of `reserved` that was added while the response streamed.
     pub(super) grown: Amount,
-    /// The totals that the ledger has confirmed.
+    /// The totals that the quota state has confirmed.
     pub(super) reported: Totals,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Totals {
     pub(super) settled: Amount,
     /// Spent beyond what the lease could pay.
     pub(super) overrun: Amount,
-    /// Given back to the ledger unspent.
+    /// Given back to the quota state unspent.
     pub(super) returned: Amount,
 }
 

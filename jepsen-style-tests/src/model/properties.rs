@@ -1,10 +1,10 @@
-//! The properties that are checked in every reachable state. They compare the ledger with the actual spend, which only
+//! The properties that are checked in every reachable state. They compare the quota state with the actual spend, which only
 //! the model knows.
 
 use stateright::Property;
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::BudgetId;
-use tollgate_ratelimit::ledger::LeaseView;
+use tollgate_ratelimit::quota_state::LeaseView;
 use tollgate_ratelimit::unit::Amount;
 
 use super::node::{LocalLease, Node, Run, Tally, Totals};
@@ -19,7 +19,7 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
     vec![
         Property::always(LIMITS_HOLD, |_, state: &State| within_limits(&state.world)),
         Property::always("the ledger's invariants hold", |_, state: &State| {
-            state.world.violation != Some(TransitionError::Stopped) && state.world.ledger.is_valid
+            state.world.violation != Some(TransitionError::Stopped) && state.world.quota_state.is_valid
         }),
         Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
         Property::always("the ledger records only what happened", |_, state: &State| {
@@ -80,8 +80,9 @@ fn outstanding(lease: &LeaseView) -> i128 {
 }
 
 fn conserved(world: &World) -> bool {
-    world.ledger.buckets().all(|bucket| {
-        let out: i128 = world.ledger.leases(&bucket.name, bucket.window.start).iter().map(outstanding).sum();
+    world.quota_state.buckets().all(|bucket| {
+        let out: i128 =
+            world.quota_state.leases(&bucket.name, bucket.window.start).iter().map(outstanding).sum();
         let overran: Amount = world.truth.overran.iter().sum();
         let carried = bucket.adjusted <= 0 && bucket.adjusted.unsigned_abs() <= overran;
         let allowed = i128::from(world.truth.limit) + i128::from(bucket.adjusted);
@@ -89,8 +90,8 @@ fn conserved(world: &World) -> bool {
     })
 }
 
-fn all_leases(ledger: &Ledger) -> impl Iterator<Item = LeaseView> {
-    ledger.buckets().flat_map(|bucket| ledger.leases(&bucket.name, bucket.window.start))
+fn all_leases(quota_state: &QuotaState) -> impl Iterator<Item = LeaseView> {
+    quota_state.buckets().flat_map(|bucket| quota_state.leases(&bucket.name, bucket.window.start))
 }
 
 fn local_lease<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a LocalLease> {
@@ -98,14 +99,14 @@ fn local_lease<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a LocalLease
     run.leases.iter().find(|local| local.id == lease.record.lease)
 }
 
-/// The ledger records only amounts that were actually spent or returned, and no node holds more than it was granted.
+/// The quota state records only amounts that were actually spent or returned, and no node holds more than it was granted.
 fn records_only_actual(world: &World) -> bool {
-    let buckets = world.ledger.buckets().all(|bucket| {
+    let buckets = world.quota_state.buckets().all(|bucket| {
         let window = usize::try_from(bucket.window.start.0 / WINDOW_MS).unwrap_or(usize::MAX);
         let spent = world.truth.spent.get(window).copied().unwrap_or_default();
         bucket.spent - bucket.forfeited <= spent
     });
-    let leases = all_leases(&world.ledger).all(|lease| {
+    let leases = all_leases(&world.quota_state).all(|lease| {
         local_lease(world, &lease).is_none_or(|local| {
             lease.record.settled <= local.totals.settled
                 && lease.record.returned <= local.totals.returned
@@ -119,13 +120,13 @@ fn records_only_actual(world: &World) -> bool {
 
 fn recorded_total(world: &World) -> Tally {
     let mut sum = Tally::default();
-    for (_, row) in world.ledger.rows().rows() {
+    for (_, row) in world.quota_state.rows().rows() {
         sum.add(Tally { requests: row.requests, cost: row.usage.total });
     }
     sum
 }
 
-/// Whether the cluster is at rest: every node is running, the ledger has confirmed all usage, and no earlier run is
+/// Whether the cluster is at rest: every node is running, the quota state has confirmed all usage, and no earlier run is
 /// left to settle.
 pub(super) fn is_quiescent(world: &World) -> bool {
     let is_idle = |node: &Node| node.journal.is_none() && node.run.as_ref().is_some_and(Run::is_quiescent);
@@ -134,7 +135,7 @@ pub(super) fn is_quiescent(world: &World) -> bool {
 
 fn matches_ground_truth(world: &World) -> bool {
     let spent: Amount = world.truth.spent.iter().sum();
-    let counted = world.ledger.total_spent(BudgetId(1));
+    let counted = world.quota_state.total_spent(BudgetId(1));
     if world.truth.forfeited {
         counted >= spent
     } else {
@@ -142,9 +143,9 @@ fn matches_ground_truth(world: &World) -> bool {
     }
 }
 
-/// Whether every lease in the ledger belongs to a running node that agrees with the ledger's amounts.
+/// Whether every lease in the quota state belongs to a running node that agrees with the quota state's amounts.
 fn nothing_stranded(world: &World) -> bool {
-    all_leases(&world.ledger).all(|lease| {
+    all_leases(&world.quota_state).all(|lease| {
         let reported = Totals {
             settled: lease.record.settled,
             overrun: lease.record.overrun,

@@ -1,17 +1,17 @@
-//! The state of the model: the ledger, the nodes, the batches in the network, and the actual spend.
+//! The state of the model: the quota state, the nodes, the batches in the network, and the actual spend.
 
 use serde::Serialize;
 use tollgate_ratelimit::fault::PlantedFault;
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, Outcome, UnfinishedSession};
+use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, Outcome, UnfinishedSession};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Period;
-use tollgate_ratelimit::{Command, Ledger};
+use tollgate_ratelimit::{Command, QuotaState};
 
 use super::node::{Journal, Node, Run, Tally};
 use super::scopes::Duplicates;
-use super::shared_ledger::SharedLedger;
+use super::shared_quota_state::SharedQuotaState;
 use crate::fixtures::{short_window, strict_budget};
 
 /// The length of the budget's window.
@@ -22,7 +22,7 @@ pub(super) const WINDOWS: usize = 2;
 /// The complete state of the model.
 #[derive(Clone, Serialize)]
 pub struct World {
-    pub(super) ledger: SharedLedger,
+    pub(super) quota_state: SharedQuotaState,
     pub(super) nodes: Vec<Node>,
     /// Batches that may be delivered repeatedly and in any order. A batch that is never delivered is lost.
     pub(super) network: Vec<Batch>,
@@ -46,7 +46,7 @@ pub(super) struct GroundTruth {
     pub(super) limit: Amount,
     /// The requests that have ended, including those that were in flight at a crash.
     pub(super) finished: Tally,
-    /// A session was closed without a final batch, so the ledger may lack rows and count too much as spent.
+    /// A session was closed without a final batch, so the quota state may lack rows and count too much as spent.
     pub(super) forfeited: bool,
 }
 
@@ -63,11 +63,11 @@ pub(super) struct EventCounts {
 /// A violation that is visible only during a transition, and is therefore stored in the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum TransitionError {
-    /// An assertion in the ledger failed.
+    /// An assertion in the quota state failed.
     Stopped,
-    /// A duplicate batch changed the ledger.
+    /// A duplicate batch changed the quota state.
     Reapplied,
-    /// The ledger rejected a valid batch.
+    /// The quota state rejected a valid batch.
     ValidBatchRejected,
     /// A request for the current window got a lease in another window.
     Window,
@@ -84,7 +84,7 @@ impl World {
     /// Creates the budget and starts the nodes.
     pub(super) fn new(nodes: usize, limit: Amount, at: Timestamp) -> Self {
         let mut world = Self {
-            ledger: SharedLedger::new(Ledger::new(0)),
+            quota_state: SharedQuotaState::new(QuotaState::new(0)),
             nodes: vec![Node::default(); nodes],
             network: Vec::new(),
             truth: GroundTruth { highest: [limit; WINDOWS], limit, ..GroundTruth::default() },
@@ -99,13 +99,13 @@ impl World {
         world
     }
 
-    /// Applies a command to the ledger, with `fault` planted if it is given.
+    /// Applies a command to the quota state, with `fault` planted if it is given.
     pub(super) fn apply(&mut self, command: &Command, at: Timestamp, fault: Option<PlantedFault>) -> Outcome {
-        let (ledger, outcome) = self.ledger.apply(command, at, fault);
-        if ledger.now() < self.ledger.now() {
+        let (quota_state, outcome) = self.quota_state.apply(command, at, fault);
+        if quota_state.now() < self.quota_state.now() {
             self.violation = Some(TransitionError::Backwards);
         }
-        self.ledger = ledger;
+        self.quota_state = quota_state;
         outcome.unwrap_or_else(|| {
             self.violation = Some(TransitionError::Stopped);
             Outcome::Done
@@ -113,7 +113,7 @@ impl World {
     }
 
     fn last_sequence(&self, session: SessionId) -> Option<u64> {
-        self.ledger.sessions().find(|(id, ..)| *id == session).map(|(_, _, _, sequence, _)| sequence)
+        self.quota_state.sessions().find(|(id, ..)| *id == session).map(|(_, _, _, sequence, _)| sequence)
     }
 
     /// Applies a batch. A duplicate may change nothing but the time; a batch from a forgotten node closes its session.
@@ -125,19 +125,19 @@ impl World {
     ) -> Option<BatchResponse> {
         let is_duplicate = self.last_sequence(batch.session).is_none_or(|last| batch.sequence <= last);
         let expected = is_duplicate.then(|| {
-            let is_forgotten = self.ledger.forgotten().any(|(session, ..)| session == batch.session);
+            let is_forgotten = self.quota_state.forgotten().any(|(session, ..)| session == batch.session);
             let closing = Command::CloseSession { session: batch.session };
             let nothing = Command::Batches(Vec::new());
-            self.ledger.apply(if is_forgotten { &closing } else { &nothing }, at, fault).0.fingerprint
+            self.quota_state.apply(if is_forgotten { &closing } else { &nothing }, at, fault).0.fingerprint
         });
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]), at, fault);
-        if expected.is_some_and(|fingerprint| fingerprint != self.ledger.fingerprint) {
+        if expected.is_some_and(|fingerprint| fingerprint != self.quota_state.fingerprint) {
             self.violation = Some(TransitionError::Reapplied);
         }
         if let Outcome::Answers(mut responses) = outcome { responses.pop() } else { None }
     }
 
-    /// Delivers a batch to the ledger and queues the response for the run that awaits it.
+    /// Delivers a batch to the quota state and queues the response for the run that awaits it.
     pub(super) fn deliver(&mut self, index: usize, at: Timestamp, fault: Option<PlantedFault>) {
         let batch = self.network[index].clone();
         let Some(response) = self.apply_batch(&batch, at, fault) else { return };
@@ -283,6 +283,7 @@ impl World {
 
     /// The index of the current window in cluster time.
     pub(super) fn window(&self) -> usize {
-        usize::try_from(self.ledger.now().0 / WINDOW_MS).map_or(WINDOWS - 1, |window| window.min(WINDOWS - 1))
+        usize::try_from(self.quota_state.now().0 / WINDOW_MS)
+            .map_or(WINDOWS - 1, |window| window.min(WINDOWS - 1))
     }
 }

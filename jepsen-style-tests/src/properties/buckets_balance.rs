@@ -1,24 +1,24 @@
 //! In every bucket, `spent + outstanding + free = limit + operator adjustments - debt from earlier windows`. The
-//! ledger's own invariants hold too, including the consistency of its lease lists.
+//! quota state's own invariants hold too, including the consistency of its lease lists.
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::ledger::Ledger;
+use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::window::Window;
 
 use super::Violation;
 use crate::sim::ground_truth::GroundTruth;
 
-/// The number of commands between two checks, each of which scans the whole ledger.
+/// The number of commands between two checks, each of which scans the whole quota state.
 const CHECK_INTERVAL: u64 = 50;
 
-pub(super) fn check(applied: u64, truth: &GroundTruth, ledger: &Ledger) -> Result<(), Violation> {
+pub(super) fn check(applied: u64, truth: &GroundTruth, quota_state: &QuotaState) -> Result<(), Violation> {
     if !applied.is_multiple_of(CHECK_INTERVAL) {
         return Ok(());
     }
-    ledger.check().map_err(|violation| Violation::new("buckets balance", violation.0))?;
-    let limits: BTreeMap<_, _> = ledger.budgets().collect();
-    for bucket in ledger.buckets() {
+    quota_state.check().map_err(|violation| Violation::new("buckets balance", violation.0))?;
+    let limits: BTreeMap<_, _> = quota_state.budgets().collect();
+    for bucket in quota_state.buckets() {
         let id = bucket.name.budget;
         let Some(budget) = limits.get(&id).filter(|budget| !matches!(budget.window, Window::Rolling(_)))
         else {

@@ -1,9 +1,9 @@
 //! A budget that is removed from the configuration and later added again keeps its id if anything was spent in its
 //! current window. This does not apply to budgets that an operator deletes by name, or to rolling windows.
 
-use tollgate_ratelimit::ledger::Ledger;
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::quota_state::QuotaState;
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::window::Window;
 
 use super::Violation;
@@ -13,12 +13,12 @@ pub(super) fn check(
     command: &Command,
     outcome: &Outcome,
     truth: &GroundTruth,
-    ledger: &Ledger,
+    quota_state: &QuotaState,
 ) -> Result<(), Violation> {
     let (Command::SetBudget(budget), Outcome::BudgetSet { budget: id }) = (command, outcome) else {
         return Ok(());
     };
-    let Some(window) = budget.window.span_at(ledger.now()) else { return Ok(()) };
+    let Some(window) = budget.window.span_at(quota_state.now()) else { return Ok(()) };
     if matches!(budget.window, Window::Rolling(_)) {
         return Ok(());
     }

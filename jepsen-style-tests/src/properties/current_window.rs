@@ -1,7 +1,7 @@
 //! A lease request for the current window gets the window that contains cluster time.
 
-use tollgate_ratelimit::ledger::command::{Command, Target};
-use tollgate_ratelimit::ledger::outcome::{ItemResponse, Outcome};
+use tollgate_ratelimit::quota_state::command::{Command, Target};
+use tollgate_ratelimit::quota_state::outcome::{ItemResponse, Outcome};
 
 use super::Violation;
 

@@ -1,12 +1,12 @@
-//! The properties that the quota simulator checks, one per file. Each compares the ledger with the ground truth.
+//! The properties that the quota simulator checks, one per file. Each compares the quota state with the ground truth.
 
 mod buckets_balance;
 mod budget_is_restored;
 mod current_window;
 mod leases_cover_spend;
-mod ledger_matches_spend;
 mod never_overspent;
 mod no_needless_forfeits;
+mod quota_state_matches_spend;
 mod replicas_agree;
 mod rows_are_complete;
 pub(crate) mod spend_survives_limit_change;
@@ -16,9 +16,9 @@ mod totals_are_valid;
 
 use std::any::Any;
 
-use tollgate_ratelimit::ledger::Ledger;
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::Applied;
+use tollgate_ratelimit::quota_state::QuotaState;
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::Applied;
 use tollgate_ratelimit::time::Timestamp;
 
 use crate::sim::ground_truth::GroundTruth;
@@ -60,28 +60,28 @@ pub fn after_command(
     applied: &Applied,
     world: &World,
 ) -> Result<(), Violation> {
-    let ledger = &world.cluster.ledger;
-    time_is_monotonic::check(before, ledger)?;
+    let quota_state = &world.cluster.quota_state;
+    time_is_monotonic::check(before, quota_state)?;
     current_window::check(command, &applied.outcome)?;
     totals_are_valid::check(command, &applied.outcome)?;
-    budget_is_restored::check(command, &applied.outcome, &world.truth, ledger)?;
-    leases_cover_spend::check_command(command, &world.truth, ledger)?;
-    buckets_balance::check(world.cluster.applied, &world.truth, ledger)
+    budget_is_restored::check(command, &applied.outcome, &world.truth, quota_state)?;
+    leases_cover_spend::check_command(command, &world.truth, quota_state)?;
+    buckets_balance::check(world.cluster.applied, &world.truth, quota_state)
 }
 
 /// Checks the properties that must hold after each event.
-pub fn after_event(truth: &mut GroundTruth, ledger: &Ledger) -> Result<(), Violation> {
+pub fn after_event(truth: &mut GroundTruth, quota_state: &QuotaState) -> Result<(), Violation> {
     for bucket in std::mem::take(&mut truth.touched) {
-        truth.record_use(&bucket, ledger.now());
-        never_overspent::check(&bucket, truth, ledger.now())?;
-        leases_cover_spend::check(&bucket, truth, ledger)?;
+        truth.record_use(&bucket, quota_state.now());
+        never_overspent::check(&bucket, truth, quota_state.now())?;
+        leases_cover_spend::check(&bucket, truth, quota_state)?;
     }
     truth.finished_stream.take().map_or(Ok(()), streams_are_charged::check)
 }
 
 /// Checks the properties that must hold once the cluster has recovered from all faults.
 pub fn at_end(world: &mut World) -> Result<(), Violation> {
-    ledger_matches_spend::check(world)?;
+    quota_state_matches_spend::check(world)?;
     no_needless_forfeits::check(world)?;
     rows_are_complete::check(world)?;
     replicas_agree::check(world)

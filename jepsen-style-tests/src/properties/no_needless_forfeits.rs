@@ -3,7 +3,7 @@
 //! its journal.
 
 use super::Violation;
-use super::ledger_matches_spend::ledger_totals;
+use super::quota_state_matches_spend::quota_state_totals;
 use crate::sim::world::World;
 
 pub(super) fn check(world: &World) -> Result<(), Violation> {
@@ -11,7 +11,7 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     if !truth.lost.is_empty() {
         return Ok(());
     }
-    for ((budget, start), recorded) in ledger_totals(world) {
+    for ((budget, start), recorded) in quota_state_totals(world) {
         let in_window =
             truth.spent.iter().filter(|((name, from), _)| name.budget == budget && *from == start);
         let unproven: u64 = in_window.map(|(_, spent)| spent.unproven).sum();

@@ -1,9 +1,9 @@
-//! Every request sent to a provider appears in the ledger's rows exactly once: with its cost, or with its maximum cost
+//! Every request sent to a provider appears in the quota state's rows exactly once: with its cost, or with its maximum cost
 //! if the outcome is unknown. Each operator correction is recorded separately, also exactly once.
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::ledger::rows::{Change, GroupBy, Query};
+use tollgate_ratelimit::quota_state::rows::{Change, GroupBy, Query};
 use tollgate_ratelimit::{Row, RowKey};
 
 use super::Violation;
@@ -15,7 +15,7 @@ type Sums = [i64; 4];
 
 pub(super) fn check(world: &World) -> Result<(), Violation> {
     let mut recorded: BTreeMap<RowKey, Sums> = BTreeMap::new();
-    for (key, row) in world.cluster.ledger.rows().rows() {
+    for (key, row) in world.cluster.quota_state.rows().rows() {
         add(recorded.entry(RowKey { hour: 0, ..key }).or_default(), sums(row));
     }
     let mut min = BTreeMap::new();
@@ -53,7 +53,7 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
 
 fn check_corrections(world: &World) -> Result<(), Violation> {
     let group_by = vec![GroupBy::Consumer, GroupBy::Model, GroupBy::Backend];
-    let lines = world.cluster.ledger.rows().query(&Query { group_by, ..Query::default() });
+    let lines = world.cluster.quota_state.rows().query(&Query { group_by, ..Query::default() });
     let named = lines.into_iter().filter_map(|line| {
         let key = RowKey { consumer: line.consumer?, model: line.model?, backend: line.backend?, hour: 0 };
         (line.change != Change::default()).then_some((key, line.change))

@@ -1,7 +1,7 @@
 //! The totals that a node reports as spent and returned for a lease never exceed the granted amount and never decrease.
 
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::{ItemResponse, Outcome, Rejected};
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::{ItemResponse, Outcome, Rejected};
 
 use super::Violation;
 

@@ -1,4 +1,4 @@
-//! A client that moves the ledger's rows into segments, replaces them and changes their retention. Its steps are
+//! A client that moves the quota state's rows into segments, replaces them and changes their retention. Its steps are
 //! retried, so the log also has late duplicates of them.
 
 use tollgate_cluster::state::archive::{Digest, Replacement, Segment, Step};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_cluster::state::archive::{Replacement, Segment};
 use tollgate_ratelimit::budget::BudgetId;
-use tollgate_ratelimit::ledger::rows::Rows;
+use tollgate_ratelimit::quota_state::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::{Ledger, Row};
+use tollgate_ratelimit::{QuotaState, Row};
 
 use crate::properties::Violation;
 
@@ -56,17 +56,19 @@ impl GroundTruth {
         Err(Violation::new("no lost update", format!("two edits set {name} to {number}")))
     }
 
-    /// Records a segment and the rows that it took from the ledger.
+    /// Records a segment and the rows that it took from the quota state.
     pub(super) fn archive(&mut self, segment: Segment, rows: &Rows) {
         self.segments.push(segment);
         self.archived.merge(rows);
     }
 
-    /// Checks that the ledger matches the ground truth. Call this after every batch has been acknowledged.
-    pub(super) fn compare(&self, ledger: &Ledger) -> Result<(), Violation> {
-        ledger.check().map_err(|violation| Violation::new("the ledger's invariants hold", violation.0))?;
+    /// Checks that the quota state matches the ground truth. Call this after every batch has been acknowledged.
+    pub(super) fn compare(&self, quota_state: &QuotaState) -> Result<(), Violation> {
+        quota_state
+            .check()
+            .map_err(|violation| Violation::new("the ledger's invariants hold", violation.0))?;
         let mut rows: BTreeMap<String, Row> = BTreeMap::new();
-        for (key, row) in ledger.rows().rows().chain(self.archived.rows()) {
+        for (key, row) in quota_state.rows().rows().chain(self.archived.rows()) {
             rows.entry(key.consumer).or_default().merge(row);
         }
         for (client, reported) in &self.reported {
@@ -79,7 +81,7 @@ impl GroundTruth {
         for budget in self.limits.keys() {
             let actual = self.spent.range((*budget, Timestamp(0))..=(*budget, Timestamp::NEVER));
             let actual: Amount = actual.map(|(_, amount)| amount).sum();
-            let counted = ledger.total_spent(*budget);
+            let counted = quota_state.total_spent(*budget);
             if actual != counted {
                 let detail = format!("clients spent {actual} from {budget:?}, the ledger has {counted}");
                 return Err(Violation::new("ledger matches spend", detail));

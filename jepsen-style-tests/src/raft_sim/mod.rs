@@ -1,6 +1,6 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires ledger segments.
+//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires quota state segments.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -12,7 +12,7 @@
 //!
 //! Checked during a run: all nodes have the same entry and state at each index, acknowledged writes are in the log, no
 //! budget is exceeded, linearizable reads are never stale, and no node fails fatally. Checked after the faults end: all
-//! nodes have identical state, and the ledger has each batch exactly once.
+//! nodes have identical state, and the quota state has each batch exactly once.
 
 mod archiver;
 pub mod campaign;
@@ -51,7 +51,7 @@ pub enum RaftFault {
     AcknowledgeBeforeDurable,
     /// A snapshot is used before it is synced to disk.
     SnapshotUnsynced,
-    /// The ledger applies a batch that it has applied before.
+    /// The quota state applies a batch that it has applied before.
     NoDeduplication,
     /// A node that lost its disk rejoins with its old id.
     IdUsedAgain,
@@ -99,7 +99,7 @@ pub struct RunStats {
     pub installed: u64,
     /// Nodes replaced after a disk loss.
     pub replaced: u64,
-    /// Ledger segments that expired.
+    /// Quota state segments that expired.
     pub expired: u64,
 }
 

@@ -10,7 +10,7 @@ use tollgate_cluster::state::cluster::{Bootstrap, FORMAT, Secrets};
 use tollgate_cluster::state::nodes::{FIRST_NODE, NodeRemoval, Registration};
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::{Period, Window};
 

@@ -7,8 +7,10 @@ use tollgate_cluster::raft::types::Member;
 use tollgate_cluster::state::nodes::Registration;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
-use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseState, Outcome};
+use tollgate_ratelimit::quota_state::command::{Batch, Command, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{
+    BatchResponse, BatchVerdict, ItemResponse, LeaseState, Outcome,
+};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Row, RowKey};
 
@@ -176,7 +178,7 @@ impl Spender {
 }
 
 impl LocalLease {
-    /// Builds the lease's batch item. The item gives back half of the unspent amount if the ledger has recalled the
+    /// Builds the lease's batch item. The item gives back half of the unspent amount if the quota state has recalled the
     /// lease, and all of it when the lease closes.
     fn next_item(&mut self, want: u64, keep: Keep) -> Item {
         let remaining = self.lease.granted - self.settled - self.returned;

@@ -1,7 +1,7 @@
 //! Injects a plan's faults and changes.
 
 use tollgate_ratelimit::clock_check::{Reading, compare};
-use tollgate_ratelimit::ledger::regions::RegionCommand;
+use tollgate_ratelimit::quota_state::regions::RegionCommand;
 
 use super::Version;
 use super::node::{Life, Node};

@@ -1,8 +1,8 @@
-//! Simulates three regions from a seed: real wallets, the real global and regional ledgers, and the real decisions
+//! Simulates three regions from a seed: real wallets, the real global and regional quota states, and the real decisions
 //! about groups and clocks. Raft and the network are simulated, in steps of virtual time.
 //!
 //! ```text
-//!  plan ─▶ faults ─▶ node: wallets ── batches ──▶ ledgers: group ◀─ reports, notices ─▶ global
+//!  plan ─▶ faults ─▶ node: wallets ── batches ──▶ quota states: group ◀─ reports, notices ─▶ global
 //!    └───▶ requests ──▶ │
 //!                       ▼
 //!                     truth ─▶ properties
@@ -10,9 +10,9 @@
 
 pub mod campaign;
 mod faults;
-mod ledgers;
 mod node;
 pub mod plan;
+mod quota_states;
 mod requests;
 pub mod small_limits;
 mod truth;

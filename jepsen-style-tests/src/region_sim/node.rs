@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{Budget, BudgetId};
-use tollgate_ratelimit::ledger::command::{LeaseId, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, ItemResponse};
-use tollgate_ratelimit::ledger::regions::{Phase, RegionCommand};
+use tollgate_ratelimit::quota_state::command::{LeaseId, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, ItemResponse};
+use tollgate_ratelimit::quota_state::regions::{Phase, RegionCommand};
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 use tollgate_ratelimit::{Command, Outcome};
@@ -15,7 +15,7 @@ use super::Version;
 use super::world::{GLOBAL, World};
 use crate::properties::Violation;
 
-/// A wallet whose ledger has not responded for this long pays for no new requests.
+/// A wallet whose quota state has not responded for this long pays for no new requests.
 const FAILOVER_MS: u64 = 2_000;
 /// The max time that a node takes to stop.
 const STOP_MS: u64 = 10_000;
@@ -37,9 +37,9 @@ pub(super) struct Node {
     /// How far the system clock is ahead, and how far the time that the node uses is.
     pub(super) wall_ahead_ms: u64,
     pub(super) cluster_ahead_ms: u64,
-    /// By ledger.
+    /// By quota state.
     pub(super) purses: BTreeMap<SessionId, Purse>,
-    /// The ledger whose wallet pays for new requests.
+    /// The quota state whose wallet pays for new requests.
     pub(super) current: SessionId,
     /// The budget and the region's open group, as of the last contact with the global leader.
     pub(super) budget: Option<(BudgetId, Budget)>,
@@ -81,8 +81,8 @@ impl Node {
         }
     }
 
-    /// The ledger that pays for a new request.
-    pub(super) fn paying_ledger(&self, now_ms: u64) -> SessionId {
+    /// The quota state that pays for a new request.
+    pub(super) fn paying_quota_state(&self, now_ms: u64) -> SessionId {
         let responds = self.purses.get(&GLOBAL).is_some_and(|purse| !purse.is_stalled(now_ms));
         if self.is_bypassing && responds { GLOBAL } else { self.current }
     }
@@ -161,14 +161,14 @@ impl World {
                 limit.apply_to(budget);
             }
             let mut groups = self.global().groups().iter().filter(|(_, group)| group.phase == Phase::Open);
-            let group = groups.find(|(id, _)| self.ledgers[id].region == region).map(|(id, _)| *id);
+            let group = groups.find(|(id, _)| self.quota_states[id].region == region).map(|(id, _)| *id);
             self.nodes[index].budget = budget;
             self.nodes[index].group = group;
             self.nodes[index].is_bypassing =
                 self.bucket().is_some_and(|name| self.global().bypasses_groups(&name));
         }
         let node = &mut self.nodes[index];
-        node.purses.retain(|id, purse| self.ledgers.contains_key(id) && !purse.wallet.session_is_lost());
+        node.purses.retain(|id, purse| self.quota_states.contains_key(id) && !purse.wallet.session_is_lost());
         let is_running = node.life == Life::Running;
         let wanted: Vec<_> = node.group.into_iter().chain([GLOBAL]).filter(|_| is_running).collect();
         for id in wanted.iter().filter(|id| !self.nodes[index].purses.contains_key(id)).collect::<Vec<_>>() {
@@ -199,7 +199,7 @@ impl World {
     }
 
     fn can_reach(&self, region: usize, id: SessionId) -> bool {
-        self.leader_time(id).is_some() && self.latency_ms(region, self.ledgers[&id].region).is_some()
+        self.leader_time(id).is_some() && self.latency_ms(region, self.quota_states[&id].region).is_some()
     }
 
     /// Opens a session. Journals are not simulated, so the leases of earlier sessions are forfeited.
@@ -227,13 +227,14 @@ impl World {
         let region = node.region;
         let is_leaving = node.is_leaving;
         let mut must_wait = !node.purses.is_empty();
-        if let Some((&id, replica)) = self.ledgers.iter().find(|(_, replica)| replica.voters.contains(&index))
+        if let Some((&id, replica)) =
+            self.quota_states.iter().find(|(_, replica)| replica.voters.contains(&index))
         {
             let voters: Vec<_> = replica.voters.iter().map(|voter| NodeId(*voter as u64)).collect();
             let is_up = |voter: NodeId| (0..).zip(&self.nodes).any(|(id, own)| id == voter.0 && own.is_up());
             let must_close = self.version == Version::Current
                 && !must_wait
-                && !replica.ledger.keeps_quorum(&voters, is_up);
+                && !replica.quota_state.keeps_quorum(&voters, is_up);
             must_wait |= must_close || is_leaving;
             if must_close {
                 self.propose(region, GLOBAL, RegionCommand::Close { group: id }.into());

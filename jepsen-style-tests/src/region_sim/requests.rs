@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use tollgate_ratelimit::budget::{BucketName, Key};
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::wallet::{
     Enqueued, Part, RefusalReason, Refused, Terms, Ticket, WaitResult, WalletReservation,
 };
@@ -112,8 +112,8 @@ impl World {
     fn admit(&mut self, request: Request) -> Result<(), Violation> {
         let node = &self.nodes[request.node];
         let now = self.node_time();
-        let ledger = node.paying_ledger(self.now_ms);
-        let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&ledger)) else {
+        let quota_state = node.paying_quota_state(self.now_ms);
+        let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&quota_state)) else {
             return Ok(());
         };
         let name = BucketName { budget: *id, key: Key::default() };
@@ -123,9 +123,9 @@ impl World {
         let timeout_ms = self.lease_wait_ms().min(self.wait_left_ms(request));
         match purse.wallet.enqueue(&parts, now.plus(timeout_ms), now) {
             Enqueued::Pending(ticket) => {
-                _ = self.requests.waiting.insert((request.node, ledger, ticket), request);
+                _ = self.requests.waiting.insert((request.node, quota_state, ticket), request);
             }
-            Enqueued::Ready(result) => self.decide(request, ledger, result)?,
+            Enqueued::Ready(result) => self.decide(request, quota_state, result)?,
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl World {
     fn decide(
         &mut self,
         request: Request,
-        ledger: SessionId,
+        quota_state: SessionId,
         result: Result<WalletReservation, Refused>,
     ) -> Result<(), Violation> {
         let node = &self.nodes[request.node];
@@ -145,7 +145,7 @@ impl World {
                 let is_contended = matches!(reason, RefusalReason::Contended { .. })
                     && now_ms < contended_ms + CONTENTION_MS.0
                     && self.wait_left_ms(request) > CONTENTION_MS.1;
-                if !is_contended && node.paying_ledger(now_ms) == ledger {
+                if !is_contended && node.paying_quota_state(now_ms) == quota_state {
                     return self.check_refusal(request, reason);
                 }
                 let retry = Request { contended_ms: Some(contended_ms), ..request };
@@ -154,7 +154,8 @@ impl World {
             }
         };
         let lease = reservation.reserved_parts().find_map(|part| part.lease);
-        let Some(window) = lease.and_then(|lease| node.purses.get(&ledger)?.windows.get(&lease).copied())
+        let Some(window) =
+            lease.and_then(|lease| node.purses.get(&quota_state)?.windows.get(&lease).copied())
         else {
             return Ok(()); // The wallet was closed.
         };

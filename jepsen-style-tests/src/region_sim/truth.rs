@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::budget::{BucketName, Key};
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, Target};
-use tollgate_ratelimit::ledger::regions::Phase;
-use tollgate_ratelimit::ledger::rows::Cursor;
+use tollgate_ratelimit::quota_state::command::{Batch, NodeId, Target};
+use tollgate_ratelimit::quota_state::regions::Phase;
+use tollgate_ratelimit::quota_state::rows::Cursor;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::RefusalReason;
 use tollgate_ratelimit::wire::snapshot::Reader;
-use tollgate_ratelimit::{Command, Ledger, Outcome as CommandOutcome};
+use tollgate_ratelimit::{Command, Outcome as CommandOutcome, QuotaState};
 
 use super::node::Life;
 use super::plan::{Fault, Kind, REGIONS};
@@ -43,7 +43,7 @@ pub(super) struct Truth {
     spent: BTreeMap<Timestamp, [Amount; REGIONS]>,
     /// For a rolling budget, the spend that an ideal bucket has not refilled, times the period, and when that was.
     level: (u64, u64),
-    /// The requests in the rows that any ledger has accepted.
+    /// The requests in the rows that any quota state has accepted.
     pub(super) reported: u64,
     /// The number of nodes that ended without returning their leases.
     pub(super) losses: u64,
@@ -145,7 +145,7 @@ impl World {
 
     /// "Reserve is local": when a partition begins, the region's group holds what is left of the region's reserve.
     pub(super) fn check_reserve(&self, region: usize) -> Result<(), Violation> {
-        let group = self.ledgers.iter().find(|(id, replica)| **id != GLOBAL && replica.region == region);
+        let group = self.quota_states.iter().find(|(id, replica)| **id != GLOBAL && replica.region == region);
         let is_open = |id| self.global().groups().get(id).is_some_and(|group| group.phase == Phase::Open);
         let (Some((_, replica)), Some(name)) = (group.filter(|(id, _)| is_open(*id)), self.bucket()) else {
             return Ok(());
@@ -161,7 +161,7 @@ impl World {
             self.plan.budget(1).window.span_at(self.true_time()).map(|span| span.start).unwrap_or_default();
         let spent = self.truth.spent.get(&start).copied().unwrap_or_default();
         let due = reserved.saturating_sub(spent[region]).min(self.limit.saturating_sub(spent.iter().sum()));
-        let mut probe = replica.ledger.clone();
+        let mut probe = replica.quota_state.clone();
         let opened = probe
             .apply(&Command::OpenSession { node: NodeId(u64::MAX - 1), incarnation: 1 }, self.true_time());
         let CommandOutcome::SessionOpened { session, .. } = opened.outcome else { return Ok(()) };
@@ -212,7 +212,7 @@ impl World {
         let rows = global.rows().entries(&mut Cursor::default(), usize::MAX);
         let recorded = rows.iter().map(|entry| entry.row.requests).sum::<u64>();
         let reported = self.truth.reported;
-        if recorded > reported || recorded < reported && self.ledgers.keys().all(|id| has_quorum(*id)) {
+        if recorded > reported || recorded < reported && self.quota_states.keys().all(|id| has_quorum(*id)) {
             return Err(self.violation(
                 "rows are complete",
                 format_args!("{recorded} of {reported} requests are recorded"),
@@ -232,10 +232,10 @@ impl World {
                 self.violation("little is stranded", format_args!("{stranded} are held or forfeited"))
             );
         }
-        for replica in self.ledgers.values() {
-            let bytes = snapshot(&replica.ledger);
+        for replica in self.quota_states.values() {
+            let bytes = snapshot(&replica.quota_state);
             let restored =
-                Reader::begin(&bytes[..]).ok().and_then(|mut reader| Ledger::read(&mut reader, 2).ok());
+                Reader::begin(&bytes[..]).ok().and_then(|mut reader| QuotaState::read(&mut reader, 2).ok());
             if restored.is_none_or(|restored| snapshot(&restored) != bytes) {
                 return Err(
                     self.violation("replicas agree", format_args!("a snapshot restores to another state"))

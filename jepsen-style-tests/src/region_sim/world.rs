@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::ledger::command::SessionId;
-use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::command::SessionId;
+use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::time::{DAY_MS, NodeTime, Timestamp};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::{Command, Ledger};
+use tollgate_ratelimit::{Command, QuotaState};
 
 use super::Version;
-use super::ledgers::{Message, Replica};
 use super::node::Node;
 use super::plan::{Plan, REGIONS};
+use super::quota_states::{Message, Replica};
 use super::requests::Requests;
 use super::truth::{Outcome, Truth};
 use crate::properties::Violation;
@@ -19,9 +19,9 @@ use crate::sim::queue::Queue;
 
 /// The cluster time at which a run begins.
 const START: Timestamp = Timestamp(20_700 * DAY_MS);
-/// The key of the global ledger among the groups' ledgers.
+/// The key of the global quota state among the groups' quota states.
 pub(super) const GLOBAL: SessionId = SessionId(0);
-/// The time after the last request in which rows reach the global ledger.
+/// The time after the last request in which rows reach the global quota state.
 const SETTLE_MS: u64 = 12_000;
 /// The interval at which leaders advance time and reconcile budgets and groups.
 const TICK_MS: u64 = 500;
@@ -30,7 +30,7 @@ pub(super) struct World {
     pub(super) plan: Plan,
     pub(super) version: Version,
     pub(super) now_ms: u64,
-    pub(super) ledgers: BTreeMap<SessionId, Replica>,
+    pub(super) quota_states: BTreeMap<SessionId, Replica>,
     pub(super) nodes: Vec<Node>,
     pub(super) network: Queue<Message>,
     pub(super) is_cut: [bool; REGIONS],
@@ -46,7 +46,7 @@ impl World {
         let mut world = Self {
             version,
             now_ms: 0,
-            ledgers: [(GLOBAL, Replica::new(0, Vec::new()))].into(),
+            quota_states: [(GLOBAL, Replica::new(0, Vec::new()))].into(),
             nodes: (0..REGIONS)
                 .flat_map(|region| (0..plan.nodes[region]).map(move |_| Node::new(region)))
                 .collect(),
@@ -96,8 +96,8 @@ impl World {
         NodeTime(1 + self.now_ms)
     }
 
-    pub(super) fn global(&self) -> &Ledger {
-        &self.ledgers[&GLOBAL].ledger
+    pub(super) fn global(&self) -> &QuotaState {
+        &self.quota_states[&GLOBAL].quota_state
     }
 
     /// The one-way latency between two regions, or `None` if they are partitioned.

@@ -2,8 +2,8 @@
 //! the lists of upcoming window boundaries of calendar budgets.
 
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Command};
-use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment, Command};
+use tollgate_ratelimit::quota_state::rows::Change;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{Window, upcoming};
 
@@ -27,8 +27,8 @@ pub(super) enum TargetWindow {
 impl World {
     pub(super) fn credit(&mut self, number: usize, user: u64, percent: i64, target: TargetWindow) {
         let planned = &self.plan.config.budgets[number];
-        let Some((id, budget)) = self.cluster.ledger.budget(&planned.name) else { return };
-        let current = budget.window.span_at(self.cluster.ledger.now());
+        let Some((id, budget)) = self.cluster.quota_state.budget(&planned.name) else { return };
+        let current = budget.window.span_at(self.cluster.quota_state.now());
         let window = match target {
             TargetWindow::Current => None,
             TargetWindow::Previous => {
@@ -49,7 +49,7 @@ impl World {
         self.adjust(Vec::new(), vec![(self.row_key(user), change)]);
     }
 
-    /// Resubmits the last adjustment's id with different amounts. The ledger must ignore it if the original was
+    /// Resubmits the last adjustment's id with different amounts. The quota state must ignore it if the original was
     /// applied.
     pub(super) fn repeat_adjustment(&mut self) {
         let Some(mut adjustment) = self.last_adjustment.clone() else { return };
@@ -75,8 +75,8 @@ impl World {
         if !self.rng.chance(1, 8) {
             return;
         }
-        let by = self.cluster.ledger.now().plus(EXTEND_AHEAD_MS);
-        let ending: Vec<_> = self.cluster.ledger.running_out(by).cloned().collect();
+        let by = self.cluster.quota_state.now().plus(EXTEND_AHEAD_MS);
+        let ending: Vec<_> = self.cluster.quota_state.running_out(by).cloned().collect();
         for budget in ending {
             let Window::Fixed(fixed) = &budget.window else { continue };
             let Some(last) = fixed.boundaries.last() else { continue };

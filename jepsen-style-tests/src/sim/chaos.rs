@@ -1,7 +1,7 @@
 //! Executes the plan's actions: client requests, faults and operator commands.
 
 use tollgate_ratelimit::budget::Budget;
-use tollgate_ratelimit::ledger::command::Command;
+use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::window::Window;
 
 use super::adjustments::TargetWindow;
@@ -35,7 +35,7 @@ impl World {
             ActionKind::SetLimit(number, percent) => self.set_limit(number, percent),
             ActionKind::RecreateBudget(number, gap_ms) => {
                 let budget = self.plan.config.budgets[number].clone();
-                self.truth.recreated.extend(self.cluster.ledger.budget(&budget.name).map(|(id, _)| id));
+                self.truth.recreated.extend(self.cluster.quota_state.budget(&budget.name).map(|(id, _)| id));
                 self.operator_command(Command::DeleteBudget { name: budget.name.clone() });
                 let recreate = Event::OperatorCommand(Command::SetBudget(Box::new(budget)));
                 self.queue.push(self.now_ms + gap_ms, recreate);
@@ -54,7 +54,7 @@ impl World {
         Ok(())
     }
 
-    /// Removes a budget from the configuration for `gap_ms`, during which the leader reconciles the ledger twice.
+    /// Removes a budget from the configuration for `gap_ms`, during which the leader reconciles the quota state twice.
     fn omit_budget(&mut self, number: usize, gap_ms: u64) {
         self.reconcile_without(number);
         self.queue.push(self.now_ms + gap_ms / 2, Event::ReconcileWithout(number));
@@ -62,13 +62,13 @@ impl World {
         self.queue.push(self.now_ms + gap_ms, Event::OperatorCommand(recreate));
     }
 
-    /// Reconciles the ledger with a configuration that lacks budget `number`.
+    /// Reconciles the quota state with a configuration that lacks budget `number`.
     pub(super) fn reconcile_without(&mut self, number: usize) {
         let budget = &self.plan.config.budgets[number];
-        let known = self.cluster.ledger.budgets().map(|(_, known)| known);
+        let known = self.cluster.quota_state.budgets().map(|(_, known)| known);
         let wanted =
             known.filter(|known| !known.is_retired() && known.name != budget.name).cloned().collect();
-        for command in self.cluster.ledger.reconcile(wanted, self.cluster.ledger.now()) {
+        for command in self.cluster.quota_state.reconcile(wanted, self.cluster.quota_state.now()) {
             self.operator_command(command);
         }
     }

@@ -1,11 +1,11 @@
-//! The ledger on a simplified model of Raft. The model has only what the ledger can observe: a log that all replicas
+//! The quota state on a simplified model of Raft. The model has only what the quota state can observe: a log that all replicas
 //! apply in the same order, and at most one leader. When a leader is replaced, a prefix of its pending proposals
 //! commits and the rest is lost.
 
 use std::collections::VecDeque;
 
-use tollgate_ratelimit::Ledger;
-use tollgate_ratelimit::ledger::command::{Batch, Command};
+use tollgate_ratelimit::QuotaState;
+use tollgate_ratelimit::quota_state::command::{Batch, Command};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::wire::snapshot::Reader;
 
@@ -29,15 +29,15 @@ pub struct Proposal {
     pub senders: Vec<ProcessId>,
 }
 
-/// Two ledger replicas and the state of the abstract Raft.
+/// Two quota state replicas and the state of the abstract Raft.
 #[derive(Default)]
 pub struct Cluster {
     /// Cluster time at the start of the run.
     start: Timestamp,
     /// The replica that produces responses.
-    pub ledger: Ledger,
+    pub quota_state: QuotaState,
     /// A second replica, and the commands that it has not applied yet.
-    follower: Ledger,
+    follower: QuotaState,
     backlog: VecDeque<(Command, Timestamp)>,
     /// Whether there is a leader.
     pub has_leader: bool,
@@ -56,7 +56,13 @@ pub struct Cluster {
 impl Cluster {
     /// A cluster with a leader and an empty log.
     pub fn new(start: Timestamp) -> Self {
-        Self { start, ledger: Ledger::new(1), follower: Ledger::new(2), has_leader: true, ..Self::default() }
+        Self {
+            start,
+            quota_state: QuotaState::new(1),
+            follower: QuotaState::new(2),
+            has_leader: true,
+            ..Self::default()
+        }
     }
 
     /// Proposes a command. Returns its number and its commit time, which is never before that of an earlier proposal.
@@ -106,7 +112,7 @@ impl Cluster {
     pub(super) fn restore_follower(&mut self) -> Result<(), Violation> {
         let bytes = snapshot(&self.follower);
         let mut reader = Reader::begin(bytes.as_slice()).expect("the header was just written");
-        let restored = Ledger::read(&mut reader, 3);
+        let restored = QuotaState::read(&mut reader, 3);
         self.follower =
             restored.map_err(|error| Violation::new("snapshots restore", format!("{error:?}")))?;
         Ok(())
@@ -115,12 +121,12 @@ impl Cluster {
     /// Lets the follower catch up, and swaps the roles of the two replicas.
     pub fn swap_replicas(&mut self) {
         self.catch_up(usize::MAX);
-        std::mem::swap(&mut self.ledger, &mut self.follower);
+        std::mem::swap(&mut self.quota_state, &mut self.follower);
     }
 
     /// Lets the follower catch up, and serializes both replicas.
     pub fn states(&mut self) -> (Vec<u8>, Vec<u8>) {
         self.catch_up(usize::MAX);
-        (snapshot(&self.ledger), snapshot(&self.follower))
+        (snapshot(&self.quota_state), snapshot(&self.follower))
     }
 }

@@ -48,7 +48,7 @@ pub struct SimConfig {
     pub poll_interval_ms: u64,
     /// The mean commit latency.
     pub commit_ms: u64,
-    /// Whether the run has faults that lose data: power failures and forgotten nodes. Without them, the ledger must
+    /// Whether the run has faults that lose data: power failures and forgotten nodes. Without them, the quota state must
     /// match the actual spend exactly.
     pub loses_data: bool,
     /// Whether every provider respects the output limit.

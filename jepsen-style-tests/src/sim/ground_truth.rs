@@ -1,13 +1,13 @@
 //! The ground truth, tracked outside the system under test: the actual spend at providers, and the outcome of each
-//! request. Spend belongs to the window of the lease that paid for it. The properties compare the ledger with these
+//! request. Spend belongs to the window of the lease that paid for it. The properties compare the quota state with these
 //! records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
-use tollgate_ratelimit::ledger::command::{Batch, LeaseId, SessionId};
-use tollgate_ratelimit::ledger::jobs::JobId;
-use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::quota_state::command::{Batch, LeaseId, SessionId};
+use tollgate_ratelimit::quota_state::jobs::JobId;
+use tollgate_ratelimit::quota_state::rows::Change;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::ReservedPart;
@@ -27,12 +27,12 @@ pub struct Spent {
     pub lent: Amount,
     /// Spent beyond the reservation when nothing more could be reserved.
     pub overrun: Amount,
-    /// Spent beyond the reservation by a process that died before it journaled the settlement. The ledger counts this
+    /// Spent beyond the reservation by a process that died before it journaled the settlement. The quota state counts this
     /// amount only if the process had already reported the lease's totals.
     pub unproven: Amount,
-    /// Reserved but not spent by requests that never ended. The ledger counts it.
+    /// Reserved but not spent by requests that never ended. The quota state counts it.
     pub unknown: Amount,
-    /// Reserved but not spent by requests whose end is not in the journal. The ledger counts this amount, unless the
+    /// Reserved but not spent by requests whose end is not in the journal. The quota state counts this amount, unless the
     /// lease was closed first.
     pub unjournaled: Amount,
 }
@@ -43,7 +43,7 @@ impl Spent {
         self.leased + self.lent + self.overrun
     }
 
-    /// The amount that the ledger may or may not count.
+    /// The amount that the quota state may or may not count.
     pub const fn uncertain(self) -> Amount {
         self.unproven + self.unjournaled
     }
@@ -82,7 +82,7 @@ pub struct LeaseOrigin {
     pub session: SessionId,
 }
 
-/// What the ledger should record for a request.
+/// What the quota state should record for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedRecord {
     /// The request is still in flight.
@@ -102,7 +102,7 @@ pub struct SentRequest {
     pub session: SessionId,
     /// Its row key, with the hour set to 0.
     pub key: RowKey,
-    /// What the ledger should record.
+    /// What the quota state should record.
     pub expected: ExpectedRecord,
     /// The tokens of the initial reservation.
     pub initial_tokens: u64,
@@ -114,9 +114,9 @@ pub struct SentRequest {
     pub is_spent: bool,
     /// The journal offset of its settlement or release.
     pub ended_at: Option<usize>,
-    /// Reserved but not spent. The ledger may count these amounts in addition to the cost.
+    /// Reserved but not spent. The quota state may count these amounts in addition to the cost.
     pub unspent: Vec<(SpendSource, Amount)>,
-    /// Spent beyond the reservation. The ledger may miss this until the journal has the settlement.
+    /// Spent beyond the reservation. The quota state may miss this until the journal has the settlement.
     pub excess: Vec<(SpendSource, Spent)>,
 }
 
@@ -167,7 +167,7 @@ pub struct GroundTruth {
     pub expiries: BTreeMap<Bucket, Expiry>,
     /// Spend without a lease, which the session's first lease of the bucket will absorb.
     pub unleased: BTreeMap<(SessionId, BucketName), Spent>,
-    /// Spend that no lease ever absorbed, per budget. The ledger decides which window pays for it.
+    /// Spend that no lease ever absorbed, per budget. The quota state decides which window pays for it.
     pub unattributed: BTreeMap<BudgetId, Spent>,
     /// Each session's first lease of a bucket, with the offset of the journal record for that lease.
     pub first_leases: Vec<(SessionId, LeaseId, usize)>,
@@ -175,7 +175,7 @@ pub struct GroundTruth {
     pub budgets: BTreeMap<BudgetId, Budget>,
     /// Each budget's limits over time, as (time of the change, limit, burst of a rolling window).
     pub limits: BTreeMap<BudgetId, Vec<(Timestamp, Amount, Amount)>>,
-    /// Deleted budgets. Their spend without a lease no longer reaches the ledger.
+    /// Deleted budgets. Their spend without a lease no longer reaches the quota state.
     pub deleted: BTreeSet<BudgetId>,
     /// Budgets that are currently missing from the configuration.
     pub missing: BTreeSet<BudgetId>,
@@ -195,7 +195,7 @@ pub struct GroundTruth {
     pub spenders: BTreeMap<Bucket, BTreeSet<SessionId>>,
     /// Sessions that lost their journal or were forgotten.
     pub lost: BTreeSet<SessionId>,
-    /// The lost sessions that an operator forgot. The ledger rejects their batches.
+    /// The lost sessions that an operator forgot. The quota state rejects their batches.
     pub forgotten: BTreeSet<SessionId>,
     /// Every job, and when it ends if it was reserved.
     pub jobs: BTreeMap<JobId, (Job, Option<u64>)>,
@@ -203,7 +203,7 @@ pub struct GroundTruth {
     pub requests: Vec<SentRequest>,
     /// The sequence number of each session's last applied batch.
     pub applied: BTreeMap<SessionId, u64>,
-    /// Rows that never reached the ledger, because the process did not know whether their batch was applied and did not
+    /// Rows that never reached the quota state, because the process did not know whether their batch was applied and did not
     /// resend it.
     pub unreported_rows: Vec<(RowKey, Row)>,
     /// Buckets with new spend, which the properties check after the current event.

@@ -1,9 +1,9 @@
-//! Batches: jobs that are reserved in the ledger and settled by whichever leader sees them end. Their commands are
+//! Batches: jobs that are reserved in the quota state and settled by whichever leader sees them end. Their commands are
 //! repeated, and lost with a leader.
 
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::ledger::command::{Command, SessionId};
-use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
+use tollgate_ratelimit::quota_state::command::{Command, SessionId};
+use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
 use tollgate_ratelimit::window::Window;
 
 use super::cost::{amount, row};
@@ -40,7 +40,7 @@ impl World {
         let Some((job, ends_at_ms @ None)) = self.truth.jobs.get_mut(id) else { return };
         let job = *job;
         *ends_at_ms = Some(self.now_ms + job.duration_ms);
-        for part in &self.cluster.ledger.jobs().open[id].parts {
+        for part in &self.cluster.quota_state.jobs().open[id].parts {
             let budget = &self.truth.budgets[&part.bucket.budget];
             let bucket = (part.bucket.clone(), part.start);
             let leased = amount(&budget.unit, job.actual);
@@ -70,7 +70,7 @@ impl World {
 
     /// Proposes the settlement of each job that has ended. The leader does so twice, like a node that retries.
     pub(super) fn settle_jobs(&mut self) {
-        let ended = self.cluster.ledger.jobs().open.iter().filter_map(|(id, reserved)| {
+        let ended = self.cluster.quota_state.jobs().open.iter().filter_map(|(id, reserved)| {
             let (job, ends_at_ms) = self.truth.jobs[id];
             let actual = reserved
                 .parts

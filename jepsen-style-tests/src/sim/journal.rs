@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tollgate_ratelimit::journal::{
     BootId, JournalState, LastBatch, Opened, Record, Replayed, Writer, replay,
 };
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 
 use super::rng::Rng;
 
@@ -86,7 +86,7 @@ impl Disk {
         self.current = Some(ActiveJournal { session, writer, state });
     }
 
-    /// Starts a new session's journal from the current one, after the ledger has closed the old session.
+    /// Starts a new session's journal from the current one, after the quota state has closed the old session.
     pub fn resume(&mut self, opened: Opened, last: LastBatch) {
         let Some(ActiveJournal { session: old, state, .. }) = self.current.take() else { return };
         let state = state.resumed(opened, last);

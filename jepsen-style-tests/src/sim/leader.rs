@@ -1,7 +1,7 @@
 //! The leader: collects batches, proposes and commits them, and sends the responses. Also simulates leader changes.
 
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::{Applied, Outcome};
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::{Applied, Outcome};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::cluster::{ProcessId, Proposal};
@@ -74,13 +74,13 @@ impl World {
 
     /// Applies a command to the replicas and checks the properties.
     pub(super) fn apply(&mut self, command: Command, timestamp: Timestamp) -> Result<Applied, Violation> {
-        let before = self.cluster.ledger.now();
-        let resized = spend_survives_limit_change::affected(&command, timestamp, &self.cluster.ledger);
-        let applied = self.cluster.ledger.apply(&command, timestamp);
+        let before = self.cluster.quota_state.now();
+        let resized = spend_survives_limit_change::affected(&command, timestamp, &self.cluster.quota_state);
+        let applied = self.cluster.quota_state.apply(&command, timestamp);
         self.log(|| super::trace::applied(&command, &applied.outcome));
         self.observe(&command, &applied.outcome);
         properties::after_command(before, &command, &applied, self)?;
-        spend_survives_limit_change::check(&resized, &self.truth, &self.cluster.ledger)?;
+        spend_survives_limit_change::check(&resized, &self.truth, &self.cluster.quota_state)?;
         self.cluster.replicate(command, timestamp);
         Ok(applied)
     }

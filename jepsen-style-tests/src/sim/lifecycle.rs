@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use tollgate_ratelimit::journal::{LastBatch, Record, settle_previous_session};
-use tollgate_ratelimit::ledger::command::SessionId;
-use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected, UnfinishedSession};
+use tollgate_ratelimit::quota_state::command::SessionId;
+use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected, UnfinishedSession};
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use super::node::{ProcessState, Recovery, Serving};
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// If the ledger closed the new session before the process learned that it was open, retries with a new
+    /// If the quota state closed the new session before the process learned that it was open, retries with a new
     /// incarnation.
     fn on_open_rejected(&mut self, node: usize, outcome: &Outcome) {
         let is_old = matches!(outcome, Outcome::Rejected(Rejected::OldIncarnation { .. }));
@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    /// Handles a session that the ledger has closed. The process either opens a new session or is killed and restarted.
+    /// Handles a session that the quota state has closed. The process either opens a new session or is killed and restarted.
     pub(super) fn lose_session(&mut self, node: usize) {
         let host = &mut self.nodes[node];
         let ProcessState::Serving(serving) = &mut host.process else { return };

@@ -1,4 +1,4 @@
-//! A deterministic, single-threaded simulation of the quota core. Real wallets, journals and ledger run on a simulated
+//! A deterministic, single-threaded simulation of the quota core. Real wallets, journals and quota state run on a simulated
 //! network, machines and Raft, with faults drawn from a seed.
 //!
 //! ```text

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tollgate_ratelimit::journal::{BootId, LastBatch, Opened};
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::response::ModelProfile;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{Terms, Ticket, Wallet};
@@ -18,11 +18,11 @@ use super::settlement::Settling;
 /// The state of a node's machine and process.
 #[derive(Debug, Default)]
 pub struct Node {
-    /// The node's id in the ledger.
+    /// The node's id in the quota state.
     pub id: NodeId,
     /// The run number of the process. Messages and timers for earlier runs are dropped.
     pub run: u64,
-    /// The incarnation reported to the ledger. It also increases when a process loses its session and opens a new one.
+    /// The incarnation reported to the quota state. It also increases when a process loses its session and opens a new one.
     pub incarnation: u64,
     /// The state of the process.
     pub process: ProcessState,
@@ -89,7 +89,7 @@ pub struct Serving {
     pub wallet: Arc<Wallet>,
     /// Whether the process is draining.
     pub is_draining: bool,
-    /// Set if the ledger has closed the session. Holds the outcome of the last batch.
+    /// Set if the quota state has closed the session. Holds the outcome of the last batch.
     pub lost: Option<LastBatch>,
 }
 

@@ -3,8 +3,8 @@
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
-use tollgate_ratelimit::ledger::command::{Adjustment, Batch, BucketAdjustment, Command, Target};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
+use tollgate_ratelimit::quota_state::command::{Adjustment, Batch, BucketAdjustment, Command, Target};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
 use tollgate_ratelimit::wallet::Terms;
 use tollgate_ratelimit::window::Window;
 
@@ -34,7 +34,7 @@ impl World {
             }
             (Command::DeleteBudget { .. }, Outcome::Done) => {
                 let kept: std::collections::BTreeSet<_> =
-                    self.cluster.ledger.budgets().map(|(id, _)| id).collect();
+                    self.cluster.quota_state.budgets().map(|(id, _)| id).collect();
                 let gone = self.truth.budgets.keys().filter(|id| !kept.contains(id)).copied();
                 self.truth.deleted.extend(gone);
             }
@@ -48,10 +48,10 @@ impl World {
         if !self.truth.adjustment_ids.insert(adjustment.id.clone()) {
             return;
         }
-        let ledger = &self.cluster.ledger;
+        let quota_state = &self.cluster.quota_state;
         for BucketAdjustment { bucket, window, amount } in &adjustment.buckets {
-            let budget = ledger.budgets().find(|(id, _)| *id == bucket.budget);
-            let current = budget.and_then(|(_, budget)| budget.window.span_at(ledger.now()));
+            let budget = quota_state.budgets().find(|(id, _)| *id == bucket.budget);
+            let current = budget.and_then(|(_, budget)| budget.window.span_at(quota_state.now()));
             let Some(start) = window.or(current.map(|span| span.start)) else { continue };
             let bucket = (bucket.clone(), start);
             *self.truth.credits.entry(bucket.clone()).or_default() += u64::try_from(*amount).unwrap_or(0);
@@ -83,7 +83,7 @@ impl World {
     }
 
     fn observe_budget(&mut self, id: BudgetId, budget: &Budget) {
-        let now = self.cluster.ledger.now();
+        let now = self.cluster.quota_state.now();
         let burst = match &budget.window {
             Window::Rolling(rolling) => rolling.burst,
             Window::Fixed(_) | Window::Lifetime => 0,
@@ -100,7 +100,7 @@ impl World {
     /// The current terms of each budget, in the plan's order.
     pub(super) fn terms(&self) -> Vec<Option<(BudgetId, Terms)>> {
         let known = self.plan.config.budgets.iter().map(|planned| {
-            let (id, budget) = self.cluster.ledger.budget(&planned.name)?;
+            let (id, budget) = self.cluster.quota_state.budget(&planned.name)?;
             let terms = Terms::of(budget);
             Some((id, terms))
         });

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use tollgate_ratelimit::journal::Record;
-use tollgate_ratelimit::ledger::command::Target;
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse};
+use tollgate_ratelimit::quota_state::command::Target;
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse};
 use tollgate_ratelimit::wallet::WaitResult;
 
 use super::cluster::ProcessId;
@@ -157,7 +157,8 @@ impl World {
     /// Writes a response to the journal before its leases can be spent.
     fn journal_response(&mut self, node: usize, response: &BatchResponse) {
         let host = &mut self.nodes[node];
-        let ours = |batch: &tollgate_ratelimit::ledger::command::Batch| batch.sequence == response.sequence;
+        let ours =
+            |batch: &tollgate_ratelimit::quota_state::command::Batch| batch.sequence == response.sequence;
         if response.verdict != BatchVerdict::Applied || !host.in_flight.as_ref().is_some_and(ours) {
             return;
         }

@@ -8,7 +8,7 @@ use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::journal::{
     FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
 };
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{
     Enqueued, LocalBucket, Part, Refused, ReservedPart, Wallet, WalletReservation,

@@ -1,5 +1,5 @@
 //! The three steps that end a request: spend the cost in the wallet, write the cost to the journal, and add it to a
-//! usage row for the ledger. Between any two steps, the process may die or send a batch.
+//! usage row for the quota state. Between any two steps, the process may die or send a batch.
 
 use std::sync::Arc;
 

@@ -215,7 +215,7 @@ impl World {
         }
     }
 
-    /// Whether a pending extension is only late: the ledger has enough free budget, so the extension will soon cover
+    /// Whether a pending extension is only late: the quota state has enough free budget, so the extension will soon cover
     /// the tokens that arrive in the meantime.
     fn is_extension_late(&self, node: usize, number: u64, progress: StreamProgress) -> bool {
         let stream = self.nodes[node].running[&number].stream.as_ref();
@@ -227,12 +227,12 @@ impl World {
     /// Whether each of the request's buckets has enough free budget to extend the reservation to `to` tokens.
     fn has_free(&self, node: usize, number: u64, to: u64) -> bool {
         let running = &self.nodes[node].running[&number];
-        let ledger = &self.cluster.ledger;
+        let quota_state = &self.cluster.quota_state;
         let is_free = |(index, more): (usize, Amount)| {
             let name = running.parts[index].0.name();
-            let budget = ledger.budgets().find(|(id, _)| *id == name.budget);
-            let span = budget.and_then(|(_, budget)| budget.window.span_at(ledger.now()));
-            let free = span.and_then(|span| ledger.bucket(name, span.start)).map(|bucket| bucket.free);
+            let budget = quota_state.budgets().find(|(id, _)| *id == name.budget);
+            let span = budget.and_then(|(_, budget)| budget.window.span_at(quota_state.now()));
+            let free = span.and_then(|span| quota_state.bucket(name, span.start)).map(|bucket| bucket.free);
             free.is_some_and(|free| free >= i128::from(more))
         };
         running.shortfall(to).into_iter().enumerate().all(is_free)

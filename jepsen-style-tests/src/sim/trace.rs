@@ -1,7 +1,7 @@
 //! Formats applied commands for the trace of a run.
 
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
 
 /// Formats a command and its outcome, with one line per batch.
 pub(super) fn applied(command: &Command, outcome: &Outcome) -> String {

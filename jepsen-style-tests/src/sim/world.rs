@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::ledger::command::{Adjustment, Batch, Command, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
+use tollgate_ratelimit::quota_state::command::{Adjustment, Batch, Command, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification, Outcome};
 
 use super::cluster::{Cluster, ProcessId};
 use super::ground_truth::GroundTruth;
@@ -55,7 +55,7 @@ pub enum Event {
     Start(usize),
     /// An operator submits a command.
     OperatorCommand(Command),
-    /// The leader reconciles the ledger with a configuration that omits the budget at this index of the plan.
+    /// The leader reconciles the quota state with a configuration that omits the budget at this index of the plan.
     ReconcileWithout(usize),
 }
 
@@ -93,7 +93,7 @@ pub struct World {
     pub queue: Queue<Event>,
     /// The source of randomness for everything outside the plan.
     pub rng: Rng,
-    /// The ledger replicas and the abstract Raft.
+    /// The quota state replicas and the abstract Raft.
     pub cluster: Cluster,
     /// The nodes.
     pub nodes: Vec<Node>,
@@ -163,7 +163,7 @@ impl World {
     /// Creates the initial state for a plan.
     ///
     /// # Panics
-    /// If the ledger rejects one of the plan's budgets.
+    /// If the quota state rejects one of the plan's budgets.
     pub fn new(plan: &Plan) -> Self {
         let mut rng = Rng::new(plan.seed, 2);
         let mut world = Self {
@@ -268,7 +268,7 @@ impl World {
             Event::OperatorCommand(command) => self.operator_command(command),
             Event::ReconcileWithout(number) => self.reconcile_without(number),
         }
-        crate::properties::after_event(&mut self.truth, &self.cluster.ledger)?;
+        crate::properties::after_event(&mut self.truth, &self.cluster.quota_state)?;
         Ok(true)
     }
 
@@ -282,7 +282,7 @@ impl World {
     /// Whether all nodes have stopped and all sessions are closed.
     pub fn is_settled(&self) -> bool {
         let is_down = |node: &Node| matches!(node.process, super::node::ProcessState::Down);
-        self.nodes.iter().all(is_down) && self.cluster.ledger.sessions().next().is_none()
+        self.nodes.iter().all(is_down) && self.cluster.quota_state.sessions().next().is_none()
     }
 
     /// If the event's node is suspended, the time at which it resumes.

@@ -1,4 +1,4 @@
-//! Manual budget adjustments: top-ups for the current window, and resets. Each is a ledger entry with a reason and an
+//! Manual budget adjustments: top-ups for the current window, and resets. Each is a quota state entry with a reason and an
 //! operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
 //! adjustments. Requests with the same ID are idempotent.
 
@@ -16,12 +16,12 @@ use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_crds::Snapshot;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
-use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment};
-use tollgate_ratelimit::ledger::limits::MAX_ADJUSTMENT_CHANGES;
-use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
-use tollgate_ratelimit::ledger::{AppliedAdjustment, BucketView};
+use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment};
+use tollgate_ratelimit::quota_state::limits::MAX_ADJUSTMENT_CHANGES;
+use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected};
+use tollgate_ratelimit::quota_state::{AppliedAdjustment, BucketView};
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::{Command, Ledger};
+use tollgate_ratelimit::{Command, QuotaState};
 
 use super::nodes::{catch_up, write_idempotent};
 use super::principal::Principal;
@@ -81,14 +81,14 @@ struct BucketChange {
     amount: i64,
 }
 
-/// The ledger, and who changes it.
+/// The quota state, and who changes it.
 #[derive(Clone, Copy)]
 struct Adjuster<'a> {
-    ledger: &'a Ledger,
+    quota_state: &'a QuotaState,
     operator: Operator<'a>,
 }
 
-/// Records the requested adjustment and returns the ledger entry.
+/// Records the requested adjustment and returns the quota state entry.
 pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
     // Prevents CSRF: browsers cannot send this content type cross-origin without a preflight.
     if body.media_type != JSON {
@@ -115,7 +115,7 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
     let config = admin.gateway.config.latest();
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     let entries = member.node.replica().with_state(|state| {
-        entries(Adjuster { ledger: state.quota(), operator }, &request, &id, clock::stamp())
+        entries(Adjuster { quota_state: state.quota(), operator }, &request, &id, clock::stamp())
     })?;
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
@@ -125,10 +125,10 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
         wait_until_reconciled(&admin.gateway.config, member).await;
     }
     member.node.replica().with_state(|state| {
-        let ledger = state.quota();
-        let recorded = ledger.adjustments().find(|recorded| recorded.entry.id == id);
+        let quota_state = state.quota();
+        let recorded = quota_state.adjustments().find(|recorded| recorded.entry.id == id);
         recorded
-            .map(|recorded| Json(adjustment_record(ledger, recorded)))
+            .map(|recorded| Json(adjustment_record(quota_state, recorded)))
             .ok_or_else(|| outcome_unknown(&"entry not found in the log"))
     })
 }
@@ -141,24 +141,24 @@ struct Operator<'a> {
     snapshot: &'a Snapshot,
 }
 
-/// A budget in the ledger at a given time.
+/// A budget in the quota state at a given time.
 #[derive(Clone, Copy)]
 struct BudgetContext<'l> {
-    ledger: &'l Ledger,
+    quota_state: &'l QuotaState,
     operator: Operator<'l>,
     budget_id: BudgetId,
     budget: &'l Budget,
     now: Timestamp,
 }
 
-/// Builds the ledger entries for a request. Returns none if `id` is already recorded.
+/// Builds the quota state entries for a request. Returns none if `id` is already recorded.
 fn entries(
-    Adjuster { ledger, operator }: Adjuster<'_>,
+    Adjuster { quota_state, operator }: Adjuster<'_>,
     request: &AdjustmentRequest,
     id: &str,
     now: Timestamp,
 ) -> Result<Vec<Adjustment>, ApiError> {
-    if let Some(recorded) = ledger.adjustments().find(|recorded| recorded.entry.id == id) {
+    if let Some(recorded) = quota_state.adjustments().find(|recorded| recorded.entry.id == id) {
         if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
             return Err(ApiError::conflict("id: somebody else has used this ID"));
         }
@@ -172,8 +172,8 @@ fn entries(
             )));
         }
     }
-    let (budget_id, budget) = find(ledger, operator, &request.budget)?;
-    let context = BudgetContext { ledger, operator, budget_id, budget, now: now.max(ledger.now()) };
+    let (budget_id, budget) = find(quota_state, operator, &request.budget)?;
+    let context = BudgetContext { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) };
     let changes = match &request.amount {
         Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
         None => reset(context, request.whom.as_deref())?,
@@ -189,13 +189,13 @@ fn entries(
 }
 
 fn find<'l>(
-    ledger: &'l Ledger,
+    quota_state: &'l QuotaState,
     operator: Operator<'_>,
     name: &str,
 ) -> Result<(BudgetId, &'l Budget), ApiError> {
     let sees_all = operator.principal.scope().is_none();
     let is_visible = |budget: &Budget| sees_all || delegation::may_apply(budget, operator);
-    let all = || ledger.budgets().filter(|(_, budget)| budget.is_listed() && is_visible(budget));
+    let all = || quota_state.budgets().filter(|(_, budget)| budget.is_listed() && is_visible(budget));
     if let Some(found) = all().find(|(_, budget)| budget.name == name) {
         return Ok(found);
     }
@@ -264,14 +264,15 @@ fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<Bucke
 
 /// Returns the current window's open buckets that match `selector`, or all of them if it is `None`.
 fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
-    let BudgetContext { ledger, operator, budget_id, budget, now } = context;
+    let BudgetContext { quota_state, operator, budget_id, budget, now } = context;
     let current = |bucket: &BucketView| {
         bucket.name.budget == budget_id
             && bucket.window.start <= now
             && now < bucket.window.end
             && operator.selection.has_bucket(budget, &bucket.name.key)
     };
-    let all: Vec<BucketView> = ledger.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
+    let all: Vec<BucketView> =
+        quota_state.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
     let named = new_bucket::key(context, selector);
     let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
@@ -329,28 +330,28 @@ pub(super) async fn log(Call { admin, principal, .. }: Call) -> JsonResult<Adjus
         .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
     let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
     let entries = member.node.replica().with_state(|state| {
-        let ledger = state.quota();
-        let records = ledger.adjustments().filter_map(|recorded| {
+        let quota_state = state.quota();
+        let records = quota_state.adjustments().filter_map(|recorded| {
             let mut recorded = recorded.clone();
             let Some(selection) = &selection else { return Some(recorded) };
             recorded.entry.buckets.retain(|BucketAdjustment { bucket, .. }| {
-                ledger
+                quota_state
                     .budget_by_id(bucket.budget)
                     .is_some_and(|budget| selection.has_bucket(budget, &bucket.key))
             });
             Some(recorded).filter(|recorded| !recorded.entry.buckets.is_empty())
         });
-        records.map(|recorded| adjustment_record(ledger, &recorded)).collect()
+        records.map(|recorded| adjustment_record(quota_state, &recorded)).collect()
     });
     Ok(Json(AdjustmentLog { entries }))
 }
 
 fn adjustment_record(
-    ledger: &Ledger,
+    quota_state: &QuotaState,
     AppliedAdjustment { at, entry }: &AppliedAdjustment,
 ) -> AdjustmentRecord {
     let changes = entry.buckets.iter().map(|BucketAdjustment { bucket, window, amount }| {
-        let budget = ledger.budget_by_id(bucket.budget);
+        let budget = quota_state.budget_by_id(bucket.budget);
         BucketChange {
             budget: budget.map(|budget| budget.name.clone()),
             counts: budget.map(|budget| budget.unit.name().to_owned()),

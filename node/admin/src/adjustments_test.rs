@@ -1,8 +1,8 @@
-//! Tests operator adjustments against a ledger that has recorded usage.
+//! Tests operator adjustments against a quota state that has recorded usage.
 
 use serde_json::json;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, NodeId, SessionId, Target};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
@@ -38,9 +38,9 @@ fn spends(budget: u32, key: &str) -> Item {
     }
 }
 
-/// Returns a ledger with 30 spent in `a/all`, and 30 each by alice and bob in `a/each`.
-fn ledger() -> Ledger {
-    let mut ledger = Ledger::new(1);
+/// Returns a quota state with 30 spent in `a/all`, and 30 each by alice and bob in `a/each`.
+fn quota_state() -> QuotaState {
+    let mut quota_state = QuotaState::new(1);
     let items = vec![spends(1, ""), spends(2, "alice"), spends(2, "bob")];
     let commands = [
         Command::SetBudget(Box::new(budget("a/all", Unit::TotalTokens, Vec::new()))),
@@ -51,29 +51,29 @@ fn ledger() -> Ledger {
         Command::Batches(vec![Batch { session: SessionId(1), sequence: 1, items, rows: Vec::new() }]),
     ];
     for command in &commands {
-        let applied = ledger.apply(command, NOW);
+        let applied = quota_state.apply(command, NOW);
         assert!(!matches!(applied.outcome, Outcome::Rejected(_)), "{command:?}: {applied:?}");
     }
-    ledger
+    quota_state
 }
 
 fn admin_entries(
-    ledger: &Ledger,
+    quota_state: &QuotaState,
     request: &AdjustmentRequest,
     id: &str,
 ) -> Result<Vec<Adjustment>, ApiError> {
     let principal = Principal::admin(crate::principal::Credential::SharedToken);
     let operator =
         Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
-    entries(Adjuster { ledger, operator }, request, id, NOW)
+    entries(Adjuster { quota_state, operator }, request, id, NOW)
 }
 
 /// Returns the bucket key and amount of each resulting change, or the error message.
-fn planned_changes(ledger: &Ledger, request: Value) -> Result<Vec<(String, i64)>, String> {
+fn planned_changes(quota_state: &QuotaState, request: Value) -> Result<Vec<(String, i64)>, String> {
     let mut request = request;
     request["reason"] = json!("why");
     let request: AdjustmentRequest = serde_json::from_value(request).expect("a valid request");
-    let entries = admin_entries(ledger, &request, "id").map_err(|denied| denied.message)?;
+    let entries = admin_entries(quota_state, &request, "id").map_err(|denied| denied.message)?;
     let changes = entries.into_iter().flat_map(|entry| entry.buckets);
     Ok(changes.map(|change| (change.bucket.key.0.into(), change.amount)).collect())
 }
@@ -81,7 +81,7 @@ fn planned_changes(ledger: &Ledger, request: Value) -> Result<Vec<(String, i64)>
 #[test]
 #[rustfmt::skip]
 fn adjustments_are_accepted_or_rejected_with_a_reason() {
-    let ledger = ledger();
+    let quota_state = quota_state();
     let rows = [
         (json!({"budget": "a/all", "amount": "50k"}),                      Ok(vec![("", 50_000)]),       "for everybody"),
         (json!({"budget": "a/all", "amount": 7}),                          Ok(vec![("", 7)]),            "a number"),
@@ -104,7 +104,7 @@ fn adjustments_are_accepted_or_rejected_with_a_reason() {
         (json!({"budget": "b/all"}),                                       Err("b/all needs no reset"),        "nothing to reset"),
     ];
     for (wish, want, why) in rows {
-        match (planned_changes(&ledger, wish.clone()), want) {
+        match (planned_changes(&quota_state, wish.clone()), want) {
             (Ok(got), Ok(want)) => assert_eq!(got, want.into_iter().map(|(key, amount)| (key.to_owned(), amount)).collect::<Vec<_>>(), "{why}"),
             (Err(got), Err(want)) => assert!(got.contains(want), "{wish}: {why}: {got}"),
             (got, want) => panic!("{wish}: {why}: {got:?}, not {want:?}"),
@@ -114,16 +114,16 @@ fn adjustments_are_accepted_or_rejected_with_a_reason() {
 
 #[test]
 fn adjustments_are_idempotent_by_id() {
-    let mut ledger = ledger();
+    let mut quota_state = quota_state();
     let request: AdjustmentRequest =
         serde_json::from_value(json!({"budget": "a/all", "reason": "why"})).expect("a valid request");
-    let first = admin_entries(&ledger, &request, "id").expect("something was spent").remove(0);
-    ledger.apply(&Command::Adjust(Box::new(first)), NOW);
-    assert!(admin_entries(&ledger, &request, "id").is_ok_and(|again| again.is_empty()), "it is known");
-    let again = admin_entries(&ledger, &request, "other").expect_err("nothing was spent since").message;
+    let first = admin_entries(&quota_state, &request, "id").expect("something was spent").remove(0);
+    quota_state.apply(&Command::Adjust(Box::new(first)), NOW);
+    assert!(admin_entries(&quota_state, &request, "id").is_ok_and(|again| again.is_empty()), "it is known");
+    let again = admin_entries(&quota_state, &request, "other").expect_err("nothing was spent since").message;
     assert!(again.contains("needs no reset"), "{again}");
     let recorded: Vec<Value> =
-        ledger.adjustments().map(|recorded| json!(adjustment_record(&ledger, recorded))).collect();
+        quota_state.adjustments().map(|recorded| json!(adjustment_record(&quota_state, recorded))).collect();
     assert_eq!(recorded[0]["changes"][0]["for"], "everybody");
     assert_eq!(
         (&recorded[0]["changes"][0]["amount"], &recorded[0]["by"]),
@@ -134,8 +134,8 @@ fn adjustments_are_idempotent_by_id() {
 /// This would run for hours if each reset visited all four billion slots.
 #[test]
 fn a_reset_visits_only_the_buckets_that_exist() {
-    let ledger = ledger();
+    let quota_state = quota_state();
     for _ in 0..10_000 {
-        assert_eq!(planned_changes(&ledger, json!({"budget": "each"})).unwrap().len(), 2);
+        assert_eq!(planned_changes(&quota_state, json!({"budget": "each"})).unwrap().len(), 2);
     }
 }

@@ -11,9 +11,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
-use tollgate_ratelimit::Ledger;
-use tollgate_ratelimit::ledger::AppliedAdjustment;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::quota_state::AppliedAdjustment;
 use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Unit;
 
@@ -119,9 +119,12 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
     Ok(limit)
 }
 
-fn audit_record(ledger: &Ledger, AppliedAdjustment { at, entry }: &AppliedAdjustment) -> Option<AuditEntry> {
+fn audit_record(
+    quota_state: &QuotaState,
+    AppliedAdjustment { at, entry }: &AppliedAdjustment,
+) -> Option<AuditEntry> {
     let first = entry.buckets.first()?;
-    let budget = ledger.budget_by_id(first.bucket.budget)?;
+    let budget = quota_state.budget_by_id(first.bucket.budget)?;
     let sum = entry.buckets.iter().map(|item| item.amount).fold(0, i64::saturating_add);
     let amount = sum.unsigned_abs();
     let amount = if budget.unit == Unit::Cost { format_usd(amount) } else { amount.to_string() };

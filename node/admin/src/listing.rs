@@ -1,7 +1,7 @@
 //! The query parameters that filter, search and page a list.
 
 use tollgate_ledger::query::{Field, Filter};
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::quota_state::rows::Column;
 
 use super::params::{self, ParamError, pairs};
 use super::reply::ApiError;

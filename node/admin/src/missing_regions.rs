@@ -1,4 +1,4 @@
-//! Finds the regions whose recent usage is missing from this node's copy of the ledger.
+//! Finds the regions whose recent usage is missing from this node's copy of the quota state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,9 @@ use serde::Serialize;
 use tollgate_cluster::state::nodes;
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
-use tollgate_ratelimit::Ledger;
-use tollgate_ratelimit::ledger::regions::Phase;
-use tollgate_ratelimit::ledger::{FENCED_AFTER_MS, VALIDITY_MS};
+use tollgate_ratelimit::QuotaState;
+use tollgate_ratelimit::quota_state::regions::Phase;
+use tollgate_ratelimit::quota_state::{FENCED_AFTER_MS, VALIDITY_MS};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_runtime::clock::format_time;
 
@@ -41,66 +41,68 @@ type Nodes<'a> = BTreeMap<u64, &'a nodes::Member>;
 
 /// Returns the missing regions of a replica that has just caught up with the leader.
 pub(super) fn in_current_state(member: &Member) -> Vec<MissingRegion> {
-    with_ledger(member, not_reporting)
+    with_quota_state(member, not_reporting)
 }
 
 /// Returns the missing regions of a replica that may be cut off. Then all regions are missing, including this node's,
 /// because usage reaches a replica only through the leader.
 pub(super) fn in_replica(member: &Member) -> Vec<MissingRegion> {
-    // Heartbeats advance the ledger's time, so a long lag also reveals a partition that gossip does not see.
+    // Heartbeats advance the quota state's time, so a long lag also reveals a partition that gossip does not see.
     let max_lag_ms = if member.partition_reason().is_some() { GROUP_SILENT_MS } else { FENCED_AFTER_MS };
-    with_ledger(member, |ledger, nodes| {
-        let mut missing = not_reporting(ledger, nodes);
-        if clock::stamp().since(ledger.now()) > max_lag_ms {
+    with_quota_state(member, |quota_state, nodes| {
+        let mut missing = not_reporting(quota_state, nodes);
+        if clock::stamp().since(quota_state.now()) > max_lag_ms {
             let regions: BTreeSet<&str> = nodes.values().map(|node| node.region.as_str()).collect();
             let cause = "this node cannot reach the cluster leader";
             missing.extend(
-                regions.into_iter().map(|name| MissingRegion::new(name, "no_leader", ledger.now(), cause)),
+                regions
+                    .into_iter()
+                    .map(|name| MissingRegion::new(name, "no_leader", quota_state.now(), cause)),
             );
         }
         missing
     })
 }
 
-fn with_ledger<T>(member: &Member, read: impl FnOnce(&Ledger, &Nodes<'_>) -> T) -> T {
+fn with_quota_state<T>(member: &Member, read: impl FnOnce(&QuotaState, &Nodes<'_>) -> T) -> T {
     member.node.replica().with_state(|state| {
         let nodes: Nodes<'_> = state.nodes().all().map(|(id, known)| (id, &known.member)).collect();
         read(state.quota(), &nodes)
     })
 }
 
-fn not_reporting(ledger: &Ledger, nodes: &Nodes<'_>) -> Vec<MissingRegion> {
-    let groups = ledger.groups().iter().filter_map(|(id, group)| {
-        let since = ledger.last_seen_at(*id)?;
+fn not_reporting(quota_state: &QuotaState, nodes: &Nodes<'_>) -> Vec<MissingRegion> {
+    let groups = quota_state.groups().iter().filter_map(|(id, group)| {
+        let since = quota_state.last_seen_at(*id)?;
         let (reason, cause) = match group.phase {
             Phase::Lost => ("lost", "its regional group was lost"),
-            Phase::Open | Phase::Closing if ledger.now().since(since) > GROUP_SILENT_MS => {
+            Phase::Open | Phase::Closing if quota_state.now().since(since) > GROUP_SILENT_MS => {
                 ("silent", "its regional group has not reported")
             }
             Phase::Forming | Phase::Open | Phase::Closing => return None,
         };
         Some(MissingRegion::new(&group.region, reason, since, cause))
     });
-    groups.chain(with_silent_nodes(ledger, nodes)).collect()
+    groups.chain(with_silent_nodes(quota_state, nodes)).collect()
 }
 
 /// Returns the regions without a group in which a node has a session but does not report. A node that stops cleanly
 /// closes its session.
-fn with_silent_nodes(ledger: &Ledger, nodes: &Nodes<'_>) -> Vec<MissingRegion> {
+fn with_silent_nodes(quota_state: &QuotaState, nodes: &Nodes<'_>) -> Vec<MissingRegion> {
     let mut last_seen: BTreeMap<u64, Timestamp> = BTreeMap::new();
-    for (session, node, ..) in ledger.sessions() {
+    for (session, node, ..) in quota_state.sessions() {
         let newest = last_seen.entry(node.0).or_default();
-        *newest = ledger.last_seen_at(session).unwrap_or_default().max(*newest);
+        *newest = quota_state.last_seen_at(session).unwrap_or_default().max(*newest);
     }
-    // The nodes of a group send no heartbeats to the cluster's ledger.
+    // The nodes of a group send no heartbeats to the cluster's quota state.
     let has_group = |region: &str| {
-        let mut groups = ledger.groups().values();
+        let mut groups = quota_state.groups().values();
         groups.any(|group| group.region == region && matches!(group.phase, Phase::Open | Phase::Closing))
     };
     let mut silent: BTreeMap<&str, (Timestamp, Vec<&str>)> = BTreeMap::new();
     for (id, at) in last_seen {
         if let Some(node) = nodes.get(&id)
-            && ledger.now().since(at) > NODE_SILENT_MS
+            && quota_state.now().since(at) > NODE_SILENT_MS
             && !has_group(&node.region)
         {
             let (since, names) = silent.entry(&node.region).or_insert((at, Vec::new()));
@@ -126,7 +128,7 @@ impl MissingRegion {
 #[cfg(test)]
 mod tests {
     use tollgate_ratelimit::Command;
-    use tollgate_ratelimit::ledger::command::NodeId;
+    use tollgate_ratelimit::quota_state::command::NodeId;
 
     use super::*;
 
@@ -138,15 +140,15 @@ mod tests {
             ..nodes::Member::default()
         });
         let nodes: Nodes<'_> = (1_u64..).zip(&members).collect();
-        let mut ledger = Ledger::new(0);
+        let mut quota_state = QuotaState::new(0);
         // Node 1 restarts, and node 3 has no session.
         for (node, incarnation, at_ms) in [(1, 1, 1_000), (2, 1, 2_000), (1, 2, 9_000)] {
             let open = Command::OpenSession { node: NodeId(node), incarnation };
-            let _applied = ledger.apply(&open, Timestamp(at_ms));
+            let _applied = quota_state.apply(&open, Timestamp(at_ms));
         }
         let mut messages_at = |at_ms: u64| {
-            let _applied = ledger.apply(&Command::Tick, Timestamp(at_ms));
-            not_reporting(&ledger, &nodes).into_iter().map(|missing| missing.message).collect::<Vec<_>>()
+            let _applied = quota_state.apply(&Command::Tick, Timestamp(at_ms));
+            not_reporting(&quota_state, &nodes).into_iter().map(|missing| missing.message).collect::<Vec<_>>()
         };
         assert!(messages_at(2_000 + NODE_SILENT_MS).is_empty());
         assert_eq!(

@@ -8,7 +8,7 @@ use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
 use tollgate_identity::session::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_ledger::query::{Field, Filter};
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
 use super::Admin;

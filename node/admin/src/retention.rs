@@ -6,7 +6,7 @@ use tollgate_cluster::state::archive::Archive;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::state::retention;
 use tollgate_cluster::wallet::clock;
-use tollgate_ratelimit::ledger::rows::{Granularity, TimePeriod};
+use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::reply::{ApiError, JsonResult};

@@ -3,7 +3,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tollgate_ratelimit::ledger::rows;
+use tollgate_ratelimit::quota_state::rows;
 use tollgate_ratelimit::{budget, unit};
 
 /// What a budget counts.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_pipeline::history::History;
-use tollgate_ratelimit::ledger::rows::{Granularity, TimePeriod};
+use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;

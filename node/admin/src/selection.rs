@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use tollgate_identity::person;
 use tollgate_ledger::query::{Field, Filter, Query};
 use tollgate_ratelimit::budget::{Budget, Key};
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_ratelimit::selector::{Dimension, matches};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 use tollgate_runtime::clock;

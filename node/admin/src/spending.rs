@@ -11,7 +11,7 @@ use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
 use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
-use tollgate_ratelimit::ledger::rows::{Column, PriceSource};
+use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 
 use self::request::Format;
 pub(super) use self::request::parameters;

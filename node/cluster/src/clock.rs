@@ -38,7 +38,7 @@ struct ClusterClock {
 }
 
 /// Cluster time in Unix milliseconds: the wall clock without temporary jumps, or the peers' time if they disagree with
-/// it. The leader uses it to timestamp log entries. If it goes backwards, the ledger uses the previous timestamp.
+/// it. The leader uses it to timestamp log entries. If it goes backwards, the quota state uses the previous timestamp.
 pub fn stamp() -> Timestamp {
     reading().cluster
 }

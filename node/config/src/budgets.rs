@@ -1,5 +1,5 @@
-//! Reconciles the ledger's budgets with the configured ones. Only the leader does this. After a change it looks only at the
-//! changed budgets, and it reads the ledger in chunks, because a read delays Raft.
+//! Reconciles the quota state's budgets with the configured ones. Only the leader does this. After a change it looks only at the
+//! changed budgets, and it reads the quota state in chunks, because a read delays Raft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use tollgate_cluster::wallet::clock;
 use tollgate_crds::{BudgetTable, CompiledBudget};
 use tollgate_member::Member;
 use tollgate_ratelimit::budget::Budget;
-use tollgate_ratelimit::ledger::outcome::Outcome;
-use tollgate_ratelimit::ledger::regions::RegionCommand;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
+use tollgate_ratelimit::quota_state::regions::RegionCommand;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Period, Window};
-use tollgate_ratelimit::{Command, Ledger};
+use tollgate_ratelimit::{Command, QuotaState};
 
 use super::{ActiveConfig, Config};
 
@@ -25,10 +25,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout for one call to the cluster.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
-/// For this long after a configuration change, readers wait for the ledger to follow it.
+/// For this long after a configuration change, readers wait for the quota state to follow it.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(5);
 const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Max budgets in one read of the ledger, and in one Raft log entry.
+/// Max budgets in one read of the quota state, and in one Raft log entry.
 const CHUNK_BUDGETS: usize = 1_000;
 /// If an entry has more commands, only their number is logged.
 const MAX_LOGGED_COMMANDS: usize = 100;
@@ -49,7 +49,7 @@ struct Reconciler {
     term: u64,
     supports_overrides: bool,
     supports_sessions: bool,
-    /// The ledger may have the budgets of this revision of the store, so an older configuration must not be applied.
+    /// The quota state may have the budgets of this revision of the store, so an older configuration must not be applied.
     min_revision: u64,
     /// The budgets of the last pass, and when all budgets were last checked.
     last: Option<(BudgetTable, Instant)>,
@@ -57,7 +57,7 @@ struct Reconciler {
     retired: Vec<String>,
 }
 
-/// Updates the ledger's budgets after each configuration change, while this node is the leader.
+/// Updates the quota state's budgets after each configuration change, while this node is the leader.
 pub async fn reconcile(config: Config, member: Arc<Member>) {
     let mut reconciler: Option<Reconciler> = None;
     loop {
@@ -118,7 +118,7 @@ impl Reconciler {
                 let desired = changed.iter().filter_map(|name| wanted.get(name)).collect();
                 (changed.into_iter().collect(), desired, at)
             }
-            Some(_) | None => (names_in_ledger(member), wanted.all().collect(), Instant::now()),
+            Some(_) | None => (names_in_quota_state(member), wanted.all().collect(), Instant::now()),
         };
         obsolete.retain(|name| wanted.get(name).is_none());
         // Budgets get their IDs, by which they are listed, in the order of the files.
@@ -151,7 +151,7 @@ impl Reconciler {
                 .filter_map(|compiled| Some((calendars.complete(&compiled.budget)?, compiled)))
                 .collect();
             let commands = member.node.replica().with_state(|state| {
-                let ledger = state.quota();
+                let quota_state = state.quota();
                 let mut commands = Vec::new();
                 for (budget, compiled) in definitions {
                     if !self.supports_sessions && (budget.is_capacity() || budget.idle_ms().is_some()) {
@@ -161,8 +161,9 @@ impl Reconciler {
                         tracing::warn!("the overrides of {} need data format 7", compiled.resource);
                     }
                     let overrides = self.supports_overrides.then_some(&*compiled.overrides);
-                    ledger.reconcile_desired(budget, overrides, calendars.now, &mut commands);
-                    commands.extend(reserve_command(compiled, ledger).filter(|_| state.supports_regions()));
+                    quota_state.reconcile_desired(budget, overrides, calendars.now, &mut commands);
+                    commands
+                        .extend(reserve_command(compiled, quota_state).filter(|_| state.supports_regions()));
                 }
                 commands
             });
@@ -224,9 +225,9 @@ impl Calendars {
 }
 
 /// The command that updates a budget's regional reserves, if they differ. It must follow the budget's own commands.
-fn reserve_command(compiled: &CompiledBudget, ledger: &Ledger) -> Option<Command> {
-    let differs = match ledger.budget(&compiled.budget.name) {
-        Some((id, current)) if let Some(reserved) = ledger.reserved(id) => {
+fn reserve_command(compiled: &CompiledBudget, quota_state: &QuotaState) -> Option<Command> {
+    let differs = match quota_state.budget(&compiled.budget.name) {
+        Some((id, current)) if let Some(reserved) = quota_state.reserved(id) => {
             current.is_retired() || *reserved != compiled.reserved
         }
         Some(_) | None => !compiled.reserved.is_empty(),
@@ -237,8 +238,8 @@ fn reserve_command(compiled: &CompiledBudget, ledger: &Ledger) -> Option<Command
     })
 }
 
-/// The names of the ledger's budgets, oldest first.
-pub(crate) fn names_in_ledger(member: &Member) -> Vec<String> {
+/// The names of the quota state's budgets, oldest first.
+pub(crate) fn names_in_quota_state(member: &Member) -> Vec<String> {
     member
         .node
         .replica()
@@ -246,7 +247,7 @@ pub(crate) fn names_in_ledger(member: &Member) -> Vec<String> {
 }
 
 /// Waits until this node's replica has the configured budgets and limits, so that a client sees the change that it has
-/// just made. The timeout starts with the change, so a budget that the ledger never accepts does not delay every call.
+/// just made. The timeout starts with the change, so a budget that the quota state never accepts does not delay every call.
 pub async fn wait_until_reconciled(config: &Config, member: &Member) {
     let recent = config.latest().recent_budgets.0.clone();
     let chunks: Vec<_> = recent
@@ -256,8 +257,8 @@ pub async fn wait_until_reconciled(config: &Config, member: &Member) {
     for (changed_at, chunk) in chunks {
         while changed_at.elapsed() < RECONCILE_TIMEOUT {
             let active = config.latest();
-            let has_limit = |ledger: &Ledger, name: &str| {
-                let known = ledger.budget(name).filter(|(_, known)| !known.is_retired());
+            let has_limit = |quota_state: &QuotaState, name: &str| {
+                let known = quota_state.budget(name).filter(|(_, known)| !known.is_retired());
                 known.map(|(_, known)| known.limit)
                     == active.snapshot.quota.budgets.get(name).map(|wanted| wanted.budget.limit)
             };
@@ -326,45 +327,45 @@ mod tests {
         snapshot.quota.budgets.all().map(|budget| CompiledBudget::clone(budget)).collect()
     }
 
-    fn commands(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
+    fn commands(wanted: &[CompiledBudget], quota_state: &QuotaState, now: Timestamp) -> Vec<Command> {
         let mut calendars = Calendars::new(now);
-        ledger.reconcile(
+        quota_state.reconcile(
             wanted.iter().filter_map(|compiled| calendars.complete(&compiled.budget)).collect(),
             now,
         )
     }
 
-    fn apply(ledger: &mut Ledger, commands: &[Command]) {
+    fn apply(quota_state: &mut QuotaState, commands: &[Command]) {
         for command in commands {
-            let applied = ledger.apply(command, NOW);
+            let applied = quota_state.apply(command, NOW);
             assert!(!matches!(applied.outcome, Outcome::Rejected(_)), "{command:?}: {applied:?}");
         }
     }
 
     #[test]
     fn commands_are_issued_only_for_differences() {
-        let mut ledger = Ledger::new(1);
+        let mut quota_state = QuotaState::new(1);
         let day = "{every: day, timeZone: Europe/Berlin}";
         let first = compile_budgets(&manifest(1_000, day));
-        let issued = commands(&first, &ledger, NOW);
+        let issued = commands(&first, &quota_state, NOW);
         assert!(matches!(&issued[..], [Command::SetBudget(_)]), "{issued:?}");
-        apply(&mut ledger, &issued);
-        assert_eq!(commands(&first, &ledger, NOW), [], "it is known");
+        apply(&mut quota_state, &issued);
+        assert_eq!(commands(&first, &quota_state, NOW), [], "it is known");
 
         let later = NOW.plus(58 * 24 * 3_600_000);
-        let issued = commands(&first, &ledger, later);
+        let issued = commands(&first, &quota_state, later);
         assert!(matches!(&issued[..], [Command::ExtendCalendar { .. }]), "{issued:?}");
 
         let raised = compile_budgets(&manifest(2_000, day));
-        let issued = commands(&raised, &ledger, NOW);
+        let issued = commands(&raised, &quota_state, NOW);
         assert!(matches!(&issued[..], [Command::SetBudget(budget)] if budget.limit == 2_000), "{issued:?}");
 
-        let issued = commands(&[], &ledger, NOW);
+        let issued = commands(&[], &quota_state, NOW);
         assert!(matches!(&issued[..], [Command::SetBudget(budget)] if budget.is_retired()), "{issued:?}");
-        apply(&mut ledger, &issued);
-        let issued = commands(&[], &ledger, NOW);
+        apply(&mut quota_state, &issued);
+        let issued = commands(&[], &quota_state, NOW);
         assert!(matches!(&issued[..], [Command::DeleteBudget { .. }]), "{issued:?}");
-        apply(&mut ledger, &issued);
-        assert_eq!(commands(&[], &ledger, NOW), [], "it is gone");
+        apply(&mut quota_state, &issued);
+        assert_eq!(commands(&[], &quota_state, NOW), [], "it is gone");
     }
 }

@@ -10,7 +10,7 @@ use tollgate_crds::{
     Compilation, CompileSettings, CompiledBudget, Loaded, Problem, ReferenceSet, Replacement, Severity,
     Snapshot,
 };
-use tollgate_ratelimit::ledger::limits::MAX_BUDGETS;
+use tollgate_ratelimit::quota_state::limits::MAX_BUDGETS;
 
 use super::defaults;
 use super::entry::{ResourceMap, StoredResource, name_of, rejection};

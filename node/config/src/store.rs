@@ -15,7 +15,7 @@ use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
 use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
 use tollgate_member::Member;
-use tollgate_ratelimit::ledger::outcome::Rejected;
+use tollgate_ratelimit::quota_state::outcome::Rejected;
 
 use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};
 use super::entry::{DecodeError, EntryCodec, ResourceMap, StoredResource, name_of, rejection};
@@ -171,7 +171,7 @@ impl Store {
 
     /// The names of the ledger's budgets, oldest first.
     pub(crate) fn budgets_in_ledger(&self) -> Vec<String> {
-        crate::budgets::names_in_ledger(&self.member)
+        crate::budgets::names_in_quota_state(&self.member)
     }
 
     /// Checks a budget against the ledger: see `BudgetCheck`.

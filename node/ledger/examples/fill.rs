@@ -17,9 +17,9 @@ use tollgate_ledger::archiver::{Archiver, ArchiverSetup, SEGMENT_ROWS};
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::directory::Directory;
 use tollgate_ledger::segment::{self, Consumers};
-use tollgate_ratelimit::ledger::command::{Batch, Command, NodeId};
-use tollgate_ratelimit::ledger::outcome::Outcome;
-use tollgate_ratelimit::ledger::rows::Rows;
+use tollgate_ratelimit::quota_state::command::{Batch, Command, NodeId};
+use tollgate_ratelimit::quota_state::outcome::Outcome;
+use tollgate_ratelimit::quota_state::rows::Rows;
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 type FillResult<T = ()> = Result<T, Box<dyn Error>>;

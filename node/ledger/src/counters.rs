@@ -1,7 +1,7 @@
 //! A ledger row's counters as a flat array, which queries sum. The array has the numeric columns of a segment, followed
 //! by one derived counter.
 
-use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::quota_state::rows::Change;
 use tollgate_ratelimit::{Row, Usage};
 
 /// The column names. They are part of the file format and must never change.

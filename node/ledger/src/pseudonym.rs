@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use ring::hmac;
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::ledger::rows::Rows;
+use tollgate_ratelimit::quota_state::rows::Rows;
 
 use crate::incidents::Incident;
 use crate::requests::Request;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tollgate_cluster::state::warnings::{BucketWindow, MAX_SAMPLED_BUCKETS};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::budget::{Budget, BudgetId};
-use tollgate_ratelimit::ledger::BucketView;
+use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::spend_history::{Forecast, SpendHistory};
 use tollgate_ratelimit::time::{HOUR_MS, Span, Timestamp};
 use tollgate_ratelimit::unit::Amount;

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use tollgate_config as config;
 use tollgate_crds::Severity;
 use tollgate_import::{self as litellm, Input, Output};
-use tollgate_ratelimit::ledger::limits::MAX_BUDGETS;
+use tollgate_ratelimit::quota_state::limits::MAX_BUDGETS;
 
 use super::fail;
 use crate::settings::{ImportCommand, LitellmArgs};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use tollgate_crds::CompileSettings;
-use tollgate_ratelimit::ledger::regions::Rules;
+use tollgate_ratelimit::quota_state::regions::Rules;
 use tollgate_runtime::clock;
 
 use super::values::{self, nonzero_seconds, secret};

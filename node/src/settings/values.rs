@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
-use tollgate_ratelimit::ledger::regions::Rules;
+use tollgate_ratelimit::quota_state::regions::Rules;
 use tollgate_runtime::clock;
 
 /// Trims whitespace, because secrets copied from files often end with a newline.

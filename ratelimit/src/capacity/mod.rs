@@ -7,7 +7,7 @@
 //!          other nodes                                      Balance ◀─ Draw ─ leases on a rolling budget
 //! ```
 //!
-//! The limit is an ordinary rolling budget in the ledger, and nodes lease from it. Its unit is a microsecond of the
+//! The limit is an ordinary rolling budget in the quota state, and nodes lease from it. Its unit is a microsecond of the
 //! provider's rate, so a limit that nodes learn needs no change of the budget. A request is charged to its node's
 //! balance when it is admitted, and the node then repays the balance from its leases. A request therefore waits for a
 //! lease only if the node's debt is too large, and one that ranks ahead of others may cause a larger debt.
@@ -100,7 +100,7 @@ pub struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
-/// The budgets in the ledger that enforce a capacity.
+/// The budgets in the quota state that enforce a capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// Has one bucket per queue.

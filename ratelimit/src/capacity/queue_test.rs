@@ -1,4 +1,4 @@
-//! The order and the pace of one queue. `capacity_sim` in `jepsen-style-tests` runs several with a ledger and a provider.
+//! The order and the pace of one queue. `capacity_sim` in `jepsen-style-tests` runs several with a quota state and a provider.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ struct Rig {
     evicted: Vec<Ticket>,
     /// The size of new requests.
     bytes: usize,
-    /// What each meter has drawn from a bucket that began empty, or `None` if the ledger is unreachable.
+    /// What each meter has drawn from a bucket that began empty, or `None` if the quota state is unreachable.
     drawn: Option<[Amount; Meter::ALL.len()]>,
 }
 
@@ -149,7 +149,7 @@ fn a_full_queue_evicts_the_newest_request_of_the_largest_lowest_line() {
 }
 
 #[test]
-fn each_meter_is_paced_with_and_without_a_ledger() {
+fn each_meter_is_paced_with_and_without_a_quota_state() {
     for (meter, per_minute) in [(Meter::Requests, 600), (Meter::Tokens, 60_000), (Meter::InputTokens, 60_000)]
     {
         for drawn in [Some([0; 4]), None] {

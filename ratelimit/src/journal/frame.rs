@@ -13,7 +13,7 @@
 
 use super::record::Record;
 use super::state::JournalState;
-use crate::ledger::limits::MAX_BATCH_ROWS;
+use crate::quota_state::limits::MAX_BATCH_ROWS;
 use crate::wire::bytes::{self, checksum};
 
 /// The first bytes of a journal file.

@@ -10,7 +10,7 @@
 //!    Records may be buffered, in order. A write survives a killed process; a flush survives a power loss. Resolve a
 //!    record's sources when writing it: the first lease may arrive between `WalletReservation::spend` and `Settled`,
 //!    and an amount recorded under the bucket's name after `Leased` is misattributed.
-//! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the ledger never receives
+//! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the quota state never receives
 //!    anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so threads may
 //!    write in any order that follows rules 1 and 2.
 //! 3. One file belongs to one session. A new file has a greater number than the previous one, starts with a

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::budget::BucketName;
-use crate::ledger::command::{LeaseId, NodeId, SessionId};
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::{LeaseId, NodeId, SessionId};
+use crate::quota_state::rows::{Row, RowKey};
 use crate::unit::Amount;
 use crate::usage::Usage;
 
@@ -49,7 +49,7 @@ pub enum Record<'a> {
         parts: Cow<'a, [Part]>,
         /// The row key, if it differs from the intent's: it has what the response said about the bill.
         key: Option<Arc<RowKey>>,
-        /// The usage to report to the ledger.
+        /// The usage to report to the quota state.
         row: Row,
     },
     /// A request ended at no cost.
@@ -64,20 +64,20 @@ pub enum Record<'a> {
         /// Its lease.
         lease: LeaseId,
     },
-    /// The ledger confirmed that a lease is closed. Its totals can be dropped, which keeps the journal bounded.
+    /// The quota state confirmed that a lease is closed. Its totals can be dropped, which keeps the journal bounded.
     Ended {
         /// The lease.
         lease: LeaseId,
     },
-    /// A batch is about to be sent. If the previous batch had the same number, the ledger refused that batch. Otherwise
-    /// the ledger applied it.
+    /// A batch is about to be sent. If the previous batch had the same number, the quota state refused that batch. Otherwise
+    /// the quota state applied it.
     Sent {
         /// The batch's sequence number.
         sequence: u64,
         /// All rows of the batch: a subset of the settled rows that have not been sent yet.
         rows: Cow<'a, [(RowKey, Row)]>,
     },
-    /// The ledger acknowledged a batch as applied.
+    /// The quota state acknowledged a batch as applied.
     Reported {
         /// The batch's sequence number.
         sequence: u64,
@@ -96,7 +96,7 @@ pub enum Record<'a> {
 /// Identifies the session that owns a journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opened {
-    /// The session ID that the ledger assigned.
+    /// The session ID that the quota state assigned.
     pub session: SessionId,
     /// The incarnation of the node's process.
     pub incarnation: u64,

@@ -7,9 +7,9 @@ use crate::budget::{BucketName, BudgetId, Key};
 use crate::journal::frame::Writer;
 use crate::journal::record::{FundingSource, Intent, Part, Spent};
 use crate::journal::sums::{RowsByKey, sorted};
-use crate::ledger::command::{LeaseId, NodeId, SessionId};
-use crate::ledger::limits::MAX_BATCH_ROWS;
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::{LeaseId, NodeId, SessionId};
+use crate::quota_state::limits::MAX_BATCH_ROWS;
+use crate::quota_state::rows::{Row, RowKey};
 use crate::usage::Usage;
 
 const BOOT: BootId = BootId([7; 16]);

@@ -1,4 +1,4 @@
-//! Builds the batches that a restarted node sends for its previous session, so that the ledger records every request
+//! Builds the batches that a restarted node sends for its previous session, so that the quota state records every request
 //! once and gets back what was not spent.
 //!
 //! A batch of the previous session may have been applied without its response arriving, or may still be in transit and
@@ -6,12 +6,12 @@
 //! sequence number always has the same contents. If n is the last batch in the journal:
 //!
 //! ```text
-//! n      only its rows, if the ledger has not applied it
+//! n      only its rows, if the quota state has not applied it
 //! n + 1  empty: stands in for a batch whose record may have been lost with the end of the journal
 //! n + 2… all other rows, and the spend without a lease; identical on every attempt
 //! ```
 //!
-//! Lease items depend on the ledger's view of the leases. They are added from batch n + 2 onward.
+//! Lease items depend on the quota state's view of the leases. They are added from batch n + 2 onward.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use super::replay::Replayed;
 use super::sums::{merge, sorted};
 use crate::budget::BucketName;
 use crate::fault::{self, PlantedFault};
-use crate::ledger::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
-use crate::ledger::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
-use crate::ledger::outcome::{LeaseRecord, UnfinishedSession};
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
+use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
+use crate::quota_state::outcome::{LeaseRecord, UnfinishedSession};
+use crate::quota_state::rows::{Row, RowKey};
 use crate::unit::Amount;
 
 /// Max items, and max rows, per recovery batch.
@@ -72,14 +72,14 @@ pub fn settle_previous_session(
     let next_sequence = unfinished.last_sequence.saturating_add(1);
     let mut contents = batch_contents(replayed, next_sequence);
     if replayed.truncation.is_some() && unfinished.last_sequence > replayed.state.sent {
-        // The ledger applied batches whose records were cut off. They carried the rows that the journal lists as
+        // The quota state applied batches whose records were cut off. They carried the rows that the journal lists as
         // unsent.
         for (rows, _) in &mut contents {
             rows.clear();
         }
     }
     let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
-    // The journal's end is missing if the ledger has applied more batches than the journal and an earlier recovery can
+    // The journal's end is missing if the quota state has applied more batches than the journal and an earlier recovery can
     // account for.
     let complete = replayed.complete && unfinished.last_sequence <= last;
     let (items, forfeited) = lease_items(unfinished, replayed, complete);
@@ -93,8 +93,8 @@ pub fn settle_previous_session(
     Ok((batches, PendingClose { session, forfeited }))
 }
 
-/// The rows of a journal whose ledger no longer exists, in parts that are the same on every call. `last_applied` is the
-/// session's last batch according to a copy of that ledger. Without it, or if the copy is out of date, the batch that
+/// The rows of a journal whose quota state no longer exists, in parts that are the same on every call. `last_applied` is the
+/// session's last batch according to a copy of that quota state. Without it, or if the copy is out of date, the batch that
 /// was in flight is left out, because it may have been applied.
 pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
     let opened = replayed.opened();
@@ -207,11 +207,11 @@ fn lease_items(
             forfeited.extend(remainder(&known));
         }
     }
-    // Leases that the ledger does not list are already closed.
+    // Leases that the quota state does not list are already closed.
     (items, forfeited)
 }
 
-/// An item for spend that preceded the first lease. The ledger resolves the bucket name to a lease.
+/// An item for spend that preceded the first lease. The quota state resolves the bucket name to a lease.
 fn without_lease(bucket: BucketName, spent: Spent) -> Item {
     let none = LeaseId { slot: 0, generation: 0 };
     let overrun = spent.leased.saturating_add(spent.overrun);
@@ -219,7 +219,7 @@ fn without_lease(bucket: BucketName, spent: Spent) -> Item {
     item(Target::Current(bucket), total, Keep::Close)
 }
 
-/// The totals to report for a lease, never less than the ledger already has. Spend beyond the lease is overrun.
+/// The totals to report for a lease, never less than the quota state already has. Spend beyond the lease is overrun.
 fn merged_totals(record: &LeaseRecord, journal: Spent) -> LeaseRecord {
     let capacity = record.granted.saturating_sub(record.returned);
     let settled = journal.leased.min(capacity);

@@ -1,4 +1,4 @@
-//! Crashes a session after every event, with every outcome of the in-flight batch. In each case the ledger must record
+//! Crashes a session after every event, with every outcome of the in-flight batch. In each case the quota state must record
 //! each request once and recover the unspent amount.
 
 use std::borrow::Cow;
@@ -9,8 +9,8 @@ use crate::journal::frame::Writer;
 use crate::journal::record::{BootId, Intent, Opened, Part, Record};
 use crate::journal::replay::replay;
 use crate::journal::sums::RowsByKey;
-use crate::ledger::command::NodeId;
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::NodeId;
+use crate::quota_state::rows::{Row, RowKey};
 use crate::usage::Usage;
 
 const SESSION: SessionId = SessionId(3);
@@ -25,7 +25,7 @@ enum Event {
     Writes(Box<Record<'static>>),
     /// The batch is journaled, flushed and sent.
     Sends(Batch),
-    /// The ledger applies the in-flight batch.
+    /// The quota state applies the in-flight batch.
     Applies,
     /// The response arrives and is journaled.
     Acknowledges,
@@ -106,15 +106,15 @@ fn session_events() -> Vec<Event> {
     ]
 }
 
-/// The part of a ledger that a session can observe.
+/// The part of a quota state that a session can observe.
 #[derive(Clone)]
-struct Ledger {
+struct QuotaState {
     state: UnfinishedSession,
     rows: RowsByKey,
     answered: usize,
 }
 
-impl Ledger {
+impl QuotaState {
     fn new() -> Self {
         let lease = |lease, granted| LeaseRecord { lease, granted, settled: 0, overrun: 0, returned: 0 };
         let leases = vec![lease(FIRST, 100), lease(SECOND, 40)];
@@ -122,7 +122,7 @@ impl Ledger {
         Self { state, rows: RowsByKey::default(), answered: 0 }
     }
 
-    /// Returns the number of items in the response. Panics where a real ledger would reject the batch.
+    /// Returns the number of items in the response. Panics where a real quota state would reject the batch.
     fn apply(&mut self, batch: &Batch) -> usize {
         if batch.sequence == self.state.last_sequence {
             return self.answered;
@@ -155,7 +155,7 @@ impl Ledger {
 
 /// The state left by a crashed session.
 struct Crash {
-    ledger: Ledger,
+    quota_state: QuotaState,
     records: Vec<Record<'static>>,
     /// How many of the records are flushed.
     flushed: usize,
@@ -167,7 +167,7 @@ struct Crash {
 
 fn crash(events: &[Event]) -> Crash {
     let mut left = Crash {
-        ledger: Ledger::new(),
+        quota_state: QuotaState::new(),
         records: Vec::new(),
         flushed: 1,
         in_flight: None,
@@ -186,7 +186,7 @@ fn crash(events: &[Event]) -> Crash {
             }
             Event::Applies => {
                 let batch = left.in_flight.take().expect("the script sends before");
-                left.ledger.apply(&batch);
+                left.quota_state.apply(&batch);
                 applied = batch.sequence;
             }
             Event::Acknowledges => left.records.push(Record::Reported { sequence: applied }),
@@ -202,7 +202,7 @@ fn crash(events: &[Event]) -> Crash {
     left
 }
 
-/// When the in-flight batch reaches the ledger.
+/// When the in-flight batch reaches the quota state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BatchArrival {
     Lost,
@@ -219,38 +219,39 @@ const ARRIVALS: [BatchArrival; 4] = [
 ];
 
 /// Restarts, and gives what closing the session would forfeit.
-fn restart(left: &Crash, kept: usize, boot: BootId, arrival: BatchArrival) -> (Ledger, u64) {
+fn restart(left: &Crash, kept: usize, boot: BootId, arrival: BatchArrival) -> (QuotaState, u64) {
     let mut bytes = Vec::new();
     let mut writer = Writer::begin(1, &mut bytes);
     for record in &left.records[..kept] {
         writer.append(record, &mut bytes).expect("short");
     }
     let replayed = replay(&bytes, boot).expect("begun");
-    let mut ledger = left.ledger.clone();
+    let mut quota_state = left.quota_state.clone();
     let mut late = left.in_flight.clone();
-    let mut arrives = |ledger: &mut Ledger, now: BatchArrival| {
+    let mut arrives = |quota_state: &mut QuotaState, now: BatchArrival| {
         if now == arrival
             && let Some(batch) = late.take()
-            && batch.sequence == ledger.state.last_sequence + 1
+            && batch.sequence == quota_state.state.last_sequence + 1
         {
-            ledger.apply(&batch);
+            quota_state.apply(&batch);
         }
     };
-    arrives(&mut ledger, BatchArrival::BeforeTheRestartAsks);
+    arrives(&mut quota_state, BatchArrival::BeforeTheRestartAsks);
     'asks: for _ in 0..3 {
-        let (batches, ending) = settle_previous_session(&ledger.state, Some(&replayed)).expect("its journal");
-        arrives(&mut ledger, BatchArrival::BeforeTheFirstBatch);
+        let (batches, ending) =
+            settle_previous_session(&quota_state.state, Some(&replayed)).expect("its journal");
+        arrives(&mut quota_state, BatchArrival::BeforeTheFirstBatch);
         for batch in &batches {
-            let answered = ledger.apply(batch);
-            arrives(&mut ledger, BatchArrival::AfterTheFirstBatch);
+            let answered = quota_state.apply(batch);
+            arrives(&mut quota_state, BatchArrival::AfterTheFirstBatch);
             if answered != batch.items.len() {
                 continue 'asks;
             }
         }
         assert_eq!(ending.session, SESSION);
         let forfeited = ending.forfeited.iter().map(|(_, amount)| amount).sum();
-        assert_eq!(ledger.free(), forfeited, "what is left is what was said to be forfeited");
-        return (ledger, forfeited);
+        assert_eq!(quota_state.free(), forfeited, "what is left is what was said to be forfeited");
+        return (quota_state, forfeited);
     }
     panic!("one batch under way can only once be in the way");
 }
@@ -261,12 +262,12 @@ fn crash_records_each_request_once_and_returns_the_rest() {
     for point in 1..=events.len() {
         let left = crash(&events[..point]);
         for arrival in ARRIVALS {
-            let (ledger, forfeited) = restart(&left, left.records.len(), BOOT, arrival);
+            let (quota_state, forfeited) = restart(&left, left.records.len(), BOOT, arrival);
             let case = format!("killed after event {point}, the batch under way: {arrival:?}");
-            let total = |of: fn(&Row) -> u64| ledger.rows.values().map(of).sum::<u64>();
+            let total = |of: fn(&Row) -> u64| quota_state.rows.values().map(of).sum::<u64>();
             assert_eq!(total(|row| row.requests), left.requests, "{case}");
             assert_eq!(total(|row| row.usage.output), left.spent, "{case}");
-            let settled: u64 = ledger.state.leases.iter().map(|lease| lease.settled).sum();
+            let settled: u64 = quota_state.state.leases.iter().map(|lease| lease.settled).sum();
             assert_eq!((settled, forfeited), (left.spent, 0), "{case}");
         }
     }
@@ -283,18 +284,19 @@ fn crash_during_recovery_records_each_request_once() {
         left.records.iter().for_each(|record| writer.append(record, &mut bytes).expect("short"));
         let journal = replay(&bytes, BOOT).expect("begun");
         for applied in 0..4 {
-            let mut ledger = left.ledger.clone();
-            let (batches, _) = settle_previous_session(&ledger.state, Some(&journal)).expect("its journal");
+            let mut quota_state = left.quota_state.clone();
+            let (batches, _) =
+                settle_previous_session(&quota_state.state, Some(&journal)).expect("its journal");
             for batch in batches.iter().take(applied) {
-                ledger.apply(batch);
+                quota_state.apply(batch);
             }
             let (batches, ending) =
-                settle_previous_session(&ledger.state, Some(&journal)).expect("its journal");
+                settle_previous_session(&quota_state.state, Some(&journal)).expect("its journal");
             for batch in &batches {
-                ledger.apply(batch);
+                quota_state.apply(batch);
             }
             let case = format!("killed after event {point}, and again after {applied} batches");
-            let requests: u64 = ledger.rows.values().map(|row| row.requests).sum();
+            let requests: u64 = quota_state.rows.values().map(|row| row.requests).sum();
             assert_eq!((requests, ending.forfeited), (left.requests, vec![]), "{case}");
         }
     }
@@ -307,15 +309,15 @@ fn power_loss_neither_double_counts_nor_refunds_spend() {
         let left = crash(&events[..point]);
         for kept in left.flushed..=left.records.len() {
             for arrival in ARRIVALS {
-                let (ledger, forfeited) = restart(&left, kept, OTHER_BOOT, arrival);
+                let (quota_state, forfeited) = restart(&left, kept, OTHER_BOOT, arrival);
                 let case =
                     format!("after event {point} with {kept} records, the batch under way: {arrival:?}");
-                let requests: u64 = ledger.rows.values().map(|row| row.requests).sum();
+                let requests: u64 = quota_state.rows.values().map(|row| row.requests).sum();
                 // Requests whose release record was lost count as unknown. Nothing else may add to the count.
                 let max =
                     left.records.iter().filter(|record| matches!(record, Record::Reserved { .. })).count();
                 assert!(requests <= max as u64, "{case}: {requests} of {max}");
-                let settled: u64 = ledger.state.leases.iter().map(|lease| lease.settled).sum();
+                let settled: u64 = quota_state.state.leases.iter().map(|lease| lease.settled).sum();
                 assert!(
                     settled + forfeited >= left.spent,
                     "{case}: {settled} + {forfeited} of {}",
@@ -336,11 +338,11 @@ fn losing_flushed_records_does_not_double_count() {
         for record in &left.records {
             writer.append(record, &mut bytes).expect("short");
             let Ok(torn) = replay(&bytes[..bytes.len() - 1], BOOT) else { continue };
-            let mut ledger = left.ledger.clone();
-            for batch in settle_previous_session(&ledger.state, Some(&torn)).expect("its journal").0 {
-                ledger.apply(&batch);
+            let mut quota_state = left.quota_state.clone();
+            for batch in settle_previous_session(&quota_state.state, Some(&torn)).expect("its journal").0 {
+                quota_state.apply(&batch);
             }
-            let booked: u64 = ledger.rows.values().map(|row| row.requests - row.unknown_requests).sum();
+            let booked: u64 = quota_state.rows.values().map(|row| row.requests - row.unknown_requests).sum();
             let settled =
                 left.records.iter().filter(|record| matches!(record, Record::Settled { .. })).count();
             assert!(
@@ -382,7 +384,7 @@ fn only_provably_unspent_amounts_are_returned() {
     let journal = |records: &[Record<'_>]| Some(replayed(records, BOOT));
     #[rustfmt::skip]
     let cases = [
-        // journal                          last  what the ledger knows                        settled overrun returned keep   forfeited why
+        // journal                          last  what the quota state knows                        settled overrun returned keep   forfeited why
         (journal(&all),                     1, lease,                                          Some((12,  0, 88, Keep::Close)),  0), // all of it
         (journal(&[]),                      0, lease,                                          Some(( 0,  0, 100, Keep::Close)), 0), // never used
         (journal(&all[..1]),                0, lease,                                          Some((20,  0, 80, Keep::Close)),  0), // open: in full
@@ -413,7 +415,7 @@ fn spend_without_a_lease_is_reported_by_bucket() {
     let parts = Cow::Owned(vec![Part { source: place, spent: Spent { leased: 0, overrun: 9 } }]);
     let intent = Intent { key: key("a").into(), usage: usage(9), cost_nano_usd: 0, prices: 0 };
     let replayed = replayed(&[Record::Reserved { hold: 1, parts, intent: Cow::Owned(intent) }], BOOT);
-    let state = UnfinishedSession { leases: Vec::new(), ..Ledger::new().state };
+    let state = UnfinishedSession { leases: Vec::new(), ..QuotaState::new().state };
     let (batches, ending) = settle_previous_session(&state, Some(&replayed)).expect("its journal");
     let [_, batch] = batches.as_slice() else { panic!("{batches:?}") };
     let [item] = batch.items.as_slice() else { panic!("{batch:?}") };
@@ -432,7 +434,7 @@ fn batches_are_bounded_and_numbered_consecutively() {
         records.push(written(reserves(hold, FIRST, 0)));
         records.push(Record::Settled { hold, parts, key: Some(key(&hold.to_string()).into()), row });
     }
-    let state = Ledger::new().state;
+    let state = QuotaState::new().state;
     let (batches, _) = settle_previous_session(&state, Some(&replayed(&records, BOOT))).expect("its journal");
     let shape: Vec<_> =
         batches.iter().map(|batch| (batch.sequence, batch.rows.len(), batch.items.len())).collect();
@@ -442,7 +444,7 @@ fn batches_are_bounded_and_numbered_consecutively() {
 #[test]
 fn a_journal_of_another_session_is_refused() {
     let replayed = replayed(&[], BOOT);
-    let state = UnfinishedSession { session: SessionId(4), ..Ledger::new().state };
+    let state = UnfinishedSession { session: SessionId(4), ..QuotaState::new().state };
     let refused = settle_previous_session(&state, Some(&replayed)).expect_err("another's");
     assert_eq!(refused.to_string(), "expected the journal of session 4, got session 3");
 }

@@ -9,9 +9,9 @@ use super::record::{CheckpointEntry, FundingSource, Intent, OpenReservation, Ope
 use super::sums::{OpenReservations, RowsByKey, SpentBySource, merge, sorted, subtract};
 use crate::budget::BucketName;
 use crate::fault::{self, PlantedFault};
-use crate::ledger::command::LeaseId;
-use crate::ledger::limits::MAX_BATCH_ROWS;
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::LeaseId;
+use crate::quota_state::limits::MAX_BATCH_ROWS;
+use crate::quota_state::rows::{Row, RowKey};
 
 /// Max funding sources per reservation. Far more than the number of budgets that match one request.
 pub const MAX_PARTS: usize = 64;
@@ -31,7 +31,7 @@ pub struct JournalState {
     /// Sequence number of the last batch sent. `in_flight` holds its rows until it is acknowledged.
     pub(super) sent: u64,
     pub(super) in_flight: RowsByKey,
-    /// Sequence number of the last batch that the ledger acknowledged.
+    /// Sequence number of the last batch that the quota state acknowledged.
     pub(super) reported: u64,
 }
 
@@ -49,7 +49,7 @@ pub(super) enum Phase {
     Clean,
 }
 
-/// What happened to the last batch of a session that the ledger has closed.
+/// What happened to the last batch of a session that the quota state has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastBatch {
     /// The batch was sent once and refused because the session is unknown. Its rows are reported again.
@@ -92,7 +92,7 @@ pub enum RecordOrderError {
         /// The batch's sequence number.
         sequence: u64,
     },
-    /// The batch has more rows than the ledger accepts.
+    /// The batch has more rows than the quota state accepts.
     TooManyRows {
         /// The batch's sequence number.
         sequence: u64,
@@ -154,7 +154,7 @@ impl JournalState {
         Ok(())
     }
 
-    /// The initial checkpoint of a new session, for when the ledger has closed the old session of a running process
+    /// The initial checkpoint of a new session, for when the quota state has closed the old session of a running process
     /// (`Wallet::resume`). Unreported rows and running requests move to the new session. The balance of the old leases
     /// was counted as spent when they were closed.
     ///

@@ -8,7 +8,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::record::{FundingSource, OpenReservation, Spent};
-use crate::ledger::rows::{Row, RowKey, Rows};
+use crate::quota_state::rows::{Row, RowKey, Rows};
 
 /// Hash maps, because every request looks up its row and its sources. Use `sorted` where order matters.
 pub(super) type RowsByKey = HashMap<Arc<RowKey>, Row, FixedState>;

@@ -3,9 +3,9 @@
 use super::pair_test::{Pair, budget, minute, row};
 use super::*;
 use crate::budget::{BudgetId, Enforcement, Key};
-use crate::ledger::command::{Command, LeaseId, Target};
-use crate::ledger::outcome::{BatchVerdict, ItemResponse, Rejected};
-use crate::ledger::rows::RowKey;
+use crate::quota_state::command::{Command, LeaseId, Target};
+use crate::quota_state::outcome::{BatchVerdict, ItemResponse, Rejected};
+use crate::quota_state::rows::RowKey;
 use crate::time::Timestamp;
 use crate::unit::{MAX_AMOUNT, Unit};
 use crate::window::Window;
@@ -135,7 +135,7 @@ fn a_prefetch_that_was_refused_is_tried_again() {
         let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
         let mut response = pair.respond(batch.clone());
         for (item, item_response) in batch.items.iter().zip(&mut response.items) {
-            // The ledger has no capacity for another bucket until 5 s before the window ends.
+            // The quota state has no capacity for another bucket until 5 s before the window ends.
             if matches!(item.target, Target::Next(_)) && pair.now < 55_000 {
                 *item_response = ItemResponse::Rejected(Rejected::full("buckets", 1));
                 refused += 1;
@@ -288,8 +288,8 @@ fn notification_for_an_unknown_lease_is_ignored() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let lease = LeaseId { slot: 9, generation: 9 };
     for why in [
-        crate::ledger::outcome::NotificationReason::Recalled,
-        crate::ledger::outcome::NotificationReason::Changed,
+        crate::quota_state::outcome::NotificationReason::Recalled,
+        crate::quota_state::outcome::NotificationReason::Changed,
     ] {
         pair.wallets[0].notify(&LeaseNotification { session: SessionId(1), lease, reason: why }, pair.now());
     }

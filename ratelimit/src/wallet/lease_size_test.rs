@@ -12,9 +12,9 @@ fn lifetime() -> Pair {
     Pair::new(&budget(LIMIT, Window::Lifetime, Enforcement::Strict), 1)
 }
 
-/// The amount that the ledger would forfeit if all nodes were lost now.
+/// The amount that the quota state would forfeit if all nodes were lost now.
 fn at_risk(pair: &Pair) -> Amount {
-    pair.ledger.buckets().map(|bucket| bucket.outstanding).sum()
+    pair.quota_state.buckets().map(|bucket| bucket.outstanding).sum()
 }
 
 fn pass(pair: &mut Pair, ms: u64) {
@@ -99,7 +99,7 @@ fn expect_stream(pair: &mut Pair, amount: Amount) -> ExpectedGrowth {
 }
 
 #[test]
-fn a_stream_grows_without_the_ledger_and_its_lease_goes_back_afterwards() {
+fn a_stream_grows_without_the_quota_state_and_its_lease_goes_back_afterwards() {
     let mut pair = lifetime();
     let growth = expect_stream(&mut pair, 1_500_000);
     let mut stream = pair.acquire(0, 100_000).unwrap();

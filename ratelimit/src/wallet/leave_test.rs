@@ -29,7 +29,7 @@ fn drain_waits_for_every_request_row() {
     uncovered.settle(&[], row());
     pass();
     assert!(wallet.drained());
-    assert_eq!(pair.ledger.rows().rows().map(|(_, row)| row.requests).sum::<u64>(), 3);
+    assert_eq!(pair.quota_state.rows().rows().map(|(_, row)| row.requests).sum::<u64>(), 3);
 }
 
 #[test]
@@ -58,10 +58,10 @@ fn lost_responses_only_delay_draining() {
                     open.settle(&[35], row());
                 }
             }
-            let spent = pair.ledger.total_spent(BudgetId(1));
+            let spent = pair.quota_state.total_spent(BudgetId(1));
             assert!(wallet.drained(), "{lost_each} {enforcement:?}: {:?}", wallet.stats());
             assert_eq!(spent, 45, "{lost_each} {enforcement:?}: to the last unit");
-            assert!(pair.ledger.buckets().all(|bucket| bucket.outstanding == 0));
+            assert!(pair.quota_state.buckets().all(|bucket| bucket.outstanding == 0));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A local bucket: a node's current lease on one bucket, and the ledger's cached denials for that bucket. The lease is
+//! A local bucket: a node's current lease on one bucket, and the quota state's cached denials for that bucket. The lease is
 //! replaced when the window ends. Callers keep a consumer's local buckets, so that a request needs no lookup.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -12,7 +12,7 @@ use super::shared::SharedState;
 use super::sync::{AtomicBool, AtomicU64, Ordering, Swap, lock};
 use crate::budget::{BucketName, Budget, Enforcement};
 use crate::fault::{self, PlantedFault};
-use crate::ledger::command::LeaseId;
+use crate::quota_state::command::LeaseId;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT, Unit};
 use crate::window::Refill;
@@ -72,7 +72,7 @@ pub struct Part<'a> {
 pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
     pub(super) usage: LeaseUse,
-    /// Set when the ledger grants the lease.
+    /// Set when the quota state grants the lease.
     pub(super) id: OnceLock<LeaseId>,
     /// The local bucket's index in the reporter.
     pub(super) index: u32,
@@ -156,7 +156,7 @@ impl LocalBucket {
         lock(&self.terms).idle_ms
     }
 
-    /// The amount that can be reserved now without asking the ledger.
+    /// The amount that can be reserved now without asking the quota state.
     pub fn avail(&self, now: NodeTime) -> Amount {
         let current = self.current.load();
         let leased = if current.is_usable(now) { current.balance.lease.avail() } else { 0 };

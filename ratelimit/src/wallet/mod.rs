@@ -7,16 +7,16 @@
 //!           enqueue ──▶ Reporter ◀── lists of changed local buckets
 //!                         │ poll        ▲ handle, notify, tick
 //!                         ▼             │
-//!                       Batch ──────▶ ledger
+//!                       Batch ──────▶ quota state
 //! ```
 //!
-//! A request spends only what the ledger has already deducted, so safety does not depend on the ledger being timely or
+//! A request spends only what the quota state has already deducted, so safety does not depend on the quota state being timely or
 //! reachable. Time is an argument. The caller transports batches and calls [`Wallet::tick`].
 //!
 //! # Waiting
 //!
 //! A request that finds too little balance gets a ticket. Its reservation or refusal is later returned to the one task
-//! that talks to the ledger. That task calls `tick` and `poll` about every 10 ms, and immediately if
+//! that talks to the quota state. That task calls `tick` and `poll` about every 10 ms, and immediately if
 //! [`Wallet::is_urgent`] is true after a `reserve` or `enqueue`. If the client disconnects, the request drops its
 //! receiver and calls [`Wallet::cancel`]. A reservation that is not received is dropped, which releases it.
 //!
@@ -31,16 +31,16 @@
 //! ```
 //! # use std::{collections::BTreeMap, sync::{Mutex, mpsc}};
 //! # use tollgate_ratelimit::budget::{Budget, BudgetId, BucketName, Enforcement, Key, OnExhausted};
-//! # use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
+//! # use tollgate_ratelimit::quota state::command::{NodeId, SessionId};
 //! # use tollgate_ratelimit::time::{NodeTime, Timestamp};
-//! # use tollgate_ratelimit::{Command, Ledger, Outcome, selector::BudgetSelector, unit::Unit, window::Window};
+//! # use tollgate_ratelimit::{Command, Quota state, Outcome, selector::BudgetSelector, unit::Unit, window::Window};
 //! use tollgate_ratelimit::wallet::{Enqueued, Part, Settings, Terms, Wallet};
 //! # let (limit, enforcement, at, now) = (1_000, Enforcement::Strict, Timestamp(1), NodeTime(1));
 //! # let budget = Budget { name: "b".to_owned(), covers: BudgetSelector::default(), per: vec![], limit,
 //! #     unit: Unit::TotalTokens, window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
-//! # let mut ledger = Ledger::new(1);
-//! # ledger.apply(&Command::SetBudget(Box::new(budget.clone())), at);
-//! # ledger.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
+//! # let mut quota state = Quota state::new(1);
+//! # quota state.apply(&Command::SetBudget(Box::new(budget.clone())), at);
+//! # quota state.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
 //! # let name = BucketName { budget: BudgetId(1), key: Key::default() };
 //! let wallet = Wallet::new(SessionId(1), Settings::default());
 //! let terms = Terms::of(&budget);
@@ -56,10 +56,10 @@
 //! });
 //! assert!(matches!(enqueued, Enqueued::Pending(_)));
 //!
-//! // The task that talks to the ledger.
+//! // The task that talks to the quota state.
 //! let mut results = wallet.tick(now);
 //! if let Some(batch) = wallet.poll(now) {
-//!     let outcome = ledger.apply(&Command::Batches(vec![batch]), at).outcome;
+//!     let outcome = quota state.apply(&Command::Batches(vec![batch]), at).outcome;
 //!     let Outcome::Answers(responses) = outcome else { panic!("every batch gets a response") };
 //!     responses.iter().for_each(|response| results.extend(wallet.handle(response, now)));
 //! }
@@ -95,8 +95,8 @@ pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
 pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservation};
 
 use crate::budget::BucketName;
-use crate::ledger::command::{Batch, SessionId};
-use crate::ledger::outcome::{BatchResponse, LeaseNotification};
+use crate::quota_state::command::{Batch, SessionId};
+use crate::quota_state::outcome::{BatchResponse, LeaseNotification};
 use crate::time::{NodeTime, Timestamp};
 use local_bucket::Precedence;
 use reporter::Reporter;
@@ -110,7 +110,7 @@ pub const MAX_LOCAL_BUCKETS: usize = 1_000_000;
 /// A wallet's reporting intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Leases may be spent for this long after the last applied batch was sent. Must match the ledger's value.
+    /// Leases may be spent for this long after the last applied batch was sent. Must match the quota state's value.
     pub validity_ms: u64,
     /// The interval at which spend is reported.
     pub report_ms: u64,
@@ -183,7 +183,7 @@ impl Wallet {
         reservation::reserve(&self.shared, parts, |_| Precedence::New, now)
     }
 
-    /// Queues a request that was refused with `NeedsLease`, and asks the ledger for a lease. The result comes from
+    /// Queues a request that was refused with `NeedsLease`, and asks the quota state for a lease. The result comes from
     /// [`Wallet::handle`], [`Wallet::tick`] or [`Wallet::drain`], by `deadline` at the latest.
     pub fn enqueue(&self, parts: &[Part<'_>], deadline: NodeTime, now: NodeTime) -> Enqueued {
         self.enqueue_with(parts, deadline, now, |_| {})
@@ -216,7 +216,7 @@ impl Wallet {
         self.shared.is_urgent()
     }
 
-    /// The batch to send to the ledger now. `None` while a batch is in flight, or if there is nothing to report.
+    /// The batch to send to the quota state now. `None` while a batch is in flight, or if there is nothing to report.
     pub fn poll(&self, now: NodeTime) -> Option<Batch> {
         lock(&self.reporter).poll(now)
     }
@@ -227,12 +227,12 @@ impl Wallet {
         lock(&self.reporter).amend(now)
     }
 
-    /// Applies the ledger's response. A duplicate, or a response for another session, is ignored.
+    /// Applies the quota state's response. A duplicate, or a response for another session, is ignored.
     pub fn handle(&self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).handle(response, now)
     }
 
-    /// Applies a notification from the ledger.
+    /// Applies a notification from the quota state.
     pub fn notify(&self, notification: &LeaseNotification, now: NodeTime) {
         lock(&self.reporter).notify(notification, now);
     }
@@ -269,7 +269,7 @@ impl Wallet {
         (started, started.saturating_sub(ended))
     }
 
-    /// Whether the ledger has responded recently enough for leases to be spent.
+    /// Whether the quota state has responded recently enough for leases to be spent.
     pub fn is_valid(&self, now: NodeTime) -> bool {
         now < self.shared.valid_until()
     }
@@ -289,7 +289,7 @@ impl Wallet {
         lock(&self.reporter).drained()
     }
 
-    /// Whether the ledger no longer knows the session. All leases are then gone, and a new session is needed.
+    /// Whether the quota state no longer knows the session. All leases are then gone, and a new session is needed.
     pub fn session_is_lost(&self) -> bool {
         lock(&self.reporter).is_lost()
     }

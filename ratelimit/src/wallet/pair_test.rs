@@ -1,11 +1,11 @@
-//! Real wallets against the real ledger, with time passing, terms changing and responses getting lost.
+//! Real wallets against the real quota state, with time passing, terms changing and responses getting lost.
 
 use super::*;
 use crate::budget::{Budget, BudgetId, Enforcement, Key, OnExhausted};
-use crate::ledger::Ledger;
-use crate::ledger::command::{Adjustment, BucketAdjustment, Command, NodeId};
-use crate::ledger::outcome::{ItemResponse, Outcome, Rejected};
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::QuotaState;
+use crate::quota_state::command::{Adjustment, BucketAdjustment, Command, NodeId};
+use crate::quota_state::outcome::{ItemResponse, Outcome, Rejected};
+use crate::quota_state::rows::{Row, RowKey};
 use crate::selector::BudgetSelector;
 use crate::test_rng::TestRng;
 use crate::time::Timestamp;
@@ -35,9 +35,9 @@ pub(super) fn row() -> (RowKey, Row) {
     (key, Row { requests: 1, ..Row::default() })
 }
 
-/// Wallets that share one bucket, their ledger and a common clock.
+/// Wallets that share one bucket, their quota state and a common clock.
 pub(super) struct Pair {
-    pub(super) ledger: Ledger,
+    pub(super) quota_state: QuotaState,
     pub(super) wallets: Vec<Arc<Wallet>>,
     pub(super) local_buckets: Vec<Arc<LocalBucket>>,
     /// Undelivered notifications.
@@ -45,7 +45,7 @@ pub(super) struct Pair {
     pub(super) now: u64,
     /// Cluster time stops here, as if there were no leader or its clock were behind.
     clock_stops_at: u64,
-    /// The number of batches that the ledger received.
+    /// The number of batches that the quota state received.
     pub(super) batches: u64,
 }
 
@@ -53,7 +53,7 @@ impl Pair {
     pub(super) fn new(budget: &Budget, nodes: u32) -> Self {
         let terms = Terms::of(budget);
         let mut pair = Self {
-            ledger: Ledger::new(3),
+            quota_state: QuotaState::new(3),
             wallets: vec![],
             local_buckets: vec![],
             notifications: vec![],
@@ -77,8 +77,8 @@ impl Pair {
     }
 
     pub(super) fn apply(&mut self, command: &Command) -> Outcome {
-        let applied = self.ledger.apply(command, Timestamp(self.now.min(self.clock_stops_at)));
-        assert_eq!(self.ledger.check(), Ok(()), "after {command:?}");
+        let applied = self.quota_state.apply(command, Timestamp(self.now.min(self.clock_stops_at)));
+        assert_eq!(self.quota_state.check(), Ok(()), "after {command:?}");
         self.notifications.extend(applied.notifications);
         applied.outcome
     }
@@ -171,7 +171,11 @@ fn deleted_budget_is_not_requested_again() {
     pair.advance(1_000);
     pair.advance(121_000);
     pair.advance(1_000);
-    assert_eq!((pair.ledger.total_spent(BudgetId(1)), pair.ledger.buckets().count()), (60, 0), "it settled");
+    assert_eq!(
+        (pair.quota_state.total_spent(BudgetId(1)), pair.quota_state.buckets().count()),
+        (60, 0),
+        "it settled"
+    );
 }
 
 #[test]
@@ -288,7 +292,7 @@ fn a_refusal_ends_with_the_window_it_is_about() {
     let other = pair.acquire(0, 80).expect("there is enough");
     pair.acquire(1, 20).expect("the rest").settle(&[20], row());
     while pair.now < 59_600 {
-        pair.advance(200); // The ledger does not wait for a node that stays silent.
+        pair.advance(200); // The quota state does not wait for a node that stays silent.
     }
     assert!(
         matches!(pair.acquire(1, 20), Err(RefusalReason::Contended { .. })),
@@ -420,7 +424,7 @@ fn allowance_is_available_once_per_window() {
         }
         pair.advance(100);
     }
-    let spent = pair.ledger.bucket(&name, Timestamp(0)).map(|bucket| bucket.spent);
+    let spent = pair.quota_state.bucket(&name, Timestamp(0)).map(|bucket| bucket.spent);
     assert_eq!(spent, Some(20), "all of its limit and its allowance, and no more");
     pair.clock_stops_at = u64::MAX;
     pair.acquire(0, 10).expect("this is another minute").release();
@@ -445,7 +449,7 @@ fn allowance_spent_without_a_window_is_reported_later() {
         pair.advance(200);
     }
     let name = pair.local_buckets[0].name().clone();
-    assert_eq!(pair.ledger.bucket(&name, Timestamp(60_000)).map(|bucket| bucket.spent), Some(10));
+    assert_eq!(pair.quota_state.bucket(&name, Timestamp(60_000)).map(|bucket| bucket.spent), Some(10));
     assert!(pair.wallets[0].drained());
 }
 
@@ -581,7 +585,7 @@ impl Walk {
     fn change_limit(&mut self) {
         self.limit = 200 + self.rng.below(1_500);
         self.max_limit = self.max_limit.max(self.limit);
-        let window = self.pair.ledger.budget("b").map(|(_, budget)| budget.window.clone()).unwrap();
+        let window = self.pair.quota_state.budget("b").map(|(_, budget)| budget.window.clone()).unwrap();
         let command = Command::SetBudget(Box::new(budget(self.limit, window, Enforcement::Strict)));
         self.pair.apply(&command);
     }
@@ -603,18 +607,18 @@ impl Walk {
 
     /// Checks that leased plus spent stays within the highest limit, and that wallets hold no more than is leased.
     fn check(&self, seed: u64) {
-        for bucket in self.pair.ledger.buckets() {
+        for bucket in self.pair.quota_state.buckets() {
             let gone = bucket.spent + bucket.outstanding;
             let max = self.max_limit + self.credits;
             assert!(gone <= max, "seed {seed}: {gone} of {max}: {bucket:?}");
         }
-        let open: Amount = self.pair.ledger.buckets().map(|bucket| bucket.outstanding).sum();
+        let open: Amount = self.pair.quota_state.buckets().map(|bucket| bucket.outstanding).sum();
         let stats = self.pair.wallets.iter().map(|wallet| wallet.stats());
         let reach: Amount = stats.map(|stats| stats.avail + stats.held).sum();
         assert!(reach <= open, "seed {seed}: {reach} can be spent, {open} are leased");
     }
 
-    /// Drains all nodes, then checks that the ledger matches the true spend and no lease is outstanding.
+    /// Drains all nodes, then checks that the quota state matches the true spend and no lease is outstanding.
     fn end(mut self, seed: u64) {
         self.holds.clear();
         for wallet in &self.pair.wallets {
@@ -626,15 +630,15 @@ impl Walk {
         for wallet in &self.pair.wallets {
             assert!(wallet.drained(), "seed {seed}: {:?}", wallet.stats());
         }
-        assert!(self.pair.ledger.buckets().all(|bucket| bucket.outstanding == 0), "seed {seed}");
-        assert_eq!(self.pair.ledger.total_spent(BudgetId(1)), self.settled, "seed {seed}");
-        let requests: u64 = self.pair.ledger.rows().rows().map(|(_, row)| row.requests).sum();
+        assert!(self.pair.quota_state.buckets().all(|bucket| bucket.outstanding == 0), "seed {seed}");
+        assert_eq!(self.pair.quota_state.total_spent(BudgetId(1)), self.settled, "seed {seed}");
+        let requests: u64 = self.pair.quota_state.rows().rows().map(|(_, row)| row.requests).sum();
         assert_eq!(requests, self.requests, "seed {seed}");
     }
 }
 
 #[test]
-fn ledger_matches_true_spend_and_enforces_the_limit() {
+fn quota_state_matches_true_spend_and_enforces_the_limit() {
     for seed in 0..150 {
         let window = if seed % 2 == 0 { minute() } else { Window::Lifetime };
         let mut walk = Walk::new(seed, window);

@@ -39,13 +39,13 @@ pub enum RefusalReason {
         /// The bucket's capacity.
         limit: Amount,
     },
-    /// The ledger has no such bucket: the budget is unknown, or its calendar has run out.
+    /// The quota state has no such bucket: the budget is unknown, or its calendar has run out.
     #[error("the ledger has no bucket for budget {}", .budget.0)]
     NoBucket {
         /// The budget.
         budget: BudgetId,
     },
-    /// The ledger did not respond before the request's deadline, or for so long that the leases have expired. This says
+    /// The quota state did not respond before the request's deadline, or for so long that the leases have expired. This says
     /// nothing about the budget's balance.
     #[error("the ledger did not respond in time")]
     Unreachable,
@@ -61,7 +61,7 @@ pub enum RefusalReason {
 }
 
 impl RefusalReason {
-    /// Whether asking the ledger may help.
+    /// Whether asking the quota state may help.
     pub const fn needs_lease(self) -> bool {
         matches!(self, Self::NeedsLease)
     }

@@ -11,8 +11,8 @@ use super::local_bucket::{LeaseHandle, LocalBucket, Part, Precedence};
 use super::refused::{RefusalReason, Refused};
 use super::shared::SharedState;
 use crate::fault::{self, PlantedFault};
-use crate::ledger::command::LeaseId;
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::LeaseId;
+use crate::quota_state::rows::{Row, RowKey};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
@@ -66,7 +66,7 @@ pub struct PaidPart {
     pub paid: Paid,
 }
 
-/// A reservation that is settled but not yet added to a row. Write its journal record now. The ledger may receive the
+/// A reservation that is settled but not yet added to a row. Write its journal record now. The quota state may receive the
 /// lease totals in the meantime. Until the record is written, a restart counts the reservation as fully spent.
 #[must_use = "the spend must be recorded in a row"]
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl PendingSettlement {
         })
     }
 
-    /// Adds the request's usage to the next report to the ledger.
+    /// Adds the request's usage to the next report to the quota state.
     pub fn record(mut self, (key, row): (impl Into<Arc<RowKey>>, Row)) {
         let portions = mem::take(&mut self.portions);
         let shared = self.shared.take();

@@ -1,20 +1,20 @@
-//! The wallet against a minimal ledger: table tests, and random walks that check invariant I2 (avail + held + spent =
+//! The wallet against a minimal quota state: table tests, and random walks that check invariant I2 (avail + held + spent =
 //! granted - returned, per lease) after every step.
 
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::budget::{BudgetId, Enforcement, Key};
-use crate::ledger::command::{Item, Keep, LeaseId, Target};
-use crate::ledger::outcome::{BatchVerdict, ItemResponse, LeaseState, Rejected, Verdict};
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::{Item, Keep, LeaseId, Target};
+use crate::quota_state::outcome::{BatchVerdict, ItemResponse, LeaseState, Rejected, Verdict};
+use crate::quota_state::rows::{Row, RowKey};
 use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, Unit};
 
 const SESSION: SessionId = SessionId(7);
 const START: u64 = 1_700_000_000_000;
 
-/// One lease as the ledger knows it.
+/// One lease as the quota state knows it.
 #[derive(Clone, Debug, Default)]
 struct Lease {
     bucket: Option<(BucketName, Timestamp)>,
@@ -25,8 +25,8 @@ struct Lease {
     closed: bool,
 }
 
-/// A minimal ledger with one limit, one window length and one session.
-struct SmallLedger {
+/// A minimal quota state with one limit, one window length and one session.
+struct SmallQuotaState {
     limit: Amount,
     window_ms: u64,
     leases: Vec<Lease>,
@@ -36,7 +36,7 @@ struct SmallLedger {
     recall: bool,
 }
 
-impl SmallLedger {
+impl SmallQuotaState {
     fn new(limit: Amount, window_ms: u64) -> Self {
         let leases = Vec::new();
         let rows = BTreeMap::new();
@@ -136,10 +136,10 @@ impl SmallLedger {
     }
 }
 
-/// A wallet, its ledger, and the time.
+/// A wallet, its quota state, and the time.
 struct Harness {
     wallet: Arc<Wallet>,
-    ledger: SmallLedger,
+    quota_state: SmallQuotaState,
     now: u64,
     woken: Vec<WaitResult>,
 }
@@ -147,7 +147,7 @@ struct Harness {
 impl Harness {
     fn new(limit: Amount, window_ms: u64) -> Self {
         let wallet = Wallet::new(SESSION, Settings::default());
-        Self { wallet, ledger: SmallLedger::new(limit, window_ms), now: 1_000, woken: Vec::new() }
+        Self { wallet, quota_state: SmallQuotaState::new(limit, window_ms), now: 1_000, woken: Vec::new() }
     }
 
     fn now(&self) -> NodeTime {
@@ -158,12 +158,12 @@ impl Harness {
         Timestamp(START + self.now)
     }
 
-    /// Advances time and exchanges one batch with the ledger, if one is due.
+    /// Advances time and exchanges one batch with the quota state, if one is due.
     fn advance(&mut self, ms: u64) -> Option<Batch> {
         self.now += ms;
         self.woken.extend(self.wallet.tick(self.now()));
         let batch = self.wallet.poll(self.now())?;
-        let response = self.ledger.apply(&batch, self.at());
+        let response = self.quota_state.apply(&batch, self.at());
         self.woken.extend(self.wallet.handle(&response, self.now()));
         Some(batch)
     }
@@ -246,8 +246,8 @@ fn a_lease_is_asked_for_once_and_then_spent_without_asking() {
     second.release();
     assert_eq!((local_bucket.avail(sim.now()), sim.wallet.stats().held), (46, 0));
     sim.advance(1_000);
-    assert_eq!(sim.ledger.leases[0].settled, 4);
-    assert_eq!(sim.ledger.rows.values().map(|row| row.requests).sum::<u64>(), 1);
+    assert_eq!(sim.quota_state.leases[0].settled, 4);
+    assert_eq!(sim.quota_state.rows.values().map(|row| row.requests).sum::<u64>(), 1);
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn all_parts_that_lack_something_are_asked_for_in_one_batch() {
     assert!(matches!(sim.wallet.enqueue(&parts, deadline, sim.now()), Enqueued::Pending(_)));
     sim.now += 5;
     assert!(sim.wallet.tick(sim.now()).is_empty(), "time alone brings nothing");
-    let response = sim.ledger.apply(&in_flight, sim.at());
+    let response = sim.quota_state.apply(&in_flight, sim.at());
     sim.wallet.handle(&response, sim.now());
     let batch = sim.wallet.poll(sim.now()).expect("somebody waits");
     let asked: Vec<_> = batch.items.iter().map(|item| (item.target.clone(), item.need)).collect();
@@ -321,18 +321,18 @@ fn refusals_are_remembered_until_something_changes() {
     assert_eq!(again.reason, RefusalReason::TooLarge { limit: 100 }, "from the cache");
     sim.acquire(&local_bucket, 100).expect("all of it").settle(&[100], row());
     assert!(matches!(sim.acquire(&local_bucket, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
-    let before = sim.ledger.applied;
+    let before = sim.quota_state.applied;
     for _ in 0..10 {
         let why = sim.acquire(&local_bucket, 1).unwrap_err();
         assert!(matches!(why, RefusalReason::Exhausted { budget: of, .. } if of == budget), "{why:?}");
     }
-    assert_eq!(sim.ledger.applied, before, "nobody was asked");
-    sim.ledger.limit = 200;
+    assert_eq!(sim.quota_state.applied, before, "nobody was asked");
+    sim.quota_state.limit = 200;
     let lease = LeaseId { slot: 0, generation: 1 };
     let notification = LeaseNotification {
         session: SESSION,
         lease,
-        reason: crate::ledger::outcome::NotificationReason::Changed,
+        reason: crate::quota_state::outcome::NotificationReason::Changed,
     };
     sim.wallet.notify(&notification, sim.now());
     sim.acquire(&local_bucket, 1).expect("the limit was raised").release();
@@ -357,7 +357,7 @@ fn enforcement_beyond_the_lease() {
     sim.advance(1_000);
     sim.advance(1_000);
     sim.advance(1_000);
-    let mut overruns: Vec<_> = sim.ledger.leases.iter().map(|lease| lease.overrun).collect();
+    let mut overruns: Vec<_> = sim.quota_state.leases.iter().map(|lease| lease.overrun).collect();
     overruns.sort_unstable();
     assert_eq!(overruns, [30, 5_000]);
     let cut_off = sim.now + 31_000;
@@ -380,7 +380,7 @@ fn spend_before_the_first_lease_is_attributed_to_it() {
 }
 
 #[test]
-fn leases_are_not_spent_when_the_ledger_is_silent_for_too_long() {
+fn leases_are_not_spent_when_the_quota_state_is_silent_for_too_long() {
     let mut sim = Harness::new(1_000, 0);
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     sim.acquire(&local_bucket, 1).expect("there is plenty").release();
@@ -398,11 +398,11 @@ fn lost_response_causes_an_identical_resend() {
         sim.wallet.enqueue(&[Part { local_bucket: &local_bucket, amount: 5 }], NodeTime(9_000), sim.now());
     assert!(matches!(asked, Enqueued::Pending(Ticket(1))));
     let first = sim.wallet.poll(sim.now()).expect("somebody waits");
-    let lost = sim.ledger.apply(&first, sim.at());
+    let lost = sim.quota_state.apply(&first, sim.at());
     assert_eq!(sim.wallet.poll(sim.now().plus(10)), None, "not yet");
     let again = sim.wallet.poll(sim.now().plus(500)).expect("no answer came");
     assert_eq!(again, first);
-    let response = sim.ledger.apply(&again, sim.at());
+    let response = sim.quota_state.apply(&again, sim.at());
     assert_eq!(response, lost);
     let woken = sim.wallet.handle(&response, sim.now().plus(500));
     assert!(woken[0].result.is_ok());
@@ -444,33 +444,33 @@ fn waiters_are_served_in_order_and_time_out() {
 #[test]
 fn reservations_settle_into_their_original_window() {
     let mut sim = Harness::new(1_000, 60_000);
-    let start = sim.ledger.window(sim.at()).end.0 - START;
+    let start = sim.quota_state.window(sim.at()).end.0 - START;
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     let old = sim.acquire(&local_bucket, 30).expect("there is plenty");
     while sim.now < start - 1_000 {
         sim.acquire(&local_bucket, 1).expect("there is plenty").settle(&[1], row());
         sim.advance(500);
     }
-    assert_eq!(sim.ledger.leases.len(), 2, "the next window's lease is there before it begins");
+    assert_eq!(sim.quota_state.leases.len(), 2, "the next window's lease is there before it begins");
     sim.advance(start - sim.now);
-    let applied = sim.ledger.applied;
+    let applied = sim.quota_state.applied;
     let new = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], sim.now());
     let new = new.expect("the new window's lease is spent from the first moment on, without asking");
-    assert_eq!(sim.ledger.applied, applied);
+    assert_eq!(sim.quota_state.applied, applied);
     old.settle(&[20], row());
     new.settle(&[1], row());
     for _ in 0..5 {
         sim.advance(1_000);
     }
-    assert!(sim.ledger.leases[0].closed, "and nothing is left of the old one");
-    assert!(sim.ledger.leases[0].settled >= 20);
-    assert_eq!(sim.ledger.leases[1].settled, 1);
+    assert!(sim.quota_state.leases[0].closed, "and nothing is left of the old one");
+    assert!(sim.quota_state.leases[0].settled >= 20);
+    assert_eq!(sim.quota_state.leases[1].settled, 1);
 }
 
 #[test]
-fn ended_window_is_usable_only_if_the_ledger_confirms_it() {
+fn ended_window_is_usable_only_if_the_quota_state_confirms_it() {
     let mut sim = Harness::new(1_000, 60_000);
-    let end = sim.ledger.window(sim.at()).end.0 - START;
+    let end = sim.quota_state.window(sim.at()).end.0 - START;
     sim.now = end - 10_000;
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     sim.acquire(&local_bucket, 1).expect("there is plenty").release();
@@ -482,10 +482,10 @@ fn ended_window_is_usable_only_if_the_ledger_confirms_it() {
     assert!(matches!(sim.wallet.enqueue(&parts, NodeTime(end + 1_000), sim.now()), Enqueued::Pending(_)));
     let batch = sim.wallet.poll(sim.now()).expect("somebody waits");
     // The leader's clock is 40 ms behind this node's estimate.
-    let response = sim.ledger.apply(&batch, Timestamp(sim.at().0 - 40));
+    let response = sim.quota_state.apply(&batch, Timestamp(sim.at().0 - 40));
     let woken = sim.wallet.handle(&response, sim.now());
     assert!(woken[0].result.is_ok(), "the old window goes on: {woken:?}");
-    assert_eq!(sim.ledger.leases.len(), 1);
+    assert_eq!(sim.quota_state.leases.len(), 1);
     assert_eq!(reserve(end + 40).unwrap_err().reason, RefusalReason::NeedsLease);
 }
 
@@ -498,21 +498,21 @@ fn idle_leases_go_back_and_recalled_ones_at_once() {
     let notification = LeaseNotification {
         session: SESSION,
         lease,
-        reason: crate::ledger::outcome::NotificationReason::Recalled,
+        reason: crate::quota_state::outcome::NotificationReason::Recalled,
     };
     sim.wallet.notify(&notification, sim.now());
     assert!(sim.wallet.is_urgent());
     sim.advance(1);
-    assert_eq!((sim.ledger.leases[0].returned, sim.ledger.leases[0].closed), (45, false));
+    assert_eq!((sim.quota_state.leases[0].returned, sim.quota_state.leases[0].closed), (45, false));
     sim.acquire(&local_bucket, 5).expect("there is plenty").settle(&[5], row());
     for _ in 0..110 {
         sim.advance(1_000);
     }
-    assert!(!sim.ledger.leases[0].closed, "who calls again within two minutes finds it");
+    assert!(!sim.quota_state.leases[0].closed, "who calls again within two minutes finds it");
     for _ in 0..20 {
         sim.advance(1_000);
     }
-    assert!(sim.ledger.leases[0].closed, "nobody used it for two minutes");
+    assert!(sim.quota_state.leases[0].closed, "nobody used it for two minutes");
     assert_eq!(sim.wallet.stats().leases, 0);
     sim.acquire(&local_bucket, 5).expect("and it is had again").release();
 }
@@ -537,9 +537,9 @@ fn a_node_that_leaves_gives_everything_back() {
         sim.advance(10);
     }
     assert!(sim.wallet.drained());
-    assert_eq!((sim.ledger.leases[0].settled, sim.ledger.leases[0].returned), (3, 47));
-    assert!(sim.ledger.leases[0].closed);
-    assert_eq!(sim.ledger.rows.len(), 1);
+    assert_eq!((sim.quota_state.leases[0].settled, sim.quota_state.leases[0].returned), (3, 47));
+    assert!(sim.quota_state.leases[0].closed);
+    assert_eq!(sim.quota_state.rows.len(), 1);
 }
 
 #[test]
@@ -625,7 +625,7 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
     assert!(sim.wallet.drained());
     for local_bucket in ["team", "user"] {
         let of_local_bucket =
-            sim.ledger.leases.iter().filter(|lease| {
+            sim.quota_state.leases.iter().filter(|lease| {
                 lease.bucket.as_ref().is_some_and(|(bucket, _)| *bucket == name(local_bucket))
             });
         assert_eq!(
@@ -687,12 +687,12 @@ fn walk(seed: u64) {
                 let _ = holds[0].extend(&more, sim.now());
             }
             8 => {
-                sim.ledger.recall = rng.below(4) == 0;
+                sim.quota_state.recall = rng.below(4) == 0;
                 if let Some(response) = lost.take() {
                     sim.woken.extend(sim.wallet.handle(&response, NodeTime(sim.now)));
                 }
                 if let Some(batch) = sim.wallet.poll(sim.now()) {
-                    lost = Some(sim.ledger.apply(&batch, sim.at()));
+                    lost = Some(sim.quota_state.apply(&batch, sim.at()));
                 }
             }
             _ => {
@@ -714,10 +714,15 @@ fn walk(seed: u64) {
         let of_local_bucket = |lease: &&Lease| {
             lease.bucket.as_ref().map(|bucket| &bucket.0) == Some(local_buckets[part].name())
         };
-        let reported: Amount =
-            sim.ledger.leases.iter().filter(of_local_bucket).map(|lease| lease.settled + lease.overrun).sum();
+        let reported: Amount = sim
+            .quota_state
+            .leases
+            .iter()
+            .filter(of_local_bucket)
+            .map(|lease| lease.settled + lease.overrun)
+            .sum();
         assert_eq!(reported, spent, "seed {seed}: every unit of part {part} is in the ledger once");
     }
-    assert!(sim.ledger.leases.iter().all(|lease| lease.closed), "seed {seed}: nothing is stranded");
-    assert_eq!(sim.ledger.rows.values().map(|row| row.requests).sum::<u64>(), settled, "seed {seed}");
+    assert!(sim.quota_state.leases.iter().all(|lease| lease.closed), "seed {seed}: nothing is stranded");
+    assert_eq!(sim.quota_state.rows.values().map(|row| row.requests).sum::<u64>(), settled, "seed {seed}");
 }

@@ -1,5 +1,5 @@
 //! How quickly a budget's buckets refill. A bucket that refills within a few round trips cannot be served by ordinary
-//! leases, so its holders get standing shares instead (see `ledger::shares`).
+//! leases, so its holders get standing shares instead (see `quota_state::shares`).
 
 use super::{Period, Window};
 use crate::budget::Budget;

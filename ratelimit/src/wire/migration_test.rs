@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::ledger::command::{LeaseId, SessionId};
-use crate::ledger::outcome::NotificationReason;
+use crate::quota_state::command::{LeaseId, SessionId};
+use crate::quota_state::outcome::NotificationReason;
 
 /// A fictional earlier notification format without a reason field.
 mod v0 {

@@ -17,8 +17,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::bytes::DecodeError;
-use crate::ledger::command::Command;
-use crate::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
+use crate::quota_state::command::Command;
+use crate::quota_state::outcome::{BatchResponse, LeaseNotification, Outcome};
 
 /// Max size of a command: far more than the largest log entry of batches, yet small enough to keep many commands in
 /// memory.

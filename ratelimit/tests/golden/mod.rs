@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use tollgate_ratelimit::journal::{
     BootId, FundingSource, Intent, JournalState, Opened, Part, Record, Spent, Writer, replay,
 };
-use tollgate_ratelimit::ledger::command::{LeaseId, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::command::{LeaseId, NodeId, SessionId};
 use tollgate_ratelimit::wire::{self, WireError, snapshot};
 use tollgate_ratelimit::{RowKey, Usage};
 

@@ -1,17 +1,17 @@
 //! One sample per stored or transmitted variant, in declaration order.
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
-use tollgate_ratelimit::ledger::command::{
+use tollgate_ratelimit::overrides::{BucketLimit, Definition};
+use tollgate_ratelimit::quota_state::command::{
     Adjustment, Batch, BucketAdjustment, Command, Item, Keep, LeaseId, NodeId, SessionId, Target,
 };
-use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
-use tollgate_ratelimit::ledger::outcome::{
+use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
+use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, LeaseRecord, LeaseState,
     NotificationReason, Outcome, Rejected, UnfinishedSession, Verdict,
 };
-use tollgate_ratelimit::ledger::regions::RegionCommand;
-use tollgate_ratelimit::ledger::rows::Change;
-use tollgate_ratelimit::overrides::{BucketLimit, Definition};
+use tollgate_ratelimit::quota_state::regions::RegionCommand;
+use tollgate_ratelimit::quota_state::rows::Change;
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;

@@ -1,9 +1,9 @@
-//! The ledger closes the session of a running node. Unreported usage must be reported under the new session, even by a
+//! The quota state closes the session of a running node. Unreported usage must be reported under the new session, even by a
 //! restart that has only the new session's journal.
 
 use tollgate_ratelimit::journal::{BootId, JournalState, LastBatch, Opened};
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::BatchVerdict;
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::BatchVerdict;
 
 use crate::journal::world::{
     AT, Actor, BatchState, NODE, VisitedStates, World, check, deliver, key, open_session,
@@ -18,17 +18,17 @@ fn lose_session(world: &mut World, last: LastBatch) {
         panic!("a batch is sent")
     };
     if last == LastBatch::Unknown {
-        deliver(&mut world.ledger, &batch); // The answer is lost.
+        deliver(&mut world.quota_state, &batch); // The answer is lost.
         world.now = world.now.plus(10_000);
         batch = world.wallet.poll(world.now).unwrap();
         world.append_sent(&batch);
     }
-    world.ledger.apply(&Command::CloseSession { session: batch.session }, AT);
-    let response = deliver(&mut world.ledger, &batch);
+    world.quota_state.apply(&Command::CloseSession { session: batch.session }, AT);
+    let response = deliver(&mut world.quota_state, &batch);
     assert_eq!(response.verdict, BatchVerdict::NoSession);
     world.wallet.handle(&response, world.now);
 
-    let (session, _) = open_session(&mut world.ledger, 2);
+    let (session, _) = open_session(&mut world.quota_state, 2);
     let opened = Opened { session, incarnation: 2, node: NODE, boot: BootId::default() };
     let mut state = JournalState::default();
     world.records.drain(..).for_each(|record| state.apply(record).unwrap());

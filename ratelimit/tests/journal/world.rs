@@ -1,4 +1,4 @@
-//! A simulated node and its ledger, with checks of recovery after a crash.
+//! A simulated node and its quota state, with checks of recovery after a crash.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -7,11 +7,11 @@ use std::sync::Arc;
 use tollgate_ratelimit::journal::{
     BootId, Intent, JournalState, Opened, Record, Writer, replay, settle_previous_session,
 };
-use tollgate_ratelimit::ledger::command::{Batch, Command, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
+use tollgate_ratelimit::quota_state::command::{Batch, Command, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::wallet::{Settings, Wallet, WalletReservation};
-use tollgate_ratelimit::{Ledger, Row, RowKey, Usage};
+use tollgate_ratelimit::{QuotaState, Row, RowKey, Usage};
 
 pub(crate) const NODE: NodeId = NodeId(2);
 pub(crate) const AT: Timestamp = Timestamp(1_000);
@@ -49,10 +49,10 @@ pub(crate) enum BatchState {
     Applied(BatchResponse),
 }
 
-/// A node and its ledger.
+/// A node and its quota state.
 pub(crate) struct World {
     keys: [RowKey; 2],
-    pub(crate) ledger: Ledger,
+    pub(crate) quota_state: QuotaState,
     pub(crate) wallet: Arc<Wallet>,
     holds: [Option<WalletReservation>; 2],
     settled: [bool; 2],
@@ -65,8 +65,8 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(keys: [RowKey; 2]) -> Self {
-        let mut ledger = Ledger::new(1);
-        let (session, _) = open_session(&mut ledger, 1);
+        let mut quota_state = QuotaState::new(1);
+        let (session, _) = open_session(&mut quota_state, 1);
         let wallet = Wallet::new(session, Settings::default());
         let now = NodeTime(1);
         let holds = [0, 1].map(|_| Some(wallet.reserve(&[], now).unwrap()));
@@ -79,7 +79,17 @@ impl World {
             records.push(Record::Reserved { hold: hold.id(), parts: Cow::Owned(Vec::new()), intent });
         }
         let settled = [false; 2];
-        Self { keys, ledger, wallet, holds, settled, begun: None, records, flight: BatchState::None, now }
+        Self {
+            keys,
+            quota_state,
+            wallet,
+            holds,
+            settled,
+            begun: None,
+            records,
+            flight: BatchState::None,
+            now,
+        }
     }
 
     fn request(&mut self, at: usize) {
@@ -104,7 +114,7 @@ impl World {
                 self.append_sent(&batch);
                 BatchState::Sent(batch)
             }
-            BatchState::Sent(batch) => BatchState::Applied(deliver(&mut self.ledger, &batch)),
+            BatchState::Sent(batch) => BatchState::Applied(deliver(&mut self.quota_state, &batch)),
             BatchState::Applied(response) => {
                 self.wallet.handle(&response, self.now);
                 self.records.push(Record::Reported { sequence: response.sequence });
@@ -126,14 +136,17 @@ impl World {
     }
 }
 
-pub(crate) fn open_session(ledger: &mut Ledger, incarnation: u64) -> (SessionId, Vec<UnfinishedSession>) {
-    let outcome = ledger.apply(&Command::OpenSession { node: NODE, incarnation }, AT).outcome;
+pub(crate) fn open_session(
+    quota_state: &mut QuotaState,
+    incarnation: u64,
+) -> (SessionId, Vec<UnfinishedSession>) {
+    let outcome = quota_state.apply(&Command::OpenSession { node: NODE, incarnation }, AT).outcome;
     let Outcome::SessionOpened { session, earlier } = outcome else { panic!("{outcome:?}") };
     (session, earlier)
 }
 
-pub(crate) fn deliver(ledger: &mut Ledger, batch: &Batch) -> BatchResponse {
-    let outcome = ledger.apply(&Command::Batches(vec![batch.clone()]), AT).outcome;
+pub(crate) fn deliver(quota_state: &mut QuotaState, batch: &Batch) -> BatchResponse {
+    let outcome = quota_state.apply(&Command::Batches(vec![batch.clone()]), AT).outcome;
     let Outcome::Answers(responses) = outcome else { panic!("{outcome:?}") };
     responses.into_iter().next().unwrap()
 }
@@ -144,7 +157,7 @@ const MAX_MOMENTS: usize = 5;
 /// The state that a restart finds.
 struct Restart<'a> {
     journal: &'a [u8],
-    ledger: Ledger,
+    quota_state: QuotaState,
     late: Option<Batch>,
     moments_left: usize,
 }
@@ -154,7 +167,7 @@ impl Restart<'_> {
         let arrives = self.moments_left == 0;
         self.moments_left = self.moments_left.wrapping_sub(1);
         if let Some(batch) = self.late.take_if(|_| arrives) {
-            deliver(&mut self.ledger, &batch);
+            deliver(&mut self.quota_state, &batch);
         }
     }
 
@@ -162,7 +175,7 @@ impl Restart<'_> {
     fn settle(&mut self, incarnation: u64, mut batches_left: usize) {
         for _ in 0..4 {
             self.moment();
-            let (_, earlier) = open_session(&mut self.ledger, incarnation);
+            let (_, earlier) = open_session(&mut self.quota_state, incarnation);
             let replayed = replay(self.journal, BootId::default()).unwrap();
             let is_its = |unfinished: &&UnfinishedSession| unfinished.session == replayed.opened().session;
             let Some(unfinished) = earlier.iter().find(is_its) else { return };
@@ -170,7 +183,7 @@ impl Restart<'_> {
             self.moment();
             let mut is_other = false;
             for batch in &batches {
-                let response = deliver(&mut self.ledger, batch);
+                let response = deliver(&mut self.quota_state, batch);
                 assert_eq!(response.verdict, BatchVerdict::Applied, "{batch:?}");
                 is_other |= response.items.len() != batch.items.len();
                 self.moment();
@@ -180,7 +193,7 @@ impl Restart<'_> {
                 }
             }
             if !is_other {
-                self.ledger.apply(&Command::CloseSession { session: ending.session }, AT);
+                self.quota_state.apply(&Command::CloseSession { session: ending.session }, AT);
                 return;
             }
         }
@@ -191,7 +204,7 @@ impl Restart<'_> {
 /// Crash states already checked: the journal, and whether its last batch is in flight.
 pub(crate) type VisitedStates = BTreeSet<(Vec<u8>, bool)>;
 
-/// Crashes the node at this point and checks the ledger after every possible restart.
+/// Crashes the node at this point and checks the quota state after every possible restart.
 pub(crate) fn check(world: &World, steps: &[Actor], seen: &mut VisitedStates) {
     let mut journal = Vec::new();
     let mut writer = Writer::begin(1, &mut journal);
@@ -210,11 +223,11 @@ pub(crate) fn check(world: &World, steps: &[Actor], seen: &mut VisitedStates) {
     for moments_left in 0..moments {
         // How far the first restart comes before it is killed too.
         for killed_after in [1, 2, usize::MAX] {
-            let ledger = world.ledger.clone();
-            let mut restart = Restart { journal: &journal, ledger, late: late.cloned(), moments_left };
+            let quota_state = world.quota_state.clone();
+            let mut restart = Restart { journal: &journal, quota_state, late: late.cloned(), moments_left };
             restart.settle(3, killed_after);
             restart.settle(4, usize::MAX);
-            let rows: Vec<_> = restart.ledger.rows().rows().map(|(_, row)| *row).collect();
+            let rows: Vec<_> = restart.quota_state.rows().rows().map(|(_, row)| *row).collect();
             let total = |of: fn(&Row) -> u64| rows.iter().map(of).sum::<u64>();
             let of_each = |at: usize| if world.settled[at] { ACTUAL[at] } else { RESERVED[at] };
             let unknown = world.settled.iter().filter(|settled| !**settled).count() as u64;

@@ -1,39 +1,39 @@
-//! A global ledger, regional groups and one node per region. Messages between ledgers are delivered only by the test.
+//! A global quota state, regional groups and one node per region. Messages between quota states are delivered only by the test.
 
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
-use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{ItemResponse, LeaseState, Verdict};
-use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
 use tollgate_ratelimit::overrides::{BucketLimit, Definition};
+use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{ItemResponse, LeaseState, Verdict};
+use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window};
 use tollgate_ratelimit::wire::encode_command;
 use tollgate_ratelimit::wire::snapshot::{Reader, Writer};
-use tollgate_ratelimit::{Command, Ledger, Outcome};
+use tollgate_ratelimit::{Command, Outcome, QuotaState};
 
 pub(crate) const LIMIT: u64 = 600;
 pub(crate) const REGIONS: [&str; 3] = ["ap", "eu", "us"];
 /// Refills the whole limit every minute.
 pub(crate) const ROLLING: Window = Window::Rolling(Rolling { period_ms: 60_000, burst: LIMIT });
-/// The key of the global ledger among the group ledgers.
+/// The key of the global quota state among the group quota states.
 pub(crate) const GLOBAL: SessionId = SessionId(0);
 
-/// A node's session in one ledger.
+/// A node's session in one quota state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
-    pub(crate) ledger: SessionId,
+    pub(crate) quota_state: SessionId,
     pub(crate) session: SessionId,
 }
 
 pub(crate) struct Harness {
     pub(crate) now: Timestamp,
-    pub(crate) ledgers: BTreeMap<SessionId, Ledger>,
+    pub(crate) quota_states: BTreeMap<SessionId, QuotaState>,
     pub(crate) budget: Budget,
-    /// One node per region that leases directly from the global ledger.
+    /// One node per region that leases directly from the global quota state.
     pub(crate) direct: Vec<Node>,
     /// The encoded region commands, as stored in the log.
     pub(crate) log: Vec<Vec<u8>>,
@@ -63,11 +63,11 @@ impl Harness {
             enforcement: Enforcement::Strict,
             on_exhausted: OnExhausted::Refuse,
         };
-        let mut world = Ledger::new(1);
+        let mut world = QuotaState::new(1);
         world.set_node_regions(node_regions());
         let mut bench = Self {
             now: Timestamp(6_000_000_000),
-            ledgers: [(GLOBAL, world)].into(),
+            quota_states: [(GLOBAL, world)].into(),
             budget,
             direct: vec![],
             log: vec![],
@@ -77,14 +77,14 @@ impl Harness {
         bench
     }
 
-    pub(crate) fn global(&self) -> &Ledger {
-        &self.ledgers[&GLOBAL]
+    pub(crate) fn global(&self) -> &QuotaState {
+        &self.quota_states[&GLOBAL]
     }
 
-    pub(crate) fn apply(&mut self, ledger: SessionId, command: impl Into<Command>) -> Outcome {
+    pub(crate) fn apply(&mut self, quota_state: SessionId, command: impl Into<Command>) -> Outcome {
         let command = command.into();
         self.log.extend(encode_command(&command).ok().filter(|_| matches!(command, Command::Region(_))));
-        self.ledgers.entry(ledger).or_default().apply(&command, self.now).outcome
+        self.quota_states.entry(quota_state).or_default().apply(&command, self.now).outcome
     }
 
     pub(crate) fn limit(&mut self, limit: u64) {
@@ -114,7 +114,7 @@ impl Harness {
             GLOBAL,
             RegionCommand::CreateGroup { region: REGIONS[region].to_owned(), first_voter: NodeId(0) },
         );
-        let group = *self.global().groups().keys().find(|group| !self.ledgers.contains_key(group))?;
+        let group = *self.global().groups().keys().find(|group| !self.quota_states.contains_key(group))?;
         self.apply(group, RegionCommand::ApplyNotices(Notices::none(0)));
         self.deliver_report(group);
         self.advance(1_000);
@@ -123,19 +123,20 @@ impl Harness {
         Some(self.open(group, region))
     }
 
-    fn open(&mut self, ledger: SessionId, region: usize) -> Node {
-        let opened = self.apply(ledger, Command::OpenSession { node: NodeId(region as u64), incarnation: 1 });
+    fn open(&mut self, quota_state: SessionId, region: usize) -> Node {
+        let opened =
+            self.apply(quota_state, Command::OpenSession { node: NodeId(region as u64), incarnation: 1 });
         let Outcome::SessionOpened { session, .. } = opened else { panic!("{opened:?}") };
-        Node { ledger, session }
+        Node { quota_state, session }
     }
 
     pub(crate) fn report(&self, group: SessionId) -> Option<RegionCommand> {
-        let report = self.ledgers[&group].group_state()?.report.clone()?;
+        let report = self.quota_states[&group].group_state()?.report.clone()?;
         Some(RegionCommand::Report { group, voters: vec![], report })
     }
 
     pub(crate) fn notices(&self, group: SessionId) -> Option<RegionCommand> {
-        let heard = self.ledgers[&group].group_state()?.notices_applied;
+        let heard = self.quota_states[&group].group_state()?.notices_applied;
         self.global().groups().get(&group)?.notices(heard).map(RegionCommand::ApplyNotices)
     }
 
@@ -149,25 +150,25 @@ impl Harness {
 
     pub(crate) fn advance(&mut self, ms: u64) {
         self.now = self.now.plus(ms);
-        for ledger in self.ledgers.values_mut() {
-            ledger.apply(&Command::Tick, self.now);
+        for quota_state in self.quota_states.values_mut() {
+            quota_state.apply(&Command::Tick, self.now);
         }
     }
 
-    /// Runs for `seconds`, during which only the groups of `nodes` can reach the global ledger.
+    /// Runs for `seconds`, during which only the groups of `nodes` can reach the global quota state.
     pub(crate) fn sync(&mut self, nodes: &[Node], seconds: u64) {
         for _ in 0..2 * seconds {
             self.advance(500);
-            for (group, ledger) in self
-                .ledgers
+            for (group, quota_state) in self
+                .quota_states
                 .iter()
                 .map(|(id, one)| (*id, one.group_state().map(|own| own.notices_applied)))
                 .collect::<Vec<_>>()
             {
-                if nodes.iter().any(|node| node.ledger == group) {
+                if nodes.iter().any(|node| node.quota_state == group) {
                     self.deliver_notices(group);
                     self.deliver_report(group);
-                } else if let Some(heard) = ledger {
+                } else if let Some(heard) = quota_state {
                     self.apply(group, RegionCommand::ApplyNotices(Notices::none(heard)));
                 }
             }
@@ -198,23 +199,24 @@ impl Harness {
         lease.verdict
     }
 
-    pub(crate) fn send(&mut self, Node { ledger, session }: Node, item: Item) -> Option<LeaseState> {
-        let (.., last, _) = self.ledgers[&ledger].sessions().find(|(id, ..)| *id == session)?;
+    pub(crate) fn send(&mut self, Node { quota_state, session }: Node, item: Item) -> Option<LeaseState> {
+        let (.., last, _) = self.quota_states[&quota_state].sessions().find(|(id, ..)| *id == session)?;
         let batch = Batch { session, sequence: last + 1, items: vec![item], rows: vec![] };
-        let Outcome::Answers(responses) = self.apply(ledger, Command::Batches(vec![batch])) else {
+        let Outcome::Answers(responses) = self.apply(quota_state, Command::Batches(vec![batch])) else {
             return None;
         };
         if let ItemResponse::Lease(state) = responses[0].items[0] { Some(state) } else { None }
     }
 
-    /// Restores all ledgers from snapshots and returns the snapshots.
+    /// Restores all quota states from snapshots and returns the snapshots.
     pub(crate) fn restart(&mut self) -> Vec<Vec<u8>> {
-        let restarted = self.ledgers.values_mut().map(|ledger| {
+        let restarted = self.quota_states.values_mut().map(|quota_state| {
             let mut out = Writer::begin([0; 16], Vec::new()).expect("memory");
-            ledger.write(&mut out).expect("memory");
+            quota_state.write(&mut out).expect("memory");
             let bytes = out.finish().expect("memory");
-            *ledger = Ledger::read(&mut Reader::begin(&bytes[..]).expect("whole"), 2).expect("whole");
-            ledger.set_node_regions(node_regions());
+            *quota_state =
+                QuotaState::read(&mut Reader::begin(&bytes[..]).expect("whole"), 2).expect("whole");
+            quota_state.set_node_regions(node_regions());
             bytes
         });
         restarted.collect()

@@ -1,9 +1,9 @@
 //! Jobs beside nodes and regional groups that lease from the same bucket.
 
 use tollgate_ratelimit::budget::BudgetId;
-use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
-use tollgate_ratelimit::ledger::outcome::{Rejected, Verdict};
-use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
+use tollgate_ratelimit::quota_state::outcome::{Rejected, Verdict};
+use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::window::Window;
 use tollgate_ratelimit::{Command, Outcome, Row, RowKey};
 
@@ -29,7 +29,7 @@ fn settle(sim: &mut Harness, id: u8, actual: u64) {
     assert_eq!(sim.apply(GLOBAL, Command::Job(Box::new(command))), Outcome::Done);
 }
 
-/// The budget's spend, and the requests in the ledger.
+/// The budget's spend, and the requests in the quota state.
 fn totals(sim: &Harness) -> (u64, u64) {
     (sim.global().total_spent(BudgetId(1)), sim.global().rows().rows().map(|(_, row)| row.requests).sum())
 }
@@ -94,7 +94,7 @@ fn a_job_can_take_what_groups_were_advanced() {
     assert_eq!(sim.spend(nodes[0], "alice", LIMIT - 100, &nodes), Verdict::Granted);
 }
 
-/// Commands are repeated and reordered, ledgers restart, and groups are partitioned.
+/// Commands are repeated and reordered, quota states restart, and groups are partitioned.
 #[test]
 fn jobs_and_requests_together_never_exceed_the_limit() {
     for seed in 1..=300_u64 {

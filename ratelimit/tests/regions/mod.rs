@@ -10,9 +10,9 @@ mod test_rng;
 
 use harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, bucket, item, minutes};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Item, Target};
-use tollgate_ratelimit::ledger::outcome::Verdict::{self, Exhausted, Granted, TooLarge, Unreachable};
-use tollgate_ratelimit::ledger::regions::{GRANT_PERMIT_MS, RegionCommand};
+use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment, Item, Target};
+use tollgate_ratelimit::quota_state::outcome::Verdict::{self, Exhausted, Granted, TooLarge, Unreachable};
+use tollgate_ratelimit::quota_state::regions::{GRANT_PERMIT_MS, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
@@ -111,18 +111,18 @@ fn a_rate_is_divided_while_a_region_is_cut_off() {
 #[test]
 fn what_a_lost_group_may_have_spent_is_withheld_until_an_operator_frees_it() {
     let (mut sim, [ap, eu, us]) = three(Window::Lifetime);
-    sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.ledger });
+    sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.quota_state });
     sim.advance(2 * GRANT_PERMIT_MS);
     sim.sync(&[eu, us], 2);
     assert_eq!(sim.spend(eu, "alice", LIMIT - ADVANCE, &[eu, us]), Granted);
     assert!(is_spent(sim.spend(eu, "alice", 1, &[eu, us])));
-    sim.apply(GLOBAL, RegionCommand::Release { group: ap.ledger });
+    sim.apply(GLOBAL, RegionCommand::Release { group: ap.quota_state });
     assert_eq!(sim.spend(eu, "alice", ADVANCE, &[eu, us]), Granted);
 
     let (mut sim, [ap, ..]) = three(minutes());
-    sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.ledger });
+    sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.quota_state });
     sim.advance(GRANT_PERMIT_MS + 60_000);
-    assert!(!sim.global().groups().contains_key(&ap.ledger), "or until its windows are over");
+    assert!(!sim.global().groups().contains_key(&ap.quota_state), "or until its windows are over");
 }
 
 #[test]
@@ -164,13 +164,13 @@ fn larger_advance_skips_a_closing_bucket() {
     let ap = sim.create_group(0).unwrap();
     sim.spend(ap, "alice", 0, &[]);
     for _claimed_and_closed in 0..2 {
-        sim.deliver_report(ap.ledger);
+        sim.deliver_report(ap.quota_state);
         sim.advance(1_000);
-        sim.deliver_notices(ap.ledger);
+        sim.deliver_notices(ap.quota_state);
     }
     assert_eq!(sim.spend(sim.direct[1], "alice", LIMIT - ADVANCE, &[]), Granted);
     sim.reserve([300, 0, 0]);
-    sim.deliver_notices(ap.ledger);
+    sim.deliver_notices(ap.quota_state);
     assert_ne!(sim.spend(ap, "alice", ADVANCE + 1, &[]), Granted);
     assert_eq!(sim.spend(ap, "bob", 300, &[]), Granted);
 }
@@ -191,7 +191,7 @@ fn a_group_forgets_idle_users() {
     let (mut sim, all @ [ap, ..]) = three(Window::Lifetime);
     assert_eq!(sim.spend(ap, "alice", 10, &[]), Granted);
     sim.sync(&all, 5);
-    assert_eq!(sim.ledgers[&ap.ledger].buckets().count(), 0);
+    assert_eq!(sim.quota_states[&ap.quota_state].buckets().count(), 0);
     assert_eq!(sim.global().leases(&bucket("alice"), Timestamp(0)), []);
     assert_eq!(sim.spend(ap, "alice", ADVANCE, &[]), Granted, "and has a whole advance when they come back");
 }
@@ -204,9 +204,9 @@ fn log_and_snapshot_encodings_are_stable() {
     sim.reserve([50, 0, 0]);
     assert_eq!(sim.spend(ap, "alice", 590, &all), Granted);
     sim.ask(eu, "alice", 20);
-    sim.apply(GLOBAL, RegionCommand::Close { group: ap.ledger });
+    sim.apply(GLOBAL, RegionCommand::Close { group: ap.quota_state });
     sim.sync(&all, 1);
-    sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.ledger });
+    sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.quota_state });
     assert_encoding(sim, "regions.txt");
 }
 

@@ -1,6 +1,6 @@
 //! Buckets with their own limit, with and without regional groups.
 
-use tollgate_ratelimit::ledger::outcome::Verdict::{Granted, TooLarge};
+use tollgate_ratelimit::quota_state::outcome::Verdict::{Granted, TooLarge};
 use tollgate_ratelimit::window::Window;
 
 use super::harness::{Harness, LIMIT, ROLLING, bucket, minutes};
@@ -73,7 +73,7 @@ fn the_end_of_an_override_gives_no_advance_that_the_bucket_cannot_pay() {
     sim.sync(&all, 3);
     assert_eq!(sim.spend(sim.direct[0], "alice", LIMIT - 10, &all), Granted);
     sim.set_overrides(&[]);
-    sim.deliver_notices(ap.ledger);
+    sim.deliver_notices(ap.quota_state);
     assert_ne!(sim.spend(ap, "alice", 11, &[]), Granted);
     assert_eq!(sim.spend(eu, "alice", 10, &all), Granted);
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::ledger::command::{Item, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::Verdict::{Granted, Share, Unreachable};
-use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
-use tollgate_ratelimit::ledger::rows::Cursor;
+use tollgate_ratelimit::quota_state::command::{Item, NodeId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::Verdict::{Granted, Share, Unreachable};
+use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::rows::Cursor;
 use tollgate_ratelimit::window::{Rolling, Window};
 use tollgate_ratelimit::{Outcome, Row, RowKey};
 
@@ -26,7 +26,7 @@ fn configured(window: Window, limit: u64, rules: Rules) -> (Harness, [Node; 3]) 
 }
 
 fn advance(sim: &Harness, node: Node) -> u64 {
-    sim.global().groups()[&node.ledger].advances().map(|(_, amount)| amount).sum()
+    sim.global().groups()[&node.quota_state].advances().map(|(_, amount)| amount).sum()
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn requests(sim: &Harness) -> u64 {
 
 #[test]
 fn rows_of_a_lost_group_are_recovered_once() {
-    let (mut sim, [Node { ledger: group, session }, ..]) =
+    let (mut sim, [Node { quota_state: group, session }, ..]) =
         configured(Window::Lifetime, LIMIT, Rules::default());
     assert!(matches!(sim.apply(GLOBAL, recover(group, None, 0)), Outcome::Rejected(_)), "it is still open");
     sim.apply(GLOBAL, RegionCommand::GiveUp { group });
@@ -109,7 +109,7 @@ fn log_and_snapshot_encodings_are_stable() {
     assert!(matches!(sim.send(ap, share).unwrap().verdict, Share { .. }));
     sim.sync(&all, 2);
     sim.send(eu, Item { need: 1, ..item(Target::Current(bucket("bob"))) });
-    let group = eu.ledger;
+    let group = eu.quota_state;
     sim.apply(GLOBAL, RegionCommand::GiveUp { group });
     let sessions = BTreeMap::from([(eu.session, 1)]);
     sim.apply(GLOBAL, RegionCommand::ListSessions { group, by: NodeId(1), sessions });

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::ledger::command::SessionId;
-use tollgate_ratelimit::ledger::outcome::LeaseState;
-use tollgate_ratelimit::ledger::regions::{GRANT_PERMIT_MS, Phase, RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::command::SessionId;
+use tollgate_ratelimit::quota_state::outcome::LeaseState;
+use tollgate_ratelimit::quota_state::regions::{GRANT_PERMIT_MS, Phase, RegionCommand, Rules};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
@@ -85,7 +85,7 @@ impl Run {
     fn step(&mut self, step: u64) {
         let Self { rng, sim, .. } = self;
         let node = pick(rng, &self.nodes);
-        let group = node.ledger;
+        let group = node.quota_state;
         match rng.below(200) {
             0..60 => {
                 // Users rotate, so that lifetime budgets run out repeatedly.
@@ -123,7 +123,7 @@ impl Run {
     fn collect_forfeited(&mut self) {
         let Self { open, sim, spent, .. } = self;
         let is_forfeited = |(node, user, lease): &mut (Node, String, LeaseState)| {
-            let known = sim.ledgers[&node.ledger].leases(&bucket(user), lease.window.start);
+            let known = sim.quota_states[&node.quota_state].leases(&bucket(user), lease.window.start);
             sim.budget.window == ROLLING && known.iter().all(|view| view.record.lease != lease.lease)
         };
         for (_, user, lease) in open.extract_if(.., is_forfeited) {
@@ -149,7 +149,7 @@ impl Run {
         let limit = own.map_or(LIMIT, |(_, limit)| *limit);
         for (at, amount) in [&(now, 0)].into_iter().chain(spent) {
             sum += amount;
-            // Each of four ledgers may have had nearly a whole unit at the start.
+            // Each of four quota states may have had nearly a whole unit at the start.
             let refilled =
                 if self.sim.budget.window == ROLLING { 4 + now.since(*at) * limit / 60_000 } else { 0 };
             assert!(
@@ -164,9 +164,9 @@ impl Run {
         while !self.open.is_empty() {
             self.settle();
         }
-        for Node { ledger, session } in self.nodes.clone() {
-            self.sim.apply(ledger, Command::CloseSession { session });
-            self.sim.apply(GLOBAL, RegionCommand::Close { group: ledger });
+        for Node { quota_state, session } in self.nodes.clone() {
+            self.sim.apply(quota_state, Command::CloseSession { session });
+            self.sim.apply(GLOBAL, RegionCommand::Close { group: quota_state });
         }
         self.sim.sync(&self.nodes, 8);
         let world = self.sim.global();

@@ -1,7 +1,9 @@
 //! Formats batches and their responses.
 
-use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, Target};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict};
+use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, Target};
+use tollgate_ratelimit::quota_state::outcome::{
+    BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict,
+};
 
 use crate::scenarios::texts;
 use crate::scenarios::world::World;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::journal::{BootId, JournalError, Opened, Record, Replayed, Writer, replay};
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 
 struct File {
     writer: Writer,

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tollgate_ratelimit::journal::Record;
-use tollgate_ratelimit::ledger::command::{Batch, Command, Target};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
+use tollgate_ratelimit::quota_state::command::{Batch, Command, Target};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
 
 use crate::scenarios::words::Args;
 use crate::scenarios::world::{World, restored, written};
@@ -50,7 +50,7 @@ impl World {
         Ok(true)
     }
 
-    pub(crate) fn ledger_does(&mut self, mut words: Args) -> Result<(), String> {
+    pub(crate) fn quota_state_does(&mut self, mut words: Args) -> Result<(), String> {
         if words.takes("takes") {
             let node = words.next("a node")?;
             words.done()?;
@@ -58,14 +58,14 @@ impl World {
         }
         words.expect("restarts")?;
         words.done()?;
-        let bytes = written(&self.ledger)?;
-        self.ledger = restored(&bytes)?;
-        let same = written(&self.ledger)? == bytes;
+        let bytes = written(&self.quota_state)?;
+        self.quota_state = restored(&bytes)?;
+        let same = written(&self.quota_state)? == bytes;
         self.say(if same { "same bytes" } else { "OTHER BYTES" });
         Ok(())
     }
 
-    /// Delivers the node's batch to the ledger, if it is reachable.
+    /// Delivers the node's batch to the quota state, if it is reachable.
     fn take(&mut self, node: &str) -> Result<(), String> {
         let quorum = self.quorum;
         let one = self.node(node)?;
@@ -81,7 +81,7 @@ impl World {
         Ok(())
     }
 
-    /// Applies one batch to the ledger.
+    /// Applies one batch to the quota state.
     pub(crate) fn apply_batch(&mut self, batch: &Batch) -> Result<BatchResponse, String> {
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]))?;
         let Outcome::Answers(mut answers) = outcome else { return Err(format!("no answer: {outcome:?}")) };
@@ -150,7 +150,7 @@ impl World {
         if was_there { Ok(()) } else { Err(format!("no {what} of {node} is on its way")) }
     }
 
-    /// Redelivers a batch that the ledger has already applied.
+    /// Redelivers a batch that the quota state has already applied.
     pub(crate) fn again(&mut self, mut words: Args) -> Result<(), String> {
         let node = words.next("a node")?;
         let wire = &self.node(&node)?.wire;

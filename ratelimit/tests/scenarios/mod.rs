@@ -1,11 +1,11 @@
-//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, a real ledger and real journals, and compares
+//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, a real quota state and real journals, and compares
 //! the output. The scenarios also serve as documentation.
 //!
 //! A file has a title, a line `shows: <rule>, ...`, a paragraph, and then blocks of commands, `----`, the expected
 //! output and an empty line. `UPDATE_GOLDEN=1` rewrites the output; review the diff afterwards.
 //!
 //! ```text
-//!  script: blocks of a file ─▶ world: time, ledger, nodes ─▶ lines ─▶ script: compared, or written
+//!  script: blocks of a file ─▶ world: time, quota state, nodes ─▶ lines ─▶ script: compared, or written
 //!                                │ operator · traffic · exchange · show
 //!                                └─ node: wallet, holds ─ disk: journal ─ recovery: after a crash
 //! ```

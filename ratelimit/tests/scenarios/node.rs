@@ -8,8 +8,8 @@ use std::sync::Arc;
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::{self, BootId, FundingSource, Intent, Record, Spent};
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::BatchResponse;
+use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::BatchResponse;
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{LocalBucket, ReservedPart, Ticket, Wallet, WalletReservation};
@@ -48,7 +48,7 @@ pub(crate) struct Wire {
     pub(crate) answer: Option<BatchResponse>,
     /// Batches that were journaled and sent.
     pub(crate) sent: BTreeSet<(SessionId, u64)>,
-    /// All batches that the ledger took.
+    /// All batches that the quota state took.
     pub(crate) taken: Vec<Batch>,
 }
 

@@ -2,9 +2,9 @@
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Command};
-use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
-use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment, Command};
+use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected};
+use tollgate_ratelimit::quota_state::rows::Change;
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
@@ -120,7 +120,7 @@ impl World {
     }
 
     fn change_limit(&mut self, name: &str, limit: u64, burst: Option<u64>) -> Result<(), String> {
-        let (_, budget) = self.ledger.budget(name).ok_or_else(|| format!("no budget {name}"))?;
+        let (_, budget) = self.quota_state.budget(name).ok_or_else(|| format!("no budget {name}"))?;
         let mut budget = Budget { limit, ..budget.clone() };
         if let (Window::Rolling(rolling), Some(burst)) = (&mut budget.window, burst) {
             rolling.burst = burst;
@@ -132,7 +132,7 @@ impl World {
         let name = words.next("a budget")?;
         let more = words.number("how many windows")?;
         words.done()?;
-        let (_, budget) = self.ledger.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
+        let (_, budget) = self.quota_state.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
         let Window::Fixed(fixed) = &budget.window else { return Err(format!("{name} has no calendar")) };
         let last = fixed.boundaries.last().copied().unwrap_or(self.now);
         let boundaries = boundaries(fixed.every, &fixed.zone, last, more + 1)?;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_ratelimit::journal::{Opened, Record, settle_previous_session};
-use tollgate_ratelimit::ledger::command::{Command, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
+use tollgate_ratelimit::quota_state::command::{Command, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use crate::scenarios::node::{Node, Process, Wire};
@@ -92,7 +92,7 @@ impl World {
         Ok(())
     }
 
-    /// Opens a session and its journal, and lists unfinished earlier sessions. `None` if the ledger is unreachable.
+    /// Opens a session and its journal, and lists unfinished earlier sessions. `None` if the quota state is unreachable.
     fn open_session(&mut self, name: &str) -> Result<Option<(SessionId, Vec<UnfinishedSession>)>, String> {
         let quorum = self.quorum;
         let one = self.node(name)?;

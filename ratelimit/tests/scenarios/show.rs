@@ -1,8 +1,8 @@
 //! The `show` commands.
 
-use tollgate_ratelimit::ledger::BucketView;
-use tollgate_ratelimit::ledger::ClosedWindow;
-use tollgate_ratelimit::ledger::rows::{GroupBy, Line, Query};
+use tollgate_ratelimit::quota_state::BucketView;
+use tollgate_ratelimit::quota_state::ClosedWindow;
+use tollgate_ratelimit::quota_state::rows::{GroupBy, Line, Query};
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::{Row, Usage};
@@ -26,7 +26,8 @@ impl World {
                 let name = words.next("a budget")?;
                 words.done()?;
                 let now = self.now;
-                let (_, budget) = self.ledger.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
+                let (_, budget) =
+                    self.quota_state.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
                 let span = budget.window.span_at(now);
                 self.say(span.map_or_else(|| "none is known".to_owned(), texts::window));
                 Ok(())
@@ -34,13 +35,13 @@ impl World {
             "time" => {
                 words.done()?;
                 let now = texts::moment(self.now);
-                let told = texts::moment(self.ledger.now());
+                let told = texts::moment(self.quota_state.now());
                 self.say(format!("it is {now}; the ledger's last command was at {told}"));
                 Ok(())
             }
             "entries" => {
                 words.done()?;
-                let entries = self.ledger.adjustments().map(|booked| {
+                let entries = self.quota_state.adjustments().map(|booked| {
                     let entry = &booked.entry;
                     format!("{} {} by {}: {}", texts::moment(booked.at), entry.id, entry.by, entry.reason)
                 });
@@ -58,7 +59,7 @@ impl World {
     fn show_bucket(&mut self, text: &str) -> Result<(), String> {
         let name = self.bucket(text)?;
         let unit = self.rule(name.budget).unit.clone();
-        let mut open: Vec<BucketView> = self.ledger.buckets().filter(|view| view.name == name).collect();
+        let mut open: Vec<BucketView> = self.quota_state.buckets().filter(|view| view.name == name).collect();
         open.sort_by_key(|view| view.window.start);
         if open.is_empty() {
             self.say(format!("{text}: nothing is open"));
@@ -90,9 +91,13 @@ impl World {
         let text = words.next("a bucket")?;
         words.done()?;
         let name = self.bucket(&text)?;
-        let starts: Vec<_> =
-            self.ledger.buckets().filter(|view| view.name == name).map(|view| view.window.start).collect();
-        let leases = starts.iter().flat_map(|start| self.ledger.leases(&name, *start));
+        let starts: Vec<_> = self
+            .quota_state
+            .buckets()
+            .filter(|view| view.name == name)
+            .map(|view| view.window.start)
+            .collect();
+        let leases = starts.iter().flat_map(|start| self.quota_state.leases(&name, *start));
         let lines = leases.map(|lease| {
             let record = lease.record;
             let mut told = vec![format!(
@@ -159,7 +164,7 @@ impl World {
             }
         }
         words.done()?;
-        let lines = self.ledger.rows().query(&query);
+        let lines = self.quota_state.rows().query(&query);
         if lines.is_empty() {
             self.say("no rows");
         }
@@ -170,7 +175,7 @@ impl World {
     fn show_closed(&mut self, mut words: Args) -> Result<(), String> {
         let name = words.next("a budget")?;
         words.done()?;
-        let (earlier, closed) = self.ledger.closed(self.bucket(&name)?.budget);
+        let (earlier, closed) = self.quota_state.closed(self.bucket(&name)?.budget);
         if closed.is_empty() {
             self.say("no window is closed");
         }
@@ -198,7 +203,7 @@ impl World {
         let id = self.bucket(&name)?.budget;
         let unit = self.rule(id).unit.clone();
         let mut total = Row::default();
-        for line in self.ledger.rows().query(&Query::default()) {
+        for line in self.quota_state.rows().query(&Query::default()) {
             total = line.row;
         }
         let Usage { input, cached_input, output, reasoning, total: tokens, .. } = total.usage;
@@ -212,7 +217,8 @@ impl World {
             Unit::Cost => total.cost_nano_usd,
             Unit::Expression(_) => return Err("rows do not keep expressions".to_owned()),
         };
-        let [spent, rows] = [self.ledger.total_spent(id), rows].map(|sum| texts::amount(&unit, sum.into()));
+        let [spent, rows] =
+            [self.quota_state.total_spent(id), rows].map(|sum| texts::amount(&unit, sum.into()));
         self.say(format!("{name}: {spent} by its buckets, {rows} by the rows"));
         Ok(())
     }

@@ -2,8 +2,8 @@
 
 use jiff::Timestamp as Instant;
 use tollgate_ratelimit::budget::OnExhausted;
-use tollgate_ratelimit::ledger::outcome::Verdict;
 use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::quota_state::outcome::Verdict;
 use tollgate_ratelimit::time::{DAY_MS, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::wallet::RefusalReason;
@@ -56,7 +56,7 @@ pub(crate) fn amount(unit: &Unit, amount: i128) -> String {
     }
 }
 
-/// Formats the ledger's verdict.
+/// Formats the quota state's verdict.
 pub(crate) fn verdict(verdict: Verdict) -> String {
     match verdict {
         Verdict::Granted => "granted".to_owned(),

@@ -1,11 +1,11 @@
-//! The state of a scenario: time, one ledger, nodes and messages in flight. It changes only through commands.
+//! The state of a scenario: time, one quota state, nodes and messages in flight. It changes only through commands.
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
-use tollgate_ratelimit::ledger::command::{Command, LeaseId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{LeaseNotification, NotificationReason, Outcome};
+use tollgate_ratelimit::quota_state::command::{Command, LeaseId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{LeaseNotification, NotificationReason, Outcome};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::wire::{self, snapshot};
 
@@ -18,7 +18,7 @@ pub(crate) const START: Timestamp = Timestamp(1_772_409_600_000);
 
 /// The state that a scenario acts on.
 pub(crate) struct World {
-    pub(crate) ledger: Ledger,
+    pub(crate) quota_state: QuotaState,
     /// All applied commands. Replaying them must produce the same bytes.
     pub(crate) log: Vec<(Command, Timestamp)>,
     pub(crate) now: Timestamp,
@@ -39,7 +39,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new() -> Self {
         Self {
-            ledger: Ledger::new(1),
+            quota_state: QuotaState::new(1),
             log: Vec::new(),
             now: START,
             stamps_behind_ms: 0,
@@ -68,7 +68,7 @@ impl World {
         } else {
             self.happens(&first, words)?;
         }
-        self.ledger.check().map_err(|violation| violation.0)?;
+        self.quota_state.check().map_err(|violation| violation.0)?;
         Ok(std::mem::take(&mut self.out))
     }
 
@@ -123,7 +123,7 @@ impl World {
                 self.stamps_behind_ms = words.named("behind").map_or(Ok(0), |text| duration(&text))?;
                 words.done()
             }
-            "ledger" => self.ledger_does(words),
+            "ledger" => self.quota_state_does(words),
             "lose" => self.lose(words),
             "again" => self.again(words),
             "show" => self.show(words),
@@ -155,7 +155,7 @@ impl World {
         let bytes = wire::encode_command(command).map_err(|error| error.to_string())?;
         let command = wire::decode_command(&bytes).map_err(|error| error.to_string())?;
         let stamp = Timestamp(self.now.0.saturating_sub(self.stamps_behind_ms));
-        let applied = self.ledger.apply(&command, stamp);
+        let applied = self.quota_state.apply(&command, stamp);
         self.log.push((command, stamp));
         for nudge in &applied.notifications {
             let node = self.session_name(nudge.session);
@@ -187,8 +187,8 @@ impl World {
     /// Final checks of every scenario: a replica that applies the same commands has the same bytes, and so does a
     /// restored snapshot.
     pub(crate) fn end(&self) -> Result<(), String> {
-        let bytes = written(&self.ledger)?;
-        let mut other = Ledger::new(2);
+        let bytes = written(&self.quota_state)?;
+        let mut other = QuotaState::new(2);
         for (command, stamp) in &self.log {
             other.apply(command, *stamp);
         }
@@ -239,15 +239,15 @@ impl World {
     }
 }
 
-/// A ledger's snapshot.
-pub(crate) fn written(ledger: &Ledger) -> Result<Vec<u8>, String> {
+/// A quota state's snapshot.
+pub(crate) fn written(quota_state: &QuotaState) -> Result<Vec<u8>, String> {
     let mut writer = snapshot::Writer::begin([7; 16], Vec::new()).map_err(|error| format!("{error:?}"))?;
-    ledger.write(&mut writer).map_err(|error| format!("{error:?}"))?;
+    quota_state.write(&mut writer).map_err(|error| format!("{error:?}"))?;
     writer.finish().map_err(|error| format!("{error:?}"))
 }
 
-/// The ledger of a snapshot.
-pub(crate) fn restored(bytes: &[u8]) -> Result<Ledger, String> {
+/// The quota state of a snapshot.
+pub(crate) fn restored(bytes: &[u8]) -> Result<QuotaState, String> {
     let mut reader = snapshot::Reader::begin(bytes).map_err(|error| format!("{error:?}"))?;
-    Ledger::read(&mut reader, 3).map_err(|error| format!("{error:?}"))
+    QuotaState::read(&mut reader, 3).map_err(|error| format!("{error:?}"))
 }

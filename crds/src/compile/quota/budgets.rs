@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::invalid::InvalidField;
-use tollgate_ratelimit::ledger::limits::MAX_NAME_BYTES;
-use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::quota_state::limits::MAX_NAME_BYTES;
+use tollgate_ratelimit::quota_state::regions::RegionReserves;
 use tollgate_ratelimit::selector::{Dimension, Matcher};
 use tollgate_ratelimit::time::{DAY_MS, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};

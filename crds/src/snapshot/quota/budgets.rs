@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::key::KeyTooLong;
-use tollgate_ratelimit::ledger::regions::RegionReserves;
 use tollgate_ratelimit::overrides::Overrides;
+use tollgate_ratelimit::quota_state::regions::RegionReserves;
 use tollgate_ratelimit::selector::{Dimension, RequestAttributes};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Window};

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use http::{HeaderMap, Method};
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::quota_state::regions::RegionReserves;
 use tollgate_ratelimit::selector::{BudgetSelector, Matcher};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;

@@ -1,16 +1,16 @@
-//! The modelled cluster: a global and a regional ledger, two nodes, and the actual spend by true time.
+//! The modelled cluster: a global and a regional quota state, two nodes, and the actual spend by true time.
 
 use std::sync::Arc;
 
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
-use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{ItemResponse, LeaseState};
-use tollgate_ratelimit::ledger::regions::{Notices, Phase, RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{ItemResponse, LeaseState};
+use tollgate_ratelimit::quota_state::regions::{Notices, Phase, RegionCommand, Rules};
 use tollgate_ratelimit::time::{DAY_MS, Timestamp};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::{Fixed, Period, Window};
-use tollgate_ratelimit::{Command, Ledger, Outcome};
+use tollgate_ratelimit::{Command, Outcome, QuotaState};
 
 use super::scopes::{Event, LIMIT};
 use crate::fixtures::{empty_item, strict_budget};
@@ -18,11 +18,11 @@ use crate::fixtures::{empty_item, strict_budget};
 const BUDGET: &str = "b";
 /// The regions of the member and of the direct node.
 const REGIONS: [&str; 2] = ["eu", "us"];
-/// The group is the global ledger's first session.
+/// The group is the global quota state's first session.
 const GROUP: SessionId = SessionId(1);
 /// The group's clock advances by this much with each batch of notices, so that its next report is due.
 const RELAY_MS: u64 = 1_000;
-/// The number of round trips between the ledgers after which a healed cluster must be at rest.
+/// The number of round trips between the quota states after which a healed cluster must be at rest.
 const HEAL_ROUNDS: usize = 5;
 /// The number of round trips within which a request that has room must be granted.
 const WAIT_ROUNDS: usize = 8;
@@ -36,12 +36,12 @@ pub enum Role {
     Direct,
 }
 
-/// A kind of message between the ledgers.
+/// A kind of message between the quota states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Message {
-    /// From the group to the global ledger.
+    /// From the group to the global quota state.
     Report,
-    /// From the global ledger to the group.
+    /// From the global quota state to the group.
     Notices,
 }
 
@@ -50,7 +50,7 @@ pub enum Message {
 pub enum ReleasedBug {
     /// The rules of data format 3: a group grants leases for whichever window its own clock shows.
     UnboundedGroupTime,
-    /// A retired budget is deleted as soon as the global ledger has no open bucket of it.
+    /// A retired budget is deleted as soon as the global quota state has no open bucket of it.
     EarlyDeletion,
 }
 
@@ -64,11 +64,11 @@ enum Level {
 /// A node, which spends each grant in full as soon as it gets it.
 #[derive(Clone, Copy, Default, Serialize)]
 struct Node {
-    /// The ledger that it leases from.
+    /// The quota state that it leases from.
     level: Level,
     session: SessionId,
     sequence: u64,
-    /// The lease of its last request, until it is settled. If that request was denied, the ledger sees it as waiting.
+    /// The lease of its last request, until it is settled. If that request was denied, the quota state sees it as waiting.
     lease: Option<LeaseState>,
     spent: Amount,
 }
@@ -76,9 +76,9 @@ struct Node {
 #[derive(Clone, Serialize)]
 pub(super) struct Cluster {
     #[serde(serialize_with = "as_snapshot")]
-    global: Arc<Ledger>,
+    global: Arc<QuotaState>,
     #[serde(serialize_with = "as_snapshot")]
-    regional: Arc<Ledger>,
+    regional: Arc<QuotaState>,
     nodes: [Node; 2],
     /// The true time, which is also the global leader's.
     now: Timestamp,
@@ -101,11 +101,11 @@ impl Role {
 impl Cluster {
     /// A cluster with an open group that has its advance. The confirmation of its last report is in transit.
     pub(super) fn new(now: Timestamp, bug: Option<ReleasedBug>) -> Self {
-        let mut global = Ledger::new(0);
+        let mut global = QuotaState::new(0);
         global.set_node_regions((0..).map(NodeId).zip(REGIONS.map(str::to_owned)).collect());
         let mut cluster = Self {
             global: Arc::new(global),
-            regional: Arc::new(Ledger::new(0)),
+            regional: Arc::new(QuotaState::new(0)),
             nodes: [Node::default(); 2],
             now,
             ahead_ms: 0,
@@ -133,9 +133,9 @@ impl Cluster {
 
     /// Settles a node's previous lease and requests `need`. Returns whether that was granted, and so spent.
     pub(super) fn request(&mut self, role: Role, need: Amount) -> bool {
-        // A node's configuration is as old as that of its ledger.
-        let ledger = self.ledger(self.nodes[role as usize].level);
-        let budget = ledger.budgets().find(|(_, budget)| !budget.is_retired()).map(|(id, _)| id);
+        // A node's configuration is as old as that of its quota state.
+        let quota_state = self.quota_state(self.nodes[role as usize].level);
+        let budget = quota_state.budgets().find(|(_, budget)| !budget.is_retired()).map(|(id, _)| id);
         let bucket = budget.map(|budget| BucketName { budget, key: Key::default() });
         self.send(
             role,
@@ -270,7 +270,7 @@ impl Cluster {
         self.global.check().is_ok() && self.regional.check().is_ok()
     }
 
-    /// Whether the global ledger has exactly the actual spend, over all windows and deleted budgets.
+    /// Whether the global quota state has exactly the actual spend, over all windows and deleted budgets.
     pub(super) fn has_all_spend(&self) -> bool {
         let budgets = (1..=u32::MAX).map(BudgetId).take_while(|id| self.global.budget_by_id(*id).is_some());
         let recorded: Amount = budgets.map(|id| self.global.total_spent(id)).sum();
@@ -365,7 +365,7 @@ impl Cluster {
         };
     }
 
-    fn ledger(&self, level: Level) -> &Ledger {
+    fn quota_state(&self, level: Level) -> &QuotaState {
         match level {
             Level::Global => &self.global,
             Level::Regional => &self.regional,
@@ -373,11 +373,11 @@ impl Cluster {
     }
 
     fn apply(&mut self, level: Level, command: impl Into<Command>) -> Outcome {
-        let (ledger, stamp) = match level {
+        let (quota_state, stamp) = match level {
             Level::Global => (&mut self.global, self.now),
             Level::Regional => (&mut self.regional, self.now.plus(self.ahead_ms)),
         };
-        Arc::make_mut(ledger).apply(&command.into(), stamp).outcome
+        Arc::make_mut(quota_state).apply(&command.into(), stamp).outcome
     }
 }
 
@@ -387,6 +387,6 @@ fn daily_budget(limit: Amount) -> Budget {
     strict_budget(BUDGET, limit, Window::Fixed(calendar))
 }
 
-fn as_snapshot<S: serde::Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_bytes(&crate::fixtures::snapshot(ledger))
+fn as_snapshot<S: serde::Serializer>(quota_state: &QuotaState, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(&crate::fixtures::snapshot(quota_state))
 }

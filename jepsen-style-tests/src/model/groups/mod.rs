@@ -1,7 +1,7 @@
-//! A model check of regional quota, against a real global ledger and a real regional one.
+//! A model check of regional quota, against a real global quota state and a real regional one.
 //!
 //! ```text
-//!  member ── batches ──▶ regional ledger ── reports ──▶ global ledger ◀── batches ── direct node
+//!  member ── batches ──▶ regional quota state ── reports ──▶ global quota state ◀── batches ── direct node
 //!                                        ◀── notices ──
 //! ```
 //!
@@ -18,7 +18,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
 use stateright::{Model, Property};
-use tollgate_ratelimit::ledger::regions::RegionCommand;
+use tollgate_ratelimit::quota_state::regions::RegionCommand;
 use tollgate_ratelimit::unit::Amount;
 
 use self::cluster::Cluster;

@@ -1,7 +1,7 @@
 //! The scopes of the model with a regional group. Each names the steps of both nodes and the events, and the search
 //! interleaves them with the group's messages in every possible order.
 //!
-//! States rarely merge, because the ledgers number their messages. One more message doubles the number of states, and
+//! States rarely merge, because the quota states number their messages. One more message doubles the number of states, and
 //! one more request or event multiplies it by three to five. In every scope, both nodes must be able to spend.
 
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS, Timestamp};
@@ -20,7 +20,7 @@ pub struct GroupScope {
     pub start: Timestamp,
     /// The requests of the node that leases from the group, in order.
     pub member: &'static [Amount],
-    /// The requests of the node that leases from the global ledger, in order.
+    /// The requests of the node that leases from the global quota state, in order.
     pub direct: &'static [Amount],
     /// When the nodes report what they have spent.
     pub settlement: Settlement,
@@ -57,7 +57,7 @@ pub enum Event {
     Reserve(Amount),
     /// The group is told to close.
     Close,
-    /// The member learns that its group is closing, and leases from the global ledger from then on.
+    /// The member learns that its group is closing, and leases from the global quota state from then on.
     Move,
     /// The group is abandoned, but keeps running.
     GiveUp,

@@ -48,7 +48,7 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     };
     let name = BucketName { budget: context.budget_id, key: key.clone() };
     let bucket =
-        budget.window.span_at(context.now).and_then(|window| context.ledger.bucket(&name, window.start));
+        budget.window.span_at(context.now).and_then(|window| context.quota_state.bucket(&name, window.start));
     // What the bucket has received and not spent yet is promised already.
     let promised = bucket
         .map_or(0, |bucket| i128::from(bucket.adjusted).min(bucket.free + i128::from(bucket.outstanding)));
@@ -64,10 +64,10 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
 
 /// The lowest balance of the team's budgets that count every request of `context.budget`.
 fn team_remaining(
-    BudgetContext { ledger, operator, budget: target, now, .. }: BudgetContext<'_>,
+    BudgetContext { quota_state, operator, budget: target, now, .. }: BudgetContext<'_>,
 ) -> Option<Amount> {
     let is_rolling = |budget: &Budget| matches!(budget.window, Window::Rolling(_));
-    let budgets = ledger.budgets().filter(|(_, budget)| {
+    let budgets = quota_state.budgets().filter(|(_, budget)| {
         let covers_target = budget.covers.matchers.iter().all(|matcher| {
             matches!(matcher.dimension, Dimension::Team | Dimension::Organization)
                 || target.covers.matchers.contains(matcher)
@@ -85,9 +85,9 @@ fn team_remaining(
         let keys = operator.selection.expected_keys(budget).into_iter();
         keys.filter(|key| Owner::of(budget, key).team.is_some()).filter_map(move |key| {
             let name = BucketName { budget: id, key };
-            Some(match ledger.bucket_at(&name, budget.window.span_at(now)?.start, now) {
+            Some(match quota_state.bucket_at(&name, budget.window.span_at(now)?.start, now) {
                 Some(bucket) => bucket.free + i128::from(bucket.outstanding),
-                None => ledger.bucket_limit(&name)?.capacity.into(),
+                None => quota_state.bucket_limit(&name)?.capacity.into(),
             })
         })
     });

@@ -8,7 +8,7 @@ use tollgate_config::people::Inactive;
 use tollgate_crds::KeyRecord;
 use tollgate_identity::person;
 use tollgate_ledger::query::{Field, Filter, LedgerQueryError, Query};
-use tollgate_ratelimit::ledger::rows::{Column, Granularity, TimePeriod};
+use tollgate_ratelimit::quota_state::rows::{Column, Granularity, TimePeriod};
 
 use super::short_name;
 use crate::Admin;

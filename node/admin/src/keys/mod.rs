@@ -18,7 +18,7 @@ use tollgate_config::revocation::Revocation;
 use tollgate_crds::{KeyRecord, Snapshot};
 use tollgate_identity::secret;
 use tollgate_ledger::query::{Field, Filter, Query};
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
 use self::target::Target;

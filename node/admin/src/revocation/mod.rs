@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tollgate_config::revocation::{Revocation, RevocationRequest};
-use tollgate_ratelimit::ledger::VALIDITY_MS;
+use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_runtime::clock;
 
 use self::peers::{ConfirmError, Peer};

@@ -7,7 +7,7 @@ use tollgate_ledger::counters::Counters;
 use tollgate_ledger::query::{Field, Line, Period, Query, time};
 use tollgate_ledger::reconcile::invoice::format_dollars;
 use tollgate_ledger::spreadsheet::quoted;
-use tollgate_ratelimit::ledger::rows::{Column, SEARCH};
+use tollgate_ratelimit::quota_state::rows::{Column, SEARCH};
 
 const GROUPS: [Column; 11] = [
     Column::Organization,

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tollgate_ledger::query::{Line, Period, Query, time};
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::Usage;
-use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::quota_state::rows::Change;
 
 use crate::schemas;
 

@@ -2,7 +2,7 @@
 
 use jiff::Zoned;
 use tollgate_ledger::query::{Field, Filter, Period, Query, time};
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::quota_state::rows::Column;
 
 use crate::params::{self, ParamError, pairs};
 use crate::route::{Parameter, Values};

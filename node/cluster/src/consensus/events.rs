@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{broadcast, watch};
-use tollgate_ratelimit::ledger::outcome::LeaseNotification;
+use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
 
 use crate::raft::state_machine::Event;
 use crate::state::Part;

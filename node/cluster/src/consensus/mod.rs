@@ -167,7 +167,7 @@ impl Consensus {
         })
     }
 
-    /// Opens a wallet that leases from this group's ledger, with its journal in `directory`.
+    /// Opens a wallet that leases from this group's quota state, with its journal in `directory`.
     pub(crate) fn open_wallet(
         &self,
         identity: Arc<Mutex<NodeIdentity>>,

@@ -40,7 +40,7 @@ pub struct NodeIdentity {
 struct StoredIdentity {
     cluster: ClusterId,
     node: u64,
-    /// The run number. It increases at each start, and when the ledger session is lost.
+    /// The run number. It increases at each start, and when the quota state session is lost.
     incarnation: u64,
     /// The machine's boot ID at the latest start.
     boot: String,

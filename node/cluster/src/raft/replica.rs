@@ -1,7 +1,7 @@
 //! This node's copy of the replicated state, shared between the state machine and readers.
 //!
 //! The state is behind a read-write lock. Applying an entry and reading both take microseconds and copy nothing.
-//! Copy-on-write would be too slow, because a ledger with a million buckets changes a thousand times per second.
+//! Copy-on-write would be too slow, because a quota state with a million buckets changes a thousand times per second.
 //! Waiting writers have priority, so readers cannot starve committed entries. To read a lot of data, clone a shared
 //! part such as [`Resources`](crate::state::resources::Resources), or read in chunks.
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::{Stream, TryStreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
-use tollgate_ratelimit::ledger::outcome::LeaseNotification;
+use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
 
 use super::replica::{AppliedState, Replica};
 use super::snapshot::{self, Install, LatestSnapshot, SnapshotBuilder};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use openraft::Raft;
 use tokio::time::sleep;
-use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::regions::{NodeFacts, NodeState, RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::{NodeFacts, NodeState, RegionCommand, Rules};
 
 use super::Setup;
 use crate::clock::stamp;

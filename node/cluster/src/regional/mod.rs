@@ -1,6 +1,6 @@
 //! Runs regional groups on a node. A regional group is a second Raft group of three nodes, which leases quota from the
-//! global ledger and grants leases within its region. Its quota logic is in [`tollgate_ratelimit::ledger::regions`].
-//! This module provides the Raft log, the voters and the link to the global ledger.
+//! global quota state and grants leases within its region. Its quota logic is in [`tollgate_ratelimit::quota_state::regions`].
+//! This module provides the Raft log, the voters and the link to the global quota state.
 //!
 //! ```text
 //!  global leader   lifecycle: decides which regions have a group
@@ -23,8 +23,8 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
-use tollgate_ratelimit::ledger::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
+use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
+use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
 
 use crate::clock::stamp;
 use crate::consensus::{Consensus, ConsensusError};
@@ -44,7 +44,7 @@ const DIRECTORY: &str = "groups";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before retrying a failed start.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// How long a stopping leader waits for the global ledger to confirm its usage rows.
+/// How long a stopping leader waits for the global quota state to confirm its usage rows.
 const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for each call with which a stopping voter closes its group, and for the closing itself.
 const CLOSE_CALL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,5 +1,5 @@
 //! Submits the rows that an ended group never reported, and only then deletes this node's copy of the group. See
-//! [`tollgate_ratelimit::ledger::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
+//! [`tollgate_ratelimit::quota_state::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use std::{fs, io};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tollgate_ratelimit::journal::BootId;
-use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
-use tollgate_ratelimit::ledger::limits::MAX_BATCH_ROWS;
-use tollgate_ratelimit::ledger::regions::{EndedGroup, RegionCommand};
+use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
+use tollgate_ratelimit::quota_state::limits::MAX_BATCH_ROWS;
+use tollgate_ratelimit::quota_state::regions::{EndedGroup, RegionCommand};
 use tollgate_ratelimit::{Outcome, Row, RowKey};
 
 use super::{LocalGroup, POLL_INTERVAL, Setup};
@@ -55,8 +55,8 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
         None => read_log(setup, group).await,
     };
     let copy = state.as_ref().ok().map(State::quota);
-    let known = copy.and_then(|ledger| {
-        Some((ledger.group_state()?.unreported_rows(ended.reports)?, ledger.last_sequences()))
+    let known = copy.and_then(|quota_state| {
+        Some((quota_state.group_state()?.unreported_rows(ended.reports)?, quota_state.last_sequences()))
     });
     // The other nodes wait for the list, so it is also sent if the log is unreadable or out of date.
     let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));

@@ -1,5 +1,5 @@
 //! Relays messages between the global log and a regional group's log. Runs on the group's leader. *Notices* go from the
-//! global ledger to the group: they are read from the local replica of the global state and proposed to the group.
+//! global quota state to the group: they are read from the local replica of the global state and proposed to the group.
 //! *Reports* go from the group to the global log. Both are committed state with sequence numbers, so two concurrent
 //! leaders are harmless.
 
@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::regions::{GroupState, Notices, RegionCommand};
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::{GroupState, Notices, RegionCommand};
 
 use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
@@ -67,17 +67,17 @@ async fn relay_reports(local_group: &LocalGroup) {
         let Some(report) = report.flatten() else { continue };
         let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
         let sequence = report.sequence;
-        // The global ledger grants the group its advances when it receives the first report. Delay that report until
+        // The global quota state grants the group its advances when it receives the first report. Delay that report until
         // the group has all its voters, so that advances are never stored on only one node.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
         let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
         let (is_closing, sessions) = consensus.replica.with_state(|state| {
-            let ledger = state.quota();
+            let quota_state = state.quota();
             let group_state = state.quota().group_state();
-            let is_last = ledger.rules().is_some() && group_state.is_some_and(GroupState::has_closed);
+            let is_last = quota_state.rules().is_some() && group_state.is_some_and(GroupState::has_closed);
             (
                 group_state.is_some_and(|group_state| group_state.is_closing),
-                is_last.then(|| ledger.last_sequences()),
+                is_last.then(|| quota_state.last_sequences()),
             )
         });
         // Nodes that the group gave up on still have rows in their journals.

@@ -31,8 +31,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
-use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::regions::{Group, Phase, Rules};
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
 pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
 pub use self::refusals::Refusing;
@@ -159,7 +159,7 @@ impl Node {
         })
     }
 
-    /// Opens a wallet that leases from the cluster's ledger, with its journal in `data`.
+    /// Opens a wallet that leases from the cluster's quota state, with its journal in `data`.
     pub async fn open_wallet(&self, data: &Path) -> io::Result<NodeWallet> {
         self.global.open_wallet(Arc::clone(&self.identity), data).await
     }

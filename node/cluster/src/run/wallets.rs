@@ -1,4 +1,4 @@
-//! Selects the wallet that pays for new requests. A node has a wallet for the global ledger. If its region has a
+//! Selects the wallet that pays for new requests. A node has a wallet for the global quota state. If its region has a
 //! group, it has a second wallet, which is used while the group responds. A request keeps the wallet that it started
 //! with.
 
@@ -33,7 +33,7 @@ const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
 /// A regional group writes to the global log every second, so a pause of this length means that the leader is unreachable.
 const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A starting node waits this long for the global ledger before it serves from its regional group alone.
+/// A starting node waits this long for the global quota state before it serves from its regional group alone.
 const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
 
 /// A node's global and regional wallets.
@@ -47,7 +47,7 @@ pub struct Wallets {
     changes: AtomicU64,
     /// The latency of the current wallet, so that requests need not lock it.
     latency_ms: AtomicU64,
-    /// The number of requests that were refused because no ledger could be reached.
+    /// The number of requests that were refused because no quota state could be reached.
     unreachable: AtomicU64,
     refusals: Mutex<RecentRefusals>,
     /// The last global log entry that this node applied, and when that was first seen.
@@ -55,7 +55,7 @@ pub struct Wallets {
 }
 
 impl Wallets {
-    /// Opens the global wallet. Returns once the global ledger has opened a session or, if it does not respond, once
+    /// Opens the global wallet. Returns once the global quota state has opened a session or, if it does not respond, once
     /// the regional group has. The future is boxed for the same reason as that of [`Node::start`].
     pub fn start<'a>(node: &'a Node, data: &'a Path) -> BoxFuture<'a, io::Result<Arc<Self>>> {
         Box::pin(Self::open(node, data))
@@ -133,18 +133,18 @@ impl Wallets {
         !self.is_global(&current) && is_responsive(&current, FAILOVER_DELAYS.1)
     }
 
-    /// Whether `wallet` leases from the global ledger.
+    /// Whether `wallet` leases from the global quota state.
     pub fn is_global(&self, wallet: &NodeWallet) -> bool {
         self.global().is_some_and(|global| global.ptr_eq(wallet))
     }
 
-    /// Returns the global wallet if its ledger responds. An idle wallet sends nothing, so the global log is checked too.
+    /// Returns the global wallet if its quota state responds. An idle wallet sends nothing, so the global log is checked too.
     pub fn responsive_global(&self) -> Option<NodeWallet> {
         let is_advancing = lock(&self.global_progress).1.elapsed() < GLOBAL_LOG_TIMEOUT;
         self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_DELAYS.1).cloned()
     }
 
-    /// Whether the global ledger has responded since this node started.
+    /// Whether the global quota state has responded since this node started.
     pub fn has_reached_leader(&self) -> bool {
         self.global.get().is_some()
     }
@@ -157,12 +157,12 @@ impl Wallets {
         self.current().pending_for().max(global)
     }
 
-    /// Records that a request was refused because no ledger could be reached.
+    /// Records that a request was refused because no quota state could be reached.
     pub fn record_unreachable(&self) {
         self.unreachable.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether a considerable part of the requests was refused, recently or just now, because no ledger could be reached.
+    /// Whether a considerable part of the requests was refused, recently or just now, because no quota state could be reached.
     pub fn refusing(&self) -> Refusing {
         self.record_refusals();
         lock(&self.refusals).status(clock::now())
@@ -199,7 +199,7 @@ impl Wallets {
         local_groups.filter_map(|local_group| local_group.wallet.get().cloned()).chain(self.global().cloned())
     }
 
-    /// The wallet that leases from the global ledger, once this node has reached it.
+    /// The wallet that leases from the global quota state, once this node has reached it.
     pub fn global(&self) -> Option<&NodeWallet> {
         self.global.get()?.as_ref().ok()
     }
@@ -238,7 +238,7 @@ impl Wallets {
         }
     }
 
-    /// Selects the current wallet. If neither ledger responds, keeps the current one, which holds the leases.
+    /// Selects the current wallet. If neither quota state responds, keeps the current one, which holds the leases.
     fn select_current(&self) {
         let local_groups = self.groups.local_groups();
         let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());

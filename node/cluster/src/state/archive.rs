@@ -2,7 +2,7 @@
 //! locations:
 //!
 //! ```text
-//!  the ledger's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a segment
+//!  the quota state's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a segment
 //! ```
 //!
 //! Each step names its segment number. Duplicate steps and steps from a deposed leader are ignored. Expired segments
@@ -15,8 +15,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::Ledger;
-use tollgate_ratelimit::ledger::rows::Rows;
+use tollgate_ratelimit::QuotaState;
+use tollgate_ratelimit::quota_state::rows::Rows;
 
 use super::retention::Retention;
 
@@ -48,7 +48,7 @@ pub struct Segment {
 /// A step in closing a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// Freezes the ledger's rows and starts a new table.
+    /// Freezes the quota state's rows and starts a new table.
     Seal,
     /// The leader has written the rows to this file.
     Offer(Segment),
@@ -107,13 +107,13 @@ impl Archive {
         self.closing.as_ref()?.offered
     }
 
-    pub(super) fn step(&mut self, ledger: &mut Ledger, number: usize, step: Step) {
+    pub(super) fn step(&mut self, quota_state: &mut QuotaState, number: usize, step: Step) {
         if number != self.committed() || number >= MAX_SEGMENTS {
             return;
         }
         match (step, &mut self.closing) {
             (Step::Seal, None) => {
-                self.closing = Some(Closing { rows: Arc::new(ledger.take_rows()), offered: None });
+                self.closing = Some(Closing { rows: Arc::new(quota_state.take_rows()), offered: None });
             }
             (Step::Offer(segment), Some(closing)) => closing.offered = Some(segment),
             (Step::Commit(digest), Some(Closing { offered: Some(segment), .. }))

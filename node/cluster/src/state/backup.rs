@@ -51,14 +51,14 @@ impl State {
         if self.keeps_history() {
             self.history.audit(entry);
         }
-        self.configure_ledger();
+        self.configure_quota_state();
     }
 
     /// Registers the first node after [`move_to_cluster`](Self::move_to_cluster).
     pub(crate) fn register_first(&mut self, member: Member) -> Result<(), Refused> {
         let first = Registration { request: self.cluster_id(), member };
         self.nodes.register(FIRST_NODE, &first)?;
-        self.configure_ledger();
+        self.configure_quota_state();
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
@@ -36,7 +36,7 @@ const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
 const REPLACING: u8 = 114;
 const REPLACED: u8 = 115;
-/// Added to the ledger's section numbers for the rows of the closing segment, which therefore use sections 120 to 123.
+/// Added to the quota state's section numbers for the rows of the closing segment, which therefore use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
 /// An update to the history. Add new variants at the end.
@@ -83,7 +83,7 @@ pub struct AuditEntry {
 /// The archived segments, the audit log and the budget warnings.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// Rows that were moved out of the ledger's table.
+    /// Rows that were moved out of the quota state's table.
     pub archive: Archive,
     /// The audit log, oldest first.
     pub audit: VecDeque<Arc<AuditEntry>>,
@@ -128,22 +128,22 @@ impl AuditEntry {
 }
 
 impl History {
-    pub(super) fn record(&mut self, index: u64, ledger: &mut Ledger, record: &Record) {
+    pub(super) fn record(&mut self, index: u64, quota_state: &mut QuotaState, record: &Record) {
         match record {
-            Record::Segment(number, step) => self.archive.step(ledger, *number, *step),
+            Record::Segment(number, step) => self.archive.step(quota_state, *number, *step),
             Record::Audit(change) => self.audit(change),
-            Record::Samples(samples) => self.warnings.sample(ledger.now(), samples),
-            Record::Levels(levels) => self.warnings.record_levels(index, ledger.now(), levels),
+            Record::Samples(samples) => self.warnings.sample(quota_state.now(), samples),
+            Record::Levels(levels) => self.warnings.record_levels(index, quota_state.now(), levels),
             Record::Delivered(last) => self.warnings.pending.retain(|warning| warning.id > *last),
             Record::Retention(days, change) => {
-                self.archive.expire(self.archive.retention.with_days(*days, ledger.now()));
+                self.archive.expire(self.archive.retention.with_days(*days, quota_state.now()));
                 self.audit(change);
             }
             Record::OfferReplacements(offered) => self.archive.offer_replacements(offered),
             Record::Replace(digests) => self.archive.replace(digests),
-            Record::Exhausted(levels) => self.warnings.record_exhausted(index, ledger.now(), levels),
+            Record::Exhausted(levels) => self.warnings.record_exhausted(index, quota_state.now(), levels),
             Record::Expire => {
-                if let Some(retention) = self.archive.retention.advanced(ledger.now()) {
+                if let Some(retention) = self.archive.retention.advanced(quota_state.now()) {
                     self.archive.expire(retention);
                 }
             }

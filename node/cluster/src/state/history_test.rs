@@ -3,8 +3,8 @@
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
-use tollgate_ratelimit::ledger::command::{Adjustment, Command};
-use tollgate_ratelimit::ledger::rows::{self, RowKey};
+use tollgate_ratelimit::quota_state::command::{Adjustment, Command};
+use tollgate_ratelimit::quota_state::rows::{self, RowKey};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 use tollgate_ratelimit::wire::snapshot::Reader;
 

@@ -3,7 +3,7 @@
 //! ```text
 //!  Proposal ─▶ State::apply ─▶ cluster     ID, data format and credentials
 //!                         ├──▶ nodes       registered nodes
-//!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's ledger)
+//!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's quota state)
 //!                         ├──▶ history     segments, audit log, warnings
 //!                         └──▶ resources   configuration written by operators
 //! ```
@@ -25,11 +25,11 @@ pub mod retention;
 pub mod snapshot;
 pub mod warnings;
 
-use tollgate_ratelimit::ledger::Resizing;
-use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::limits::{FORMER_MAX_BUDGETS, MAX_BUDGETS};
-use tollgate_ratelimit::ledger::outcome::LeaseNotification;
-use tollgate_ratelimit::{Command, Ledger};
+use tollgate_ratelimit::quota_state::Resizing;
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::limits::{FORMER_MAX_BUDGETS, MAX_BUDGETS};
+use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
+use tollgate_ratelimit::{Command, QuotaState};
 
 use self::cluster::{Bootstrap, Cluster};
 use self::history::History;
@@ -44,7 +44,7 @@ pub use self::refused::Refused;
 pub struct State {
     cluster: Option<Cluster>,
     nodes: Nodes,
-    quota: Ledger,
+    quota: QuotaState,
     resources: Resources,
     history: History,
     /// The key of the IDs that clients hold, if the cluster was restored from a backup.
@@ -91,7 +91,7 @@ impl State {
         Self {
             cluster: None,
             nodes: Nodes::default(),
-            quota: Ledger::new(seed),
+            quota: QuotaState::new(seed),
             resources: Resources::default(),
             history: History::default(),
             object_key: None,
@@ -163,12 +163,12 @@ impl State {
                 return Ok(Effect::new(Applied::Nothing, None));
             }
         };
-        self.configure_ledger();
+        self.configure_quota_state();
         Ok(Effect::new(applied, Some(part)))
     }
 
-    /// Passes the node regions and the effects of the data format to the ledger, which does not persist them.
-    fn configure_ledger(&mut self) {
+    /// Passes the node regions and the effects of the data format to the quota state, which does not persist them.
+    fn configure_quota_state(&mut self) {
         self.quota.set_node_regions(
             self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone())).collect(),
         );
@@ -242,7 +242,7 @@ impl State {
     fn forget(&mut self, removal: NodeRemoval) -> Result<Effect, Refused> {
         let applied = self.nodes.forget(removal)?;
         let notifications = quota::forget(&mut self.quota, removal.node, removal.at);
-        self.configure_ledger();
+        self.configure_quota_state();
         Ok(Effect { applied, notifications, changed: Some(Part::Nodes) })
     }
 
@@ -256,8 +256,8 @@ impl State {
         &self.nodes
     }
 
-    /// The ledger of budgets and spending.
-    pub const fn quota(&self) -> &Ledger {
+    /// The quota state of budgets and spending.
+    pub const fn quota(&self) -> &QuotaState {
         &self.quota
     }
 

@@ -4,8 +4,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::ledger::command::Command;
-use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::time::Timestamp;
 
 use super::cluster::{Bootstrap, Change};

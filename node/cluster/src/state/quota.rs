@@ -1,9 +1,9 @@
-//! Applies quota commands to the ledger. Only registered nodes may open sessions, and the ledger checks everything
+//! Applies quota commands to the quota state. Only registered nodes may open sessions, and the quota state checks everything
 //! else.
 
-use tollgate_ratelimit::Ledger;
-use tollgate_ratelimit::ledger::command::{Command, NodeId};
-use tollgate_ratelimit::ledger::outcome::{LeaseNotification, Outcome, Rejected};
+use tollgate_ratelimit::QuotaState;
+use tollgate_ratelimit::quota_state::command::{Command, NodeId};
+use tollgate_ratelimit::quota_state::outcome::{LeaseNotification, Outcome, Rejected};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::nodes::Nodes;
@@ -29,7 +29,7 @@ pub const LARGE_LIMITS_FORMAT: u32 = 8;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
-    ledger: &mut Ledger,
+    quota_state: &mut QuotaState,
     nodes: &Nodes,
     at: Timestamp,
     commands: &[Command],
@@ -40,11 +40,11 @@ pub(super) fn apply(
     let mut notifications = Vec::new();
     let outcomes = commands.iter().map(|command| {
         if let Some(rejected) =
-            check_against_registry(command, nodes).filter(|_| ledger.group_state().is_none())
+            check_against_registry(command, nodes).filter(|_| quota_state.group_state().is_none())
         {
             return Outcome::Rejected(rejected);
         }
-        let applied = ledger.apply(command, at);
+        let applied = quota_state.apply(command, at);
         notifications.extend(applied.notifications);
         applied.outcome
     });
@@ -52,12 +52,12 @@ pub(super) fn apply(
 }
 
 /// Closes the sessions of a removed node.
-pub(super) fn forget(ledger: &mut Ledger, node: u64, at: Timestamp) -> Vec<LeaseNotification> {
-    // The outcome is ignored: if the node never opened a session, the ledger does not know it and has nothing to close.
-    ledger.apply(&Command::ForgetNode { node: NodeId(node) }, at).notifications
+pub(super) fn forget(quota_state: &mut QuotaState, node: u64, at: Timestamp) -> Vec<LeaseNotification> {
+    // The outcome is ignored: if the node never opened a session, the quota state does not know it and has nothing to close.
+    quota_state.apply(&Command::ForgetNode { node: NodeId(node) }, at).notifications
 }
 
-/// Rejects commands that the global ledger must not see: sessions for unregistered nodes, and a `ForgetNode` that
+/// Rejects commands that the global quota state must not see: sessions for unregistered nodes, and a `ForgetNode` that
 /// bypasses the node registry.
 fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> {
     match command {

@@ -2,13 +2,13 @@
 //! same bytes. A restored state is returned only after all of it was read and verified.
 //!
 //! ```text
-//! header (cluster ID) · metadata (format, log position) · cluster · nodes · resources · history · ledger · end
+//! header (cluster ID) · metadata (format, log position) · cluster · nodes · resources · history · quota state · end
 //! ```
 
 use std::io::{Read, Write};
 
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::ledger::{LedgerRestorer, SECTIONS, Violation};
+use tollgate_ratelimit::quota_state::{QuotaStateRestorer, SECTIONS, Violation};
 use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, SnapshotErrorKind, Writer};
 
 use super::cluster::{self, Cluster, FORMAT};
@@ -16,7 +16,7 @@ use super::nodes::{Forgotten, Node};
 use super::resources::{Resource, ResourceKey};
 use super::{State, UnsupportedFormat};
 
-/// Section numbers in write order, which must never change. Lower numbers belong to the ledger.
+/// Section numbers in write order, which must never change. Lower numbers belong to the quota state.
 const METADATA: u8 = SECTIONS;
 const CLUSTER: u8 = 101;
 const NODES: u8 = 102;
@@ -56,7 +56,7 @@ pub enum RestoreError {
     /// The header and the contents name different clusters.
     #[error("the snapshot's header and contents name different clusters")]
     ClusterMismatch,
-    /// The snapshot is intact, but its ledger violates an invariant.
+    /// The snapshot is intact, but its quota state violates an invariant.
     #[error("the snapshot's ledger is inconsistent: {}", .0.0)]
     Inconsistent(Violation),
 }
@@ -97,7 +97,7 @@ impl State {
     pub fn read<R: Read>(input: R, seed: u64) -> Result<Restored, RestoreError> {
         let mut reader = Reader::begin(input)?;
         let mut state = Self::new(seed);
-        let mut quota = LedgerRestorer::new(seed);
+        let mut quota = QuotaStateRestorer::new(seed);
         let metadata =
             reader.chunk()?.filter(|chunk| chunk.section == METADATA).ok_or(RestoreError::MissingMetadata)?;
         let [Metadata { format, position }] =
@@ -107,7 +107,7 @@ impl State {
             if chunk.section < SECTIONS { quota.restore(&chunk)? } else { state.restore_chunk(&chunk)? }
         }
         state.quota = quota.finish().map_err(RestoreError::Inconsistent)?;
-        state.configure_ledger();
+        state.configure_quota_state();
         if reader.cluster() == state.cluster_id() {
             Ok(Restored { state, position })
         } else {

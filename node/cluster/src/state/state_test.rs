@@ -1,9 +1,9 @@
 //! Tests of which entries the replicated state accepts and refuses, and that it is deterministic across snapshots.
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::command::{Command, NodeId};
-use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
 use tollgate_ratelimit::overrides::{Definition, Overrides};
+use tollgate_ratelimit::quota_state::command::{Command, NodeId};
+use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected};
 use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
@@ -353,7 +353,7 @@ fn format_6_refuses_the_entries_of_format_7() {
 #[test]
 fn a_raised_rolling_limit_keeps_the_spend_from_format_8_on() {
     use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
-    use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment};
+    use tollgate_ratelimit::quota_state::command::{Adjustment, BucketAdjustment};
     use tollgate_ratelimit::window::Rolling;
 
     let quota = |command| Proposal::Quota { at: Timestamp(1), commands: vec![command] };

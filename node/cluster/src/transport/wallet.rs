@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
-use tollgate_ratelimit::ledger::command::{Batch, Command};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification};
+use tollgate_ratelimit::quota_state::command::{Batch, Command};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification};
 use tollgate_ratelimit::wire::{
     decode_command, decode_notification, decode_response, encode_command, encode_notification,
     encode_response,
@@ -40,7 +40,7 @@ pub enum LeaderMessage {
     Response {
         /// The Raft group.
         group: u32,
-        /// The ledger's response.
+        /// The quota state's response.
         response: BatchResponse,
     },
     /// A hint that a lease has changed, for example that quota may be available again.

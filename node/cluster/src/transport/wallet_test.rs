@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tollgate_ratelimit::ledger::command::{LeaseId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchVerdict, NotificationReason};
+use tollgate_ratelimit::quota_state::command::{LeaseId, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchVerdict, NotificationReason};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::super::testing::{Cluster, target};

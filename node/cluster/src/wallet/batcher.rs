@@ -15,8 +15,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{Semaphore, broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::ledger::command::{Batch, Item, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
+use tollgate_ratelimit::quota_state::command::{Batch, Item, SessionId, Target};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification, Outcome};
 
 use super::metric_names;
 use crate::clock::stamp;
@@ -42,7 +42,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
 const MAX_IN_FLIGHT: usize = 32;
-/// Interval of the `Tick` command, which advances the quota ledger's time, while wallets are active.
+/// Interval of the `Tick` command, which advances the quota quota state's time, while wallets are active.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
@@ -186,17 +186,17 @@ impl Batcher {
     }
 
     /// Returns `false` if this is a regional group whose grant permit has expired. The grant permit is a deadline that the group
-    /// renews by reporting to the global ledger. A group may learn of a new budget slightly later than its nodes, so
+    /// renews by reporting to the global quota state. A group may learn of a new budget slightly later than its nodes, so
     /// this first waits for any budget in the batch that the group does not know yet.
     async fn may_serve(&self, batch: &Batch) -> bool {
         let started = Instant::now();
         loop {
             let status = self.0.replica.with_state(|state| {
-                let ledger = state.quota();
+                let quota_state = state.quota();
 let now = stamp();
-                let group_state = ledger.group_state()?;
+                let group_state = quota_state.group_state()?;
                 let is_new =
-                    |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits_budget(name.budget));
+                    |item: &Item| matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget));
                 Some((group_state.is_grant_permit_expired(now), !group_state.is_partitioned(now) && batch.items.iter().any(is_new)))
             });
             let (is_expired, has_unknown_budget) = status.unwrap_or_default();
@@ -215,7 +215,7 @@ let now = stamp();
         }
     }
 
-    /// Whether `session` belongs to `caller`. Also `true` for an unknown session, which the ledger rejects.
+    /// Whether `session` belongs to `caller`. Also `true` for an unknown session, which the quota state rejects.
     async fn owns(&self, caller: u64, session: SessionId) -> bool {
         let owner = || {
             self.0.replica.with_state(|state| {

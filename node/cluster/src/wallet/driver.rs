@@ -17,8 +17,8 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{BootId, LastBatch, Opened, Record};
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId, Target as BatchTarget};
-use tollgate_ratelimit::ledger::outcome::{
+use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId, Target as BatchTarget};
+use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, NotificationReason, Outcome, Rejected, UnfinishedSession,
     Verdict,
 };
@@ -254,7 +254,7 @@ impl Driver {
                 self.shared.wallet.notify(&notification, clock::now());
             }
             None if matches!(self.link, Link::Open(_)) => {
-                // Resend the in-flight batch. The ledger applies each sequence number only once.
+                // Resend the in-flight batch. The quota state applies each sequence number only once.
                 self.shared.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.send();
             }
@@ -304,7 +304,7 @@ impl Driver {
         self.shared.dispatch(woken);
     }
 
-    /// Starts opening a new session, under a new incarnation, after the ledger has dropped the current one. Waiting
+    /// Starts opening a new session, under a new incarnation, after the quota state has dropped the current one. Waiting
     /// requests still time out in the meantime.
     fn reopen(&mut self) {
         let is_due = self.reopened_at.is_none_or(|at| at.elapsed() >= REOPEN_INTERVAL);

@@ -59,7 +59,7 @@ const MAX_LATENCY: Duration = Duration::from_secs(2);
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
 const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
 
-/// The wallet that pays for requests. A node has one for each ledger that it leases from. Clones share the state.
+/// The wallet that pays for requests. A node has one for each quota state that it leases from. Clones share the state.
 #[derive(Clone)]
 pub struct NodeWallet {
     shared: Arc<Shared>,

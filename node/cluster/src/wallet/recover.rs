@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_ratelimit::journal::{self, BootId, Replayed, settle_previous_session};
-use tollgate_ratelimit::ledger::command::{Batch, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
+use tollgate_ratelimit::quota_state::command::{Batch, SessionId};
+use tollgate_ratelimit::quota_state::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::{Command, Row, RowKey};
 
 use super::JOURNAL;
@@ -57,12 +57,12 @@ pub(super) async fn recover(
         journals.remove(session);
     }
     for session in journals.sessions() {
-        journals.remove(session); // The ledger has already closed this session.
+        journals.remove(session); // The quota state has already closed this session.
     }
 }
 
-/// Reads the journals in the directory of a ledger that no longer exists. Returns each session's unreported rows, in parts.
-/// `sessions` has the ledger's open sessions with their last batches, or is empty if they are unknown. Blocks.
+/// Reads the journals in the directory of a quota state that no longer exists. Returns each session's unreported rows, in parts.
+/// `sessions` has the quota state's open sessions with their last batches, or is empty if they are unknown. Blocks.
 pub(crate) fn unreported_rows(
     directory: &Path,
     boot: BootId,

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tollgate_ratelimit::journal::{
     FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
 };
-use tollgate_ratelimit::ledger::command::LeaseId;
+use tollgate_ratelimit::quota_state::command::LeaseId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{LocalBucket, Part, Refused, ReservedPart, Ticket, WalletReservation};

@@ -12,7 +12,7 @@ use tollgate_cluster::engine::{LogEngine, Record, Slot};
 use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::types::Types;
 use tollgate_cluster::state::Proposal;
-use tollgate_ratelimit::ledger::command::Command;
+use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::time::Timestamp;
 
 /// A log store with a writer that runs only when the test drives it.

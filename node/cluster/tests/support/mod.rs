@@ -8,7 +8,7 @@ use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::journal::Intent;
-use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
@@ -68,7 +68,7 @@ impl Member {
         self.node.forward().catch_up(TIMEOUT).await.unwrap();
     }
 
-    /// Stops the node without reporting to the ledger, as a crash would.
+    /// Stops the node without reporting to the quota state, as a crash would.
     pub(crate) async fn crash(self) -> tempfile::TempDir {
         self.wallet.abandon().await;
         self.node.stop().await;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::{Replacement, Segment, Step};
 use tollgate_cluster::state::history::Record;
-use tollgate_ratelimit::ledger::rows::Rows;
+use tollgate_ratelimit::quota_state::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
 
 use super::ArchiverSetup;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tollgate_cluster::state::archive::{Digest, MAX_REPLACING, Replacement, Segment};
 use tollgate_cluster::state::history::Record;
-use tollgate_ratelimit::ledger::rows::{Column, Cursor, Entry};
+use tollgate_ratelimit::quota_state::rows::{Column, Cursor, Entry};
 
 use super::{Archiver, CLOSE_TIMEOUT, POLL_INTERVAL};
 use crate::pseudonym::Pseudonymizer;

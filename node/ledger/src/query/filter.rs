@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tollgate_ratelimit::ledger::rows::{Column, PROVISIONAL_TAG};
+use tollgate_ratelimit::quota_state::rows::{Column, PROVISIONAL_TAG};
 use tollgate_ratelimit::selector::matches;
 
 /// A column, or one tag.

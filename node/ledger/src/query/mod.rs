@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use jiff::tz::TimeZone;
 use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::{Archive, Segment};
-use tollgate_ratelimit::ledger::rows::Cursor;
+use tollgate_ratelimit::quota_state::rows::Cursor;
 
 pub(crate) use self::filter::is_provisional;
 pub use self::filter::{Field, Filter, matches_name};

@@ -1,6 +1,6 @@
 //! A table, its segment and the segment's summary return the same query results.
 
-use tollgate_ratelimit::ledger::rows::{Change, Retention, Rows};
+use tollgate_ratelimit::quota_state::rows::{Change, Retention, Rows};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::*;

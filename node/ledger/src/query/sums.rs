@@ -6,7 +6,7 @@ use std::hint::black_box;
 use std::ops::Range;
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use tollgate_ratelimit::ledger::rows::{ColumnValues, Entry};
+use tollgate_ratelimit::quota_state::rows::{ColumnValues, Entry};
 
 use super::Query;
 use crate::counters::{Counters, PROVISIONAL};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_ratelimit::ledger::rows::SEARCH;
 use tollgate_ratelimit::price::PerMillion;
+use tollgate_ratelimit::quota_state::rows::SEARCH;
 
 use super::invoice::{Day, Invoice, InvoiceLine, Item, PerType, date_of};
 use super::models::{Finder, family};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use tollgate_crds::{Backend, BackendScope, CLIENT_IDENTITY, Snapshot};
-use tollgate_ratelimit::ledger::rows::{Column, PriceSource};
+use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::{Row, Usage};
 
 use super::invoice::{Day, PerType, date_of};

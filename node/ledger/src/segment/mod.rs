@@ -9,7 +9,7 @@ mod rewrite;
 mod write;
 
 use tollgate_crds::ConsumerTable;
-use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Entry};
+use tollgate_ratelimit::quota_state::rows::{Column, ColumnValues, Entry};
 
 pub(crate) use self::read::scan;
 pub(crate) use self::rewrite::{count_changes, rewrite};

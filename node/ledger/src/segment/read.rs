@@ -5,7 +5,7 @@ use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
-use tollgate_ratelimit::ledger::rows::{Column, ColumnValues};
+use tollgate_ratelimit::quota_state::rows::{Column, ColumnValues};
 
 use super::{END_OF_COUNTERS, FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN, position};
 use crate::counters::{COUNTER_NAMES, PROVISIONAL, REQUESTS};

@@ -4,7 +4,7 @@ use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use tollgate_cluster::state::archive::Segment;
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::quota_state::rows::Column;
 
 use super::read::{read_column, read_text, text};
 use super::write::{GROUP_ROWS, new_writer, write_column};

@@ -12,7 +12,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 use tollgate_cluster::state::archive::Segment;
-use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Cursor, Rows};
+use tollgate_ratelimit::quota_state::rows::{Column, ColumnValues, Cursor, Rows};
 
 use super::read::{sample_callers, scan_callers};
 use super::{Consumers, FlatRow, HOUR_MS, START_COLUMN, scan};

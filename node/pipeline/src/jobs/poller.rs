@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::StatusCode;
-use tollgate_ratelimit::ledger::jobs::JobId;
+use tollgate_ratelimit::quota_state::jobs::JobId;
 
 use super::results::Polled;
 use super::{Job, JobKind, background};

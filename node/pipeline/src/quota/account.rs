@@ -6,8 +6,8 @@ use tollgate_crds::{Backend, BudgetRequest, ModelFacts, Price, PriceOrigin, Pric
 use tollgate_identity::consumer::{ANONYMOUS, key_name};
 use tollgate_member::usage_stats::{LearnedPrice, UsageStats, UsageStatsRegistry};
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::ledger::rows::{Column, PriceSource};
 use tollgate_ratelimit::price::UsageBounds;
+use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::searches::Searches;
 
 use super::shares::Shares;

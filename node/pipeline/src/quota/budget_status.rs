@@ -9,10 +9,10 @@ use std::sync::PoisonError;
 use tollgate_cluster::wallet::clock::stamp;
 use tollgate_crds::CompiledBudget;
 use tollgate_member::Member;
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{BucketName, Key};
-use tollgate_ratelimit::ledger::command::LeaseId;
 use tollgate_ratelimit::overrides::BucketLimit;
+use tollgate_ratelimit::quota_state::command::LeaseId;
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::Terms;
@@ -64,7 +64,7 @@ impl BudgetStatus {
     }
 }
 
-/// The budget status of a request's bucket. `is_global` tells whether the share's wallet leases from the global ledger.
+/// The budget status of a request's bucket. `is_global` tells whether the share's wallet leases from the global quota state.
 pub(super) fn budget_status(
     member: &Member,
     share: &Share,
@@ -101,14 +101,15 @@ pub(super) fn budget_status(
     }
 }
 
-/// The budget status of any bucket of a budget. `None` if the ledger does not have the budget yet.
+/// The budget status of any bucket of a budget. `None` if the quota state does not have the budget yet.
 pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &str) -> Option<BudgetStatus> {
     let (name, limit, is_open) = member.node.replica().with_state(|state| {
-        let ledger = state.quota();
-        let (id, budget) = ledger.budget(&compiled.budget.name)?;
+        let quota_state = state.quota();
+        let (id, budget) = quota_state.budget(&compiled.budget.name)?;
         let name = BucketName { budget: id, key: Key(key.into()) };
-        let is_open = ledger.bucket(&name, budget.window.span_at(stamp().max(ledger.now()))?.start).is_some();
-        Some((name.clone(), ledger.bucket_limit(&name)?, is_open))
+        let is_open =
+            quota_state.bucket(&name, budget.window.span_at(stamp().max(quota_state.now()))?.start).is_some();
+        Some((name.clone(), quota_state.bucket_limit(&name)?, is_open))
     })?;
     let mut budget = compiled.budget.clone();
     let wallet = member.wallet.current();
@@ -126,19 +127,22 @@ pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &st
 
 /// Returns the budget status according to the replica, and how much of the spend from this node's lease it includes.
 fn read(
-    ledger: &Ledger,
+    quota_state: &QuotaState,
     name: &BucketName,
     own: Option<(LeaseId, Amount)>,
     is_global: bool,
 ) -> Option<(BudgetStatus, Amount)> {
-    let now = stamp().max(ledger.now());
-    let window = &ledger.budget_by_id(name.budget)?.window;
+    let now = stamp().max(quota_state.now());
+    let window = &quota_state.budget_by_id(name.budget)?.window;
     let span = window.span_at(now)?;
     let is_rolling = matches!(window, Window::Rolling(_));
     let until_ms = |at: Timestamp| (at < Timestamp::NEVER).then(|| at.since(now));
-    let Some(view) = ledger.bucket_at(name, span.start, now) else {
+    let Some(view) = quota_state.bucket_at(name, span.start, now) else {
         let until_ms = until_ms(if is_rolling { now } else { span.end });
-        return Some((BudgetStatus { limit: ledger.bucket_limit(name)?.capacity, spent: 0, until_ms }, 0));
+        return Some((
+            BudgetStatus { limit: quota_state.bucket_limit(name)?.capacity, spent: 0, until_ms },
+            0,
+        ));
     };
     let amount = |value: i128| Amount::try_from(value.max(0)).unwrap_or(Amount::MAX);
     let (limit, spent) = if is_rolling {
@@ -148,7 +152,8 @@ fn read(
     };
     let reported = match own {
         Some((lease, _)) if is_global => {
-            let known = ledger.leases(name, span.start).into_iter().find(|one| one.record.lease == lease);
+            let known =
+                quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == lease);
             known.map_or(0, |one| one.record.settled.saturating_add(one.record.overrun))
         }
         // The replica does not have the leases of a regional group.

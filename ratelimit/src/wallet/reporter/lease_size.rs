@@ -1,4 +1,4 @@
-//! Decides how much a local bucket asks the ledger for, and how much of its lease it returns unasked.
+//! Decides how much a local bucket asks the quota state for, and how much of its lease it returns unasked.
 //!
 //! A lease is what a lost machine costs. If the bucket refills within a minute, that loss passes quickly, and the lease
 //! follows what requests *reserve*. If it refills slowly, the loss stays. The unreserved part of the lease then follows
@@ -148,7 +148,7 @@ impl LocalBucketState {
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
-    /// Where the ledger is in another region, even a rare caller's next request should find a lease.
+    /// Where the quota state is in another region, even a rare caller's next request should find a lease.
     fn distant_floor(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
         let is_distant = handle.shared.cluster_time(now).is_some();

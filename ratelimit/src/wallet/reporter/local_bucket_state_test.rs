@@ -1,4 +1,4 @@
-//! Allowance spend that the ledger covers later.
+//! Allowance spend that the quota state covers later.
 
 use super::*;
 use crate::budget::{BucketName, BudgetId, Enforcement, Key};

@@ -1,4 +1,4 @@
-//! The reporter: the part of the wallet that talks to the ledger. It has one owner and at most one batch in flight. A
+//! The reporter: the part of the wallet that talks to the quota state. It has one owner and at most one batch in flight. A
 //! request that the current lease can pay for never reaches this code.
 
 mod install;
@@ -20,8 +20,8 @@ use super::local_bucket::{LocalBucket, Terms};
 use super::shared::SharedState;
 use super::{Heartbeats, MAX_LOCAL_BUCKETS, Settings, WalletFull};
 use crate::budget::BucketName;
-use crate::ledger::command::{LeaseId, SessionId};
-use crate::ledger::rows::{Row, RowKey};
+use crate::quota_state::command::{LeaseId, SessionId};
+use crate::quota_state::rows::{Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
 use local_bucket_state::LocalBucketState;
 use send::InFlightBatch;
@@ -35,7 +35,7 @@ const TICKS_PER_SWEEP: usize = 1_024;
 /// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
 
-/// Builds batches for the ledger and applies its responses.
+/// Builds batches for the quota state and applies its responses.
 #[derive(Debug)]
 pub(super) struct Reporter {
     session: SessionId,
@@ -68,14 +68,14 @@ pub(super) struct Reporter {
     /// The number of batch drafts, including empty ones.
     drafts: u64,
     in_flight: Option<InFlightBatch>,
-    /// Leases with a `Changed` notification since the in-flight batch was built. The ledger sends at most one such
+    /// Leases with a `Changed` notification since the in-flight batch was built. The quota state sends at most one such
     /// notification per denial.
     changed: BTreeSet<LeaseId>,
     max_items: usize,
     round_trip_ms: u64,
     /// The cluster time of the last applied batch.
     applied_at: Option<Timestamp>,
-    /// The ledger no longer knows the session.
+    /// The quota state no longer knows the session.
     is_lost: bool,
     pub(super) heartbeats: Heartbeats,
     waiters: BTreeMap<u64, Waiter>,
@@ -102,9 +102,9 @@ pub struct Stats {
     pub held: u64,
     /// The number of waiting requests.
     pub waiting: usize,
-    /// The average round-trip time to the ledger.
+    /// The average round-trip time to the quota state.
     pub round_trip_ms: u64,
-    /// Items that the ledger has rejected since the wallet was created. More than a few indicate a bug.
+    /// Items that the quota state has rejected since the wallet was created. More than a few indicate a bug.
     pub rejected: u64,
     /// Rows that were dropped because a lost session may already have reported them.
     pub unsure_rows: u64,

@@ -1,4 +1,4 @@
-//! Applies the ledger's responses and notifications. Grants carry totals, so handling a response twice has no effect.
+//! Applies the quota state's responses and notifications. Grants carry totals, so handling a response twice has no effect.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use super::local_bucket_state::NextLease;
 use super::send::{self, HEARTBEATS, InFlightBatch, ItemContext, ItemTarget};
 use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
-use crate::ledger::FENCED_AFTER_MS;
-use crate::ledger::command::{Item, Keep, SessionId};
-use crate::ledger::outcome::{
+use crate::quota_state::FENCED_AFTER_MS;
+use crate::quota_state::command::{Item, Keep, SessionId};
+use crate::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, NotificationReason, Verdict,
 };
 use crate::time::NodeTime;
@@ -28,9 +28,9 @@ impl Reporter {
             BatchVerdict::Applied => self.on_applied(&flight, response, now, &mut results),
             BatchVerdict::TooLarge => self.requeue(flight, now),
             BatchVerdict::OutOfSequence { expected } if expected < flight.batch.sequence => {
-                // The ledger is missing earlier batches. Resend this one under the number that it expects.
+                // The quota state is missing earlier batches. Resend this one under the number that it expects.
                 self.sequence = expected;
-                let batch = crate::ledger::command::Batch { sequence: expected, ..flight.batch };
+                let batch = crate::quota_state::command::Batch { sequence: expected, ..flight.batch };
                 self.in_flight = Some(InFlightBatch { batch, resend_at: now, ..flight });
             }
             // Another process has used this session, or the session is closed.
@@ -82,7 +82,7 @@ impl Reporter {
         }
     }
 
-    /// Stops using the leases that the ledger may have forfeited while this node was silent.
+    /// Stops using the leases that the quota state may have forfeited while this node was silent.
     fn retire_rolling_leases(&mut self) {
         let mut retired = Vec::new();
         for entry in self.entries.iter_mut().flatten().filter(|entry| entry.current().id().is_some()) {
@@ -176,13 +176,13 @@ impl Reporter {
         self.heartbeat_at = now;
     }
 
-    fn requeue_rows(&mut self, rows: Vec<(crate::ledger::rows::RowKey, crate::ledger::rows::Row)>) {
+    fn requeue_rows(&mut self, rows: Vec<(crate::quota_state::rows::RowKey, crate::quota_state::rows::Row)>) {
         for (key, row) in rows {
             self.rows.entry(key).or_default().merge(&row);
         }
     }
 
-    /// Handles a lost session. The ledger counted its leases as spent when it closed the session.
+    /// Handles a lost session. The quota state counted its leases as spent when it closed the session.
     fn on_session_lost(&mut self, flight: InFlightBatch, now: NodeTime, results: &mut Vec<WaitResult>) {
         // A batch that was sent once and refused was not applied. A resent batch may have been, so its rows are dropped
         // to avoid counting them twice.

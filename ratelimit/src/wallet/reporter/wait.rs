@@ -33,7 +33,7 @@ pub enum Enqueued {
 pub struct WaitResult {
     /// The request's ticket.
     pub ticket: Ticket,
-    /// The reservation or refusal, never `NeedsLease`. At the deadline, the reason is `Contended` if the ledger has
+    /// The reservation or refusal, never `NeedsLease`. At the deadline, the reason is `Contended` if the quota state has
     /// responded in the meantime, and `Unreachable` if it has not.
     pub result: Result<WalletReservation, Refused>,
 }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::join_all;
 use tollgate_ratelimit::journal::{Intent, LastBatch, replay};
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::{RowKey, Usage};
 
 use super::*;

@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use tollgate_ratelimit::journal::{BootId, Replayed, replay};
-use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::quota_state::command::SessionId;
 
 use super::file::remove_or_warn;
 
@@ -87,7 +87,7 @@ impl PreviousJournals {
         self.sessions.get(&session).map(|journal| &journal.replayed)
     }
 
-    /// Removes a session's files once the ledger has all its records.
+    /// Removes a session's files once the quota state has all its records.
     pub(in crate::wallet) fn remove(&mut self, session: SessionId) {
         for path in self.sessions.remove(&session).into_iter().flat_map(|journal| journal.paths) {
             remove_or_warn(&path);

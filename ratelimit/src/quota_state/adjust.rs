@@ -1,0 +1,123 @@
+//! Operator adjustments: credits to buckets and corrections to rows. They are stored alongside the recorded usage,
+//! which is never edited.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry::{Occupied, Vacant};
+
+use super::command::{Adjustment, BucketAdjustment};
+use super::limits::{MAX_ADJUSTMENT_CHANGES, MAX_ADJUSTMENTS, MAX_BUCKETS, MAX_NAME_BYTES, MAX_REASON_BYTES};
+use super::outcome::{LeaseNotification, Outcome, Rejected};
+use super::{AppliedAdjustment, QuotaState};
+use crate::key::MAX_KEY_BYTES;
+use crate::time::Timestamp;
+use crate::unit::MAX_AMOUNT;
+
+impl QuotaState {
+    /// Applies an adjustment atomically. An ID that was already applied is ignored.
+    pub(super) fn adjust(
+        &mut self,
+        entry: &Adjustment,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Outcome {
+        if self.adjustments.iter().any(|applied| applied.entry.id == entry.id) {
+            return Outcome::Done;
+        }
+        if let Err(rejected) = self.validate_adjustment(entry) {
+            return Outcome::Rejected(rejected);
+        }
+        for change in &entry.buckets {
+            // Validated above: the bucket exists or can be opened.
+            let Ok(slot) = self.adjusted_bucket(change) else { continue };
+            self.add_debt(slot, 0);
+            self.buckets[slot].adjusted += change.amount;
+            if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
+                self.excess.remove(&slot); // A reset forgives all spend.
+            }
+            if change.amount < 0
+                && let Some(budget_entry) = self.budgets.get_mut(&change.bucket.budget)
+            {
+                budget_entry.lowered = true;
+            }
+            self.limit_changed(slot, notifications);
+            self.send_availability(slot);
+        }
+        for (key, change) in &entry.rows {
+            self.rows.change(key, change);
+        }
+        self.adjustments.push_back(AppliedAdjustment { at: self.now, entry: entry.clone() });
+        while self.adjustments.len() > MAX_ADJUSTMENTS {
+            self.adjustments.pop_front();
+        }
+        Outcome::Done
+    }
+
+    fn validate_adjustment(&self, entry: &Adjustment) -> Result<(), Rejected> {
+        for (field, text, max) in [
+            ("id", &entry.id, MAX_NAME_BYTES),
+            ("by", &entry.by, MAX_NAME_BYTES),
+            ("reason", &entry.reason, MAX_REASON_BYTES),
+        ] {
+            if text.is_empty() || text.len() > max {
+                return Err(Rejected::invalid(field, format!("1 to {max} bytes")));
+            }
+        }
+        let changes = entry.buckets.len() + entry.rows.len();
+        if changes == 0 || changes > MAX_ADJUSTMENT_CHANGES {
+            let expected = format!("1 to {MAX_ADJUSTMENT_CHANGES} changes, including rows");
+            return Err(Rejected::invalid("buckets", expected));
+        }
+        let mut names = entry.rows.iter().flat_map(|(key, _)| [&key.consumer, &key.model, &key.backend]);
+        if names.any(|name| name.len() > MAX_KEY_BYTES) {
+            return Err(Rejected::invalid("rows", format!("names of at most {MAX_KEY_BYTES} bytes")));
+        }
+        self.validate_bucket_changes(&entry.buckets)
+    }
+
+    fn validate_bucket_changes(&self, changes: &[BucketAdjustment]) -> Result<(), Rejected> {
+        let mut sums: BTreeMap<_, i128> = BTreeMap::new();
+        let mut capacity = MAX_BUCKETS.saturating_sub(self.buckets.len());
+        for change in changes {
+            let (start, adjusted) = self.validate_bucket_change(change)?;
+            let sum = match sums.entry((&change.bucket, start)) {
+                Vacant(vacant) => {
+                    if adjusted.is_none() {
+                        capacity =
+                            capacity.checked_sub(1).ok_or_else(|| Rejected::full("buckets", MAX_BUCKETS))?;
+                    }
+                    vacant.insert(i128::from(adjusted.unwrap_or(0)))
+                }
+                Occupied(occupied) => occupied.into_mut(),
+            };
+            *sum += i128::from(change.amount);
+            if sum.unsigned_abs() > u128::from(MAX_AMOUNT) {
+                return Err(Rejected::invalid("buckets.amount", format!("at most {MAX_AMOUNT} in total")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the start of the bucket's window and its adjustments so far, or `None` for a bucket that must be opened.
+    fn validate_bucket_change(
+        &self,
+        change: &BucketAdjustment,
+    ) -> Result<(Timestamp, Option<i64>), Rejected> {
+        if change.bucket.key.0.len() > MAX_KEY_BYTES {
+            return Err(Rejected::invalid("buckets.bucket.key", format!("at most {MAX_KEY_BYTES} bytes")));
+        }
+        let current = self.current_window(&change.bucket)?.start;
+        let start = change.window.unwrap_or(current);
+        match self.find(&change.bucket, start) {
+            Some(slot) => Ok((start, Some(self.buckets[slot].adjusted))),
+            None if start == current => Ok((start, None)),
+            None => Err(Rejected::invalid("buckets.window", "the start of a current or open window")),
+        }
+    }
+
+    fn adjusted_bucket(&mut self, change: &BucketAdjustment) -> Result<u32, Rejected> {
+        let current = self.current_window(&change.bucket)?.start;
+        match self.find(&change.bucket, change.window.unwrap_or(current)) {
+            Some(slot) => Ok(slot),
+            None => self.current_bucket(&change.bucket),
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Applies a session's batch exactly once. The sequence number is checked first and the response is stored, so a batch
+//! that is resent after a lost response or a leader change has no effect and gets the original response.
+
+use super::QuotaState;
+use super::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
+use super::grant::GrantRequest;
+use super::lease::Recall;
+use super::limits::{MAX_BATCH_ROWS, MAX_ITEMS, MAX_LEASES};
+use super::outcome::{BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, Rejected};
+use super::session::SessionStatus;
+use super::shares::ShareDemand;
+use crate::fault::{self, PlantedFault};
+use crate::time::Timestamp;
+use crate::unit::{Amount, MAX_AMOUNT};
+
+impl QuotaState {
+    pub(super) fn apply_batch(
+        &mut self,
+        batch: &Batch,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> BatchResponse {
+        let response = |verdict, items| BatchResponse {
+            session: batch.session,
+            sequence: batch.sequence,
+            at: self.now,
+            verdict,
+            items,
+        };
+        let Some(session) = self.sessions.get(&batch.session) else {
+            return response(BatchVerdict::NoSession, Vec::new());
+        };
+        if session.status == SessionStatus::Forgotten {
+            // The process is alive and will move its unreported usage to a new session. Remove this session, so that
+            // nothing more of it, such as a second copy of this batch, is applied as well.
+            self.sessions.remove(&batch.session);
+            return response(BatchVerdict::NoSession, Vec::new());
+        }
+        let expected = session.last_sequence + 1;
+        if batch.sequence != expected && !fault::planted(PlantedFault::SequenceUnchecked) {
+            return match &session.last_response {
+                Some(last) if last.sequence == batch.sequence => last.clone(),
+                Some(_) | None => response(BatchVerdict::OutOfSequence { expected }, Vec::new()),
+            };
+        }
+
+        // The sequence number is consumed even if the batch is too large. Otherwise two batches could share a number
+        // and get each other's response.
+        let (verdict, items) = if batch.items.len() > MAX_ITEMS || batch.rows.len() > MAX_BATCH_ROWS {
+            (BatchVerdict::TooLarge, Vec::new())
+        } else {
+            for (key, row) in &batch.rows {
+                self.record_row(key, row);
+            }
+            let items = batch.items.iter().map(|item| self.apply_item(batch.session, item, notifications));
+            (BatchVerdict::Applied, items.collect())
+        };
+        let response =
+            BatchResponse { session: batch.session, sequence: batch.sequence, at: self.now, verdict, items };
+        let now = self.now;
+        if let Some(session) = self.sessions.get_mut(&batch.session) {
+            session.last_sequence = batch.sequence;
+            session.last_response = Some(response.clone());
+            session.last_seen_at = now;
+            session.status = session.status.after_batch();
+        }
+        response
+    }
+
+    /// Applies one item atomically.
+    fn apply_item(
+        &mut self,
+        session: SessionId,
+        item: &Item,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> ItemResponse {
+        let slot = match self.resolve_lease(session, item) {
+            Ok(slot) => slot,
+            Err(rejected) => return ItemResponse::Rejected(rejected),
+        };
+        self.apply_totals(slot, item);
+        self.set_demand(slot, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
+        let bucket = self.leases[slot].bucket;
+        let response = match item.keep {
+            Keep::Close => {
+                self.end_lease(slot);
+                ItemResponse::Closed
+            }
+            Keep::Open if item.target.wanted() > 0 => {
+                let verdict = self.grant_share(slot, notifications);
+                ItemResponse::Lease(self.lease_state(slot, verdict))
+            }
+            Keep::Open => {
+                let request = GrantRequest { want: item.want, need: item.need, idle: item.idle };
+                ItemResponse::Lease(self.grant(slot, request, notifications))
+            }
+        };
+        self.notify_denied(bucket, notifications);
+        response
+    }
+
+    /// Finds or creates the lease that an item refers to. Nothing is created for an invalid item.
+    fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
+        let bucket = match &item.target {
+            Target::Lease(lease) | Target::Share { lease, .. } => {
+                let slot = self.own_lease(session, *lease)?;
+                self.check_totals(slot, item)?;
+                return Ok(slot);
+            }
+            Target::Current(_) | Target::Next(_) | Target::Ahead { .. }
+                if self.leases.len() >= MAX_LEASES =>
+            {
+                return Err(Rejected::full("leases", MAX_LEASES));
+            }
+            Target::Current(name) => {
+                check_new(item)?;
+                match item.keep {
+                    Keep::Open => self.current_bucket(name)?,
+                    Keep::Close => self.bucket_to_charge(name)?,
+                }
+            }
+            Target::Next(name) => {
+                check_new(item)?;
+                self.next_bucket(name)?
+            }
+            Target::Ahead { bucket, start, .. } => {
+                check_new(item)?;
+                self.bucket_ahead(bucket, *start)?
+            }
+        };
+        self.open_lease(bucket, session)
+    }
+
+    fn own_lease(&self, session: SessionId, id: LeaseId) -> Result<u32, Rejected> {
+        let lease = self.leases.get(id.slot).ok_or(Rejected::UnknownLease)?;
+        if self.leases.generation(id.slot) != id.generation {
+            return Err(Rejected::UnknownLease);
+        }
+        if lease.session == session { Ok(id.slot) } else { Err(Rejected::NotYours) }
+    }
+
+    /// Checks that totals only grow and do not exceed what was granted.
+    fn check_totals(&self, slot: u32, item: &Item) -> Result<(), Rejected> {
+        let lease = &self.leases[slot];
+        let refilled = item.target.refilled();
+        let granted = lease.granted.saturating_add(refilled);
+        if refilled > 0 && (granted > MAX_AMOUNT || !self.is_rolling(lease.bucket)) {
+            return Err(Rejected::invalid("refilled", "a part of a rolling bucket"));
+        }
+        let min_settled = lease.settled + refilled; // Only spend is refilled.
+        for (field, got, before) in
+            [(Field::Settled, item.settled, min_settled), (Field::Returned, item.returned, lease.returned)]
+        {
+            if got < before {
+                return Err(Rejected::Impossible { field, bound: before, got });
+            }
+        }
+        let ended = item.settled.saturating_add(item.returned);
+        if ended > granted {
+            let field = Field::SettledAndReturned;
+            return Err(Rejected::Impossible { field, bound: granted, got: ended });
+        }
+        check_overrun(lease.overrun, item.overrun)
+    }
+
+    /// Records the increase of the item's totals over the stored ones.
+    fn apply_totals(&mut self, slot: u32, item: &Item) {
+        self.mint(self.leases[slot].bucket);
+        self.add_refilled(slot, item.target.refilled());
+        let lease = &self.leases[slot];
+        let returned = item.returned - lease.returned;
+        let settled = item.settled - lease.settled;
+        let overrun = item.overrun.saturating_sub(lease.overrun);
+        if returned > 0 {
+            self.give_back(slot, returned);
+        }
+        if settled > 0 {
+            self.spend(slot, settled);
+        }
+        if overrun > 0 {
+            self.record_overrun(slot, overrun);
+        }
+        self.cover_overrun(slot);
+        let now = self.now;
+        let lease = &mut self.leases[slot];
+        if matches!(lease.recall, Recall::Requested(_)) {
+            lease.recall = Recall::Acknowledged(now);
+        }
+    }
+
+    /// Refills a rolling bucket up to now. Call this before recording spend, because a bucket that was full gained
+    /// nothing in the meantime.
+    pub(super) fn mint(&mut self, bucket: u32) {
+        if self.group_state().is_some() {
+            return self.refill(bucket);
+        }
+        self.mint_until(bucket, self.now);
+    }
+
+    /// Refills a rolling bucket of the global quota state up to `at`.
+    pub(super) fn mint_until(&mut self, slot: u32, at: Timestamp) {
+        let elsewhere = self.refilled_elsewhere(slot);
+        let bucket = &mut self.buckets[slot];
+        if let Some(entry) = self.budgets.get(&bucket.budget) {
+            bucket.mint(entry.rule(&bucket.key), elsewhere, at);
+        }
+    }
+
+    /// The part of a bucket that is neither spent nor leased.
+    pub(super) fn free(&self, slot: u32) -> i128 {
+        let bucket = &self.buckets[slot];
+        self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(entry.rule(&bucket.key)))
+    }
+
+    /// Moves an unspent amount from a lease back to its bucket.
+    pub(super) fn give_back(&mut self, slot: u32, amount: Amount) {
+        let lease = &mut self.leases[slot];
+        lease.returned += amount;
+        let bucket = &mut self.buckets[lease.bucket];
+        bucket.outstanding -= amount;
+        if fault::planted(PlantedFault::ReturnedTwice) {
+            bucket.adjusted += i64::try_from(amount).unwrap_or(0);
+        }
+    }
+
+    /// Moves a leased amount to spent.
+    pub(super) fn spend(&mut self, slot: u32, amount: Amount) {
+        let lease = &mut self.leases[slot];
+        lease.settled += amount;
+        let bucket = &mut self.buckets[lease.bucket];
+        bucket.outstanding -= amount;
+        bucket.spent += amount;
+        self.spend_reserved(slot, amount);
+    }
+}
+
+/// Checks the item for a new lease. It cannot have settled or returned anything, but it can report overrun that the
+/// node spent before it had a lease.
+fn check_new(item: &Item) -> Result<(), Rejected> {
+    match item.settled.max(item.returned) {
+        0 => check_overrun(0, item.overrun),
+        got => Err(Rejected::Impossible { field: Field::SettledAndReturned, bound: 0, got }),
+    }
+}
+
+fn check_overrun(before: Amount, got: Amount) -> Result<(), Rejected> {
+    let field = Field::Overrun;
+    match got {
+        got if got < before => Err(Rejected::Impossible { field, bound: before, got }),
+        got if got > MAX_AMOUNT => Err(Rejected::Impossible { field, bound: MAX_AMOUNT, got }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,153 @@
+//! A bucket: the spent, leased and free amounts of one budget for one key in one window.
+
+use serde::{Deserialize, Serialize};
+
+use super::lease::NONE;
+use crate::budget::{BucketName, Budget, BudgetId, Key};
+use crate::overrides::BucketLimit;
+use crate::time::{Span, Timestamp};
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::window::{Window, rolling};
+
+/// Invariant: `spent + outstanding + free = allowed`, where `allowed` is the limit plus adjustments.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Bucket {
+    pub(crate) budget: BudgetId,
+    pub(crate) key: Key,
+    pub(crate) window: Span,
+    /// When the bucket may be closed: at its window's end, or when a rolling bucket is full again.
+    pub(crate) due: Timestamp,
+    pub(crate) spent: Amount,
+    /// The amount that is leased and neither spent nor returned yet.
+    pub(crate) outstanding: Amount,
+    /// Net operator adjustments.
+    pub(crate) adjusted: i64,
+    /// Set for rolling windows, and in a regional quota state, where it holds what the global quota state has lent.
+    pub(crate) minted: Option<Box<Minted>>,
+    /// The slot of the first lease in the bucket's linked list, or `NONE`.
+    pub(crate) first_lease: u32,
+    /// The number of leases in that list.
+    pub(crate) leases: u32,
+    /// The number of leases whose last request was denied.
+    pub(crate) denied: u32,
+}
+
+/// The total that a rolling window has refilled ("minted") since the bucket was opened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Minted {
+    pub(crate) total: Amount,
+    pub(crate) state: rolling::Minted,
+}
+
+impl Bucket {
+    pub(crate) fn new(budget: BudgetId, rule: &Budget, key: Key, window: Span, now: Timestamp) -> Self {
+        let minted = match &rule.window {
+            Window::Rolling(rolling) => Some(Box::new(Minted {
+                total: rolling.burst,
+                state: rolling::Minted { upto: now, remainder: 0 },
+            })),
+            Window::Fixed(_) | Window::Lifetime => None,
+        };
+        Self {
+            budget,
+            key,
+            window,
+            due: window.end,
+            spent: 0,
+            outstanding: 0,
+            adjusted: 0,
+            minted,
+            first_lease: NONE,
+            leases: 0,
+            denied: 0,
+        }
+    }
+
+    /// The total that may be spent or leased.
+    pub(crate) fn allowed(&self, rule: &Budget) -> i128 {
+        let base = self.minted.as_ref().map_or(rule.limit, |minted| minted.total);
+        i128::from(base) + i128::from(self.adjusted)
+    }
+
+    /// The amount that can still be granted. Negative after a lowered limit, an overrun or an operator's debit.
+    pub(crate) fn free(&self, rule: &Budget) -> i128 {
+        self.allowed(rule) - i128::from(self.spent) - i128::from(self.outstanding)
+    }
+
+    pub(crate) fn name(&self) -> BucketName {
+        BucketName { budget: self.budget, key: self.key.clone() }
+    }
+
+    /// The amount that may be granted, given `free`.
+    pub(crate) fn grantable(&self, free: i128) -> Amount {
+        // Never grant beyond `MAX_AMOUNT`, so that sums fit in an `Amount`.
+        let headroom = i128::from(MAX_AMOUNT) - i128::from(self.spent) - i128::from(self.outstanding);
+        Amount::try_from(free.min(headroom)).unwrap_or(0)
+    }
+
+    /// The most that the bucket can ever hold. In a rolling window, debits do not lower this, because refills make up
+    /// for them.
+    pub(crate) fn capacity(&self, rule: &Budget) -> Amount {
+        let adjusted = if self.minted.is_some() { self.adjusted.max(0) } else { self.adjusted };
+        Amount::try_from(i128::from(base_capacity(rule)) + i128::from(adjusted)).unwrap_or(0)
+    }
+
+    /// Removes what a rolling bucket holds beyond its burst, after the burst was lowered by `less`.
+    pub(crate) fn shrink(&mut self, rule: &Budget, less: Amount) {
+        let unspent = self.free(rule) + i128::from(self.outstanding);
+        let excess = Amount::try_from(unspent - i128::from(base_capacity(rule))).unwrap_or(0);
+        if let Some(minted) = &mut self.minted {
+            minted.total = minted.total.saturating_sub(excess.min(less));
+        }
+    }
+
+    /// Changes a rolling bucket's content along with its capacity, so that it lacks as much as before. A smaller bucket
+    /// is at most emptied.
+    pub(crate) fn resize(&mut self, rule: &Budget, old_capacity: Amount) {
+        let unspent = Amount::try_from(self.free(rule) + i128::from(self.outstanding)).unwrap_or(0);
+        let Some(minted) = &mut self.minted else { return };
+        minted.total = match base_capacity(rule).checked_sub(old_capacity) {
+            Some(more) => minted.total.saturating_add(more),
+            None => minted.total.saturating_sub((old_capacity - base_capacity(rule)).min(unspent)),
+        };
+    }
+
+    /// Refills a rolling bucket for the time since its last refill. Disconnected groups refill `ceded` of its rate, and
+    /// holders refill `delegated` of its capacity.
+    pub(crate) fn mint(&mut self, rule: &Budget, (ceded, delegated): (Amount, Amount), now: Timestamp) {
+        let Window::Rolling(rolling) = &rule.window else { return };
+        let free = self.free(rule);
+        let Some(minted) = &mut self.minted else { return };
+        let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
+        let headroom = Amount::try_from(headroom).unwrap_or(0);
+        let own = (rule.limit.saturating_sub(ceded), rolling.burst.saturating_sub(delegated));
+        let fresh = rolling.mint_for(own, &mut minted.state, now, headroom);
+        minted.total = minted.total.saturating_add(fresh);
+    }
+
+    /// The amount by which the bucket would fall short of full if all leases were returned.
+    pub(crate) fn missing(&self, rule: &Budget) -> Amount {
+        let missing = i128::from(base_capacity(rule)) - self.free(rule) - i128::from(self.outstanding);
+        Amount::try_from(missing).unwrap_or(0)
+    }
+
+    /// When the bucket is full again, if nothing more is spent.
+    pub(crate) fn full_at(&self, rule: &Budget, now: Timestamp) -> Timestamp {
+        self.available_at(rule, now, self.missing(rule))
+    }
+
+    /// When a rolling window will have refilled `missing`. For other windows, the end of the window.
+    pub(crate) fn available_at(&self, rule: &Budget, now: Timestamp, missing: Amount) -> Timestamp {
+        match (&rule.window, &self.minted) {
+            (Window::Rolling(rolling), Some(minted)) => {
+                rolling.available_at(rule.limit, &minted.state, now, missing)
+            }
+            _ => self.window.end,
+        }
+    }
+}
+
+/// A bucket's capacity without adjustments.
+pub(crate) const fn base_capacity(rule: &Budget) -> Amount {
+    BucketLimit::of(rule).capacity
+}

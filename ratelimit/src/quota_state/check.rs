@@ -1,0 +1,133 @@
+//! Checks the quota state's invariants. Tests and the simulator check them after every command. Debug builds do so while the
+//! quota state is small.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::QuotaState;
+use super::bucket::Bucket;
+use super::index::BucketLookup;
+use crate::budget::Enforcement;
+use crate::unit::Amount;
+
+/// A violated invariant. This is a bug in the quota state, never the fault of an operator or a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation(pub String);
+
+impl QuotaState {
+    /// Checks every bucket, lease and sum.
+    pub fn check(&self) -> Result<(), Violation> {
+        let mut open: BTreeMap<_, u32> = BTreeMap::new();
+        let mut leases = 0;
+        for (slot, bucket) in self.buckets.iter() {
+            *open.entry(bucket.budget).or_default() += 1;
+            leases += self.check_bucket_at(slot, bucket)?;
+        }
+        expect_equal("leases in buckets", leases, self.leases.len())?;
+        self.check_session_leases()?;
+        for (id, entry) in &self.budgets {
+            let counted = open.get(id).copied().unwrap_or_default();
+            expect_equal("open buckets per budget", counted as usize, entry.open_buckets as usize)?;
+        }
+        let mut indebted = self.overruns.keys().chain(self.excess.keys());
+        if let Some(slot) = indebted.find(|slot| self.buckets.get(**slot).is_none()) {
+            return Err(Violation(format!("debt recorded for missing bucket {slot}")));
+        }
+        for (slot, forfeited) in &self.forfeited {
+            let spent = self.buckets.get(*slot).map_or(0, |bucket| bucket.spent);
+            if *forfeited > spent {
+                return Err(Violation(format!("bucket {slot}: forfeited {forfeited} > spent {spent}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each lease is indexed under its session, and that the session exists.
+    fn check_session_leases(&self) -> Result<(), Violation> {
+        for (slot, lease) in self.leases.iter() {
+            let slots = self.session_leases.get(&lease.session);
+            if !self.sessions.contains_key(&lease.session) || slots.is_none_or(|slots| !slots.contains(&slot))
+            {
+                return Err(Violation(format!("lease {slot} is missing from its session: {lease:?}")));
+            }
+        }
+        expect_equal(
+            "leases of sessions",
+            self.session_leases.values().map(BTreeSet::len).sum(),
+            self.leases.len(),
+        )
+    }
+
+    /// Checks one bucket and returns its number of leases.
+    fn check_bucket_at(&self, slot: u32, bucket: &Bucket) -> Result<usize, Violation> {
+        let lookup = BucketLookup { budget: bucket.budget, key: &bucket.key, start: bucket.window.start };
+        if self.index.find(lookup, &self.buckets) != Some(slot) {
+            return Err(Violation(format!("bucket {slot} is missing from the index")));
+        }
+        let mut outstanding = 0;
+        let mut count = 0_usize;
+        let mut denied = 0;
+        for (lease_slot, lease) in self.bucket_leases(bucket) {
+            let ended = lease.settled.checked_add(lease.returned);
+            if ended.is_none_or(|ended| ended > lease.granted) || lease.covered > lease.overrun {
+                return Err(Violation(format!("lease {lease_slot} has inconsistent totals: {lease:?}")));
+            }
+            if lease.bucket != slot {
+                return Err(Violation(format!(
+                    "lease {lease_slot} is misfiled under bucket {slot}: {lease:?}"
+                )));
+            }
+            outstanding = lease.outstanding().saturating_add(outstanding);
+            denied += usize::from(lease.denied_need > 0);
+            count += 1;
+            if count > self.leases.len() {
+                return Err(Violation(format!("the lease list of bucket {slot} has a cycle")));
+            }
+        }
+        expect_equal("leases of a bucket", count, bucket.leases as usize)?;
+        expect_equal("denied leases of a bucket", denied, bucket.denied as usize)?;
+        if outstanding != bucket.outstanding {
+            let stored = bucket.outstanding;
+            return Err(Violation(format!(
+                "bucket {slot}: outstanding is {stored}, but its leases sum to {outstanding}"
+            )));
+        }
+        self.check_debt(slot, bucket)?;
+        Ok(count)
+    }
+
+    /// Checks that a negative free amount has a known cause.
+    fn check_debt(&self, slot: u32, bucket: &Bucket) -> Result<(), Violation> {
+        let Some(entry) = self.budgets.get(&bucket.budget) else {
+            return Err(Violation(format!("bucket {slot} has no budget")));
+        };
+        let excused = entry.lowered || entry.overran || entry.budget.enforcement == Enforcement::Shadow;
+        let free = bucket.free(entry.rule(&bucket.key));
+        if free < 0 && !excused {
+            return Err(Violation(format!("bucket {slot} has a negative balance of {free}: {bucket:?}")));
+        }
+        Ok(())
+    }
+
+    /// Runs all checks if the quota state is small. Debug builds call this after each command.
+    pub(super) fn check_if_small(&self) -> Result<(), Violation> {
+        const FEW: usize = 64;
+        if self.buckets.len().max(self.leases.len()) <= FEW { self.check() } else { Ok(()) }
+    }
+
+    /// Total spend of a budget over all buckets and windows, including forfeits.
+    pub fn total_spent(&self, budget: crate::budget::BudgetId) -> Amount {
+        let open = self.buckets.iter().filter(|(_, bucket)| bucket.budget == budget);
+        let open = open.map(|(_, bucket)| bucket.spent);
+        let entry = self.budgets.get(&budget);
+        let closed = entry.into_iter().flat_map(|entry| entry.closed.values().chain([&entry.earlier]));
+        open.chain(closed.map(|closed| closed.spent)).fold(0, Amount::saturating_add)
+    }
+}
+
+fn expect_equal(what: &str, counted: usize, stored: usize) -> Result<(), Violation> {
+    if counted == stored {
+        Ok(())
+    } else {
+        Err(Violation(format!("{what}: counted {counted}, stored {stored}")))
+    }
+}

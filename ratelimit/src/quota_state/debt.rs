@@ -1,0 +1,84 @@
+//! Overruns and debts. An overrun is spend beyond a lease. The part that the bucket can pay for is ordinary spend, and
+//! the rest is a debt that the next window pays. Debts are never forgiven. Spend that was allowed at the time never
+//! becomes a debt, so neither lowering a limit nor a shadow budget creates one.
+
+use super::QuotaState;
+use crate::budget::{BucketName, Enforcement};
+use crate::fault::{self, PlantedFault};
+use crate::unit::{Amount, MAX_AMOUNT};
+
+impl QuotaState {
+    /// Records spend beyond a lease, as a debt if necessary. The amount is capped at what a bucket can count, so that
+    /// an absurdly large usage figure from a provider does not block the rest of the report.
+    pub(super) fn record_overrun(&mut self, slot: u32, amount: Amount) {
+        if fault::planted(PlantedFault::OverrunForgotten) {
+            return;
+        }
+        let lease = &mut self.leases[slot];
+        let bucket_slot = lease.bucket;
+        let amount = amount.min(MAX_AMOUNT.saturating_sub(self.buckets[bucket_slot].spent));
+        lease.overrun += amount;
+        let Some(entry) = self.budgets.get_mut(&self.buckets[bucket_slot].budget) else { return };
+        entry.overran = true;
+        let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
+        self.add_debt(bucket_slot, if is_shadow { 0 } else { amount });
+        self.buckets[bucket_slot].spent += amount;
+        self.spend_reserved(slot, amount);
+    }
+
+    /// Marks as covered the part of a lease's overrun that the bucket can pay for.
+    pub(super) fn cover_overrun(&mut self, slot: u32) {
+        let lease = &self.leases[slot];
+        let open = lease.overrun - lease.covered;
+        if open == 0 {
+            return;
+        }
+        let lacking = (-self.free_for(lease.bucket, lease.session)).max(0);
+        let still_open = Amount::try_from(lacking).unwrap_or(open).min(open);
+        self.leases[slot].covered += open - still_open;
+    }
+
+    /// A bucket's debt: its recorded overrun, but no more than its deficit.
+    pub(super) fn debt(&self, slot: u32) -> Amount {
+        let Some(owed) = self.overruns.get(&slot) else { return 0 };
+        let bucket = &self.buckets[slot];
+        let Some(entry) = self.budgets.get(&bucket.budget) else { return 0 };
+        if entry.deleted || bucket.minted.is_some() {
+            return 0; // A rolling bucket repays by refilling, and stays open until then.
+        }
+        Amount::try_from(-bucket.free(entry.rule(&bucket.key))).map_or(0, |lacking| lacking.min(*owed))
+    }
+
+    /// Increases a bucket's debt. Call this, even with 0, before anything other than a grant reduces the free amount,
+    /// so that overrun which the bucket has already paid for does not turn into debt.
+    pub(super) fn add_debt(&mut self, slot: u32, more: Amount) {
+        let owed = self.debt(slot).saturating_add(more);
+        if owed > 0 {
+            self.overruns.insert(slot, owed);
+        } else {
+            self.overruns.remove(&slot);
+        }
+    }
+
+    /// Whether an expired bucket must stay open because no window can pay its debt: its calendar has run out and may
+    /// still be extended.
+    pub(super) fn has_unpayable_debt(&self, slot: u32) -> bool {
+        let bucket = &self.buckets[slot];
+        let budget = self.budgets.get(&bucket.budget);
+        self.debt(slot) > 0 && budget.is_some_and(|entry| entry.budget.window.span_at(self.now).is_none())
+    }
+
+    /// Charges a closed bucket's debt to the current window. What that window cannot pay moves on to the next.
+    pub(super) fn carry_debt(&mut self, name: &BucketName, debt: Amount) {
+        let Ok(window) = self.current_window(name) else { return };
+        let open = self.find(name, window.start);
+        // The bucket limit does not apply, because a bucket was just closed.
+        let Some(slot) = open.or_else(|| self.open_bucket(name, window)) else { return };
+        self.add_debt(slot, debt);
+        let max = i64::try_from(MAX_AMOUNT).expect("2^61 fits in an i64");
+        let bucket = &mut self.buckets[slot];
+        let debt = i64::try_from(debt).unwrap_or(max);
+        bucket.adjusted = bucket.adjusted.saturating_sub(debt).max(-max);
+        self.recall_owed(slot);
+    }
+}

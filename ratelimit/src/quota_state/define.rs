@@ -1,0 +1,212 @@
+//! Creates, updates and deletes budgets, including those with outstanding leases.
+
+use super::command::SessionId;
+use super::limits::MAX_BUDGETS;
+use super::outcome::{LeaseNotification, Outcome, Rejected};
+use super::{BudgetEntry, QuotaState, Resizing};
+use crate::budget::{Budget, BudgetId};
+use crate::fault::{self, PlantedFault};
+use crate::overrides::{self, BucketLimit, Overrides};
+use crate::time::Timestamp;
+use crate::window::Window;
+
+impl QuotaState {
+    /// The max number of budgets.
+    pub fn max_budgets(&self) -> usize {
+        self.max_budgets.unwrap_or(MAX_BUDGETS)
+    }
+
+    /// Sets the limit of the cluster's data format, because all members must refuse the same budgets. It is not stored.
+    pub const fn set_max_budgets(&mut self, max: usize) {
+        self.max_budgets = Some(max);
+    }
+
+    /// Checks whether the budget with the same name can be updated to `new`. Always succeeds if that budget is absent
+    /// or retired.
+    pub fn check_update(&self, new: &Budget) -> Result<(), Rejected> {
+        let old = self.budget(&new.name).filter(|(_, old)| !old.is_retired());
+        old.map_or(Ok(()), |(_, old)| check_compatible(old, new))
+    }
+
+    /// Without `overrides`, the budget keeps those that it has.
+    pub(super) fn set_budget(
+        &mut self,
+        budget: &Budget,
+        overrides: Option<&Overrides>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Outcome {
+        let check_overrides = |()| overrides.map_or(Ok(()), |all| overrides::check(all, &budget.window));
+        if let Err(invalid) = budget.check().and_then(check_overrides) {
+            return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
+        }
+        match self.names.get(&budget.name) {
+            Some(id) => self.update_budget(*id, budget, overrides, notifications),
+            None => self.create_budget(budget, overrides.unwrap_or(&Overrides::new())),
+        }
+    }
+
+    fn create_budget(&mut self, budget: &Budget, overrides: &Overrides) -> Outcome {
+        self.evict_deleted();
+        if self.budgets.len() >= self.max_budgets() || self.next_budget == u32::MAX {
+            return Outcome::Rejected(Rejected::full("budgets", self.max_budgets()));
+        }
+        self.next_budget += 1;
+        let id = BudgetId(self.next_budget);
+        self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone())).set_overrides(overrides);
+        self.names.insert(budget.name.clone(), id);
+        self.broadcast_terms(id);
+        Outcome::BudgetSet { budget: id }
+    }
+
+    /// If the budget table is full, drops the history of the oldest deleted budget that has no open buckets.
+    fn evict_deleted(&mut self) {
+        if self.budgets.len() < self.max_budgets() {
+            return;
+        }
+        let evictable = self.budgets.iter().find(|(_, entry)| entry.deleted && entry.open_buckets == 0);
+        if let Some(id) = evictable.map(|(id, _)| *id) {
+            self.budgets.remove(&id);
+        }
+    }
+
+    /// The limit can change at any time. Spent and leased amounts are kept, and grants stop if they exceed the new
+    /// limit.
+    fn update_budget(
+        &mut self,
+        id: BudgetId,
+        new: &Budget,
+        overrides: Option<&Overrides>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Outcome {
+        let Some(entry) = self.budgets.get(&id) else { return Outcome::Rejected(Rejected::UnknownBudget) };
+        let old = &entry.budget;
+        if let Err(rejected) = check_compatible(old, new) {
+            return Outcome::Rejected(rejected);
+        }
+        let old_default = BucketLimit::of(old);
+        let old_overrides = entry.overrides();
+        let overrides = overrides.unwrap_or(&old_overrides);
+        let lowered = BucketLimit::of(new).is_below(old_default) || *overrides != old_overrides;
+        let raised = new.limit > old.limit;
+        let buckets = self.buckets_of(id);
+        let mut old_rule = old.clone();
+        for slot in &buckets {
+            self.mint(*slot); // Refill at the old rate up to now.
+            self.add_debt(*slot, 0);
+        }
+        if let Some(entry) = self.budgets.get_mut(&id) {
+            let window = merge_window(&entry.budget.window, &new.window);
+            entry.budget = Budget { window, ..new.clone() };
+            entry.set_overrides(overrides);
+            entry.lowered |= lowered;
+        }
+        for slot in buckets {
+            if raised && fault::planted(PlantedFault::RaiseGivesAll) {
+                self.buckets[slot].adjusted += i64::try_from(self.buckets[slot].outstanding).unwrap_or(0);
+            }
+            let old_override = old_overrides.get(&self.buckets[slot].key);
+            let old_limit = old_override.copied().unwrap_or(old_default);
+            if self.resizing == Resizing::KeepsSpend {
+                old_limit.apply_to(&mut old_rule);
+                self.resize(slot, &old_rule);
+            } else if let Some(entry) = self.budgets.get(&id) {
+                let bucket = &mut self.buckets[slot];
+                let rule = entry.rule(&bucket.key);
+                let old_capacity = old_limit.capacity;
+                if old_override == overrides.get(&bucket.key) {
+                    bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
+                } else {
+                    bucket.resize(rule, old_capacity);
+                }
+            }
+            self.limit_changed(slot, notifications);
+            self.close_if_over(slot); // An unleased rolling bucket is now full at a different time.
+        }
+        self.broadcast_terms(id);
+        Outcome::BudgetSet { budget: id }
+    }
+
+    /// Recalls leases if the bucket is overdrawn. Otherwise notifies denied sessions that more is available.
+    pub(super) fn limit_changed(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
+        let bucket = &self.buckets[slot];
+        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
+        if bucket.free(entry.rule(&bucket.key)) < 0 {
+            self.recall(slot, None::<SessionId>, notifications);
+        } else {
+            self.recall_owed(slot);
+            self.notify_denied(slot, notifications);
+        }
+    }
+
+    pub(super) fn delete_budget(
+        &mut self,
+        name: &str,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Outcome {
+        let Some(id) = self.names.remove(name) else { return Outcome::Rejected(Rejected::UnknownBudget) };
+        if let Some(entry) = self.budgets.get_mut(&id) {
+            entry.deleted = true;
+        }
+        for slot in self.buckets_of(id) {
+            self.recall(slot, None, notifications);
+            self.close_if_over(slot);
+        }
+        self.broadcast_terms(id);
+        Outcome::Done
+    }
+
+    pub(super) fn extend_calendar(&mut self, name: &str, boundaries: &[Timestamp]) -> Outcome {
+        let id = self.names.get(name).copied();
+        let Some((id, entry)) = id.and_then(|id| Some((id, self.budgets.get_mut(&id)?))) else {
+            return Outcome::Rejected(Rejected::UnknownBudget);
+        };
+        let Window::Fixed(fixed) = &mut entry.budget.window else {
+            return Outcome::Rejected(Rejected::invalid("window", "a calendar window"));
+        };
+        if let Err(invalid) = fixed.extend(boundaries, self.now) {
+            return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
+        }
+        for slot in self.buckets_of(id) {
+            self.resolve_window_end(slot);
+            self.close_if_over(slot); // A debt may have been waiting for the next window.
+        }
+        self.broadcast_terms(id);
+        Outcome::Done
+    }
+
+    /// The slots of a budget's open buckets. Scans the buckets until it has found them all.
+    pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
+        let open = self.budgets.get(&id).map_or(usize::MAX, |entry| entry.open_buckets as usize);
+        self.buckets
+            .iter()
+            .filter(|(_, bucket)| bucket.budget == id)
+            .map(|(slot, _)| slot)
+            .take(open)
+            .collect()
+    }
+}
+
+/// The unit, `per` and kind of window cannot change, because existing spend was counted by them.
+pub(super) fn check_compatible(old: &Budget, new: &Budget) -> Result<(), Rejected> {
+    let expected = "the current value (to change it, create a budget with a different name)";
+    if old.unit != new.unit {
+        return Err(Rejected::invalid("unit", expected));
+    }
+    if old.per.len() != new.per.len() || !old.per.iter().zip(&new.per).all(|(old, new)| old.is_same(new)) {
+        return Err(Rejected::invalid("per", expected));
+    }
+    let same = match (&old.window, &new.window) {
+        (Window::Fixed(old), Window::Fixed(new)) => old.every == new.every && old.zone == new.zone,
+        (Window::Rolling(_), Window::Rolling(_)) | (Window::Lifetime, Window::Lifetime) => true,
+        (Window::Fixed(_) | Window::Rolling(_) | Window::Lifetime, _) => false,
+    };
+    if same { Ok(()) } else { Err(Rejected::invalid("window", expected)) }
+}
+
+/// Keeps a calendar's known boundaries, because open buckets depend on them.
+fn merge_window(old: &Window, new: &Window) -> Window {
+    match old {
+        Window::Fixed(_) => old.clone(),
+        Window::Rolling(_) | Window::Lifetime => new.clone(),
+    }
+}

@@ -1,0 +1,339 @@
+//! Decides how much a session is granted, or why it is denied. Grant sizes follow guided self-scheduling: the last part
+//! of a bucket is handed out in ever smaller leases, and finally only as needed.
+
+use super::QuotaState;
+use super::bucket::Bucket;
+use super::command::SessionId;
+use super::lease::{BucketLeases, Lease, Recall};
+use super::outcome::{LeaseNotification, LeaseState, NotificationReason, Verdict};
+use super::regions::Urgency;
+use super::session::is_superseded;
+use crate::fault::{self, PlantedFault};
+use crate::unit::{Amount, MAX_AMOUNT};
+
+/// One grant is at most a holder's equal share of the free amount, divided by this number. With 2, grants shrink as the
+/// bucket empties, so the last tokens do not sit unused on one node, yet no lease is so small that every request costs
+/// a round trip.
+const SHARES_PER_HOLDER: u64 = 2;
+/// Interval between recalls of a lease whose holder kept its balance or did not respond.
+pub(super) const RECALL_RETRY_MS: u64 = 500;
+/// Retry interval when an unresponsive node holds the missing amount, because the node may return.
+pub(super) const SILENT_RETRY_MS: u64 = 5_000;
+
+/// A bucket is scarce when less than a tenth of it is unspent.
+const SCARCE_DIVISOR: i128 = 10;
+
+/// A session's request for a grant.
+#[derive(Clone, Copy)]
+pub(super) struct GrantRequest {
+    /// The additional amount that the node would like.
+    pub(super) want: Amount,
+    /// The smallest grant that unblocks a waiting request, or 0 if none is waiting.
+    pub(super) need: Amount,
+    /// The unreserved balance that the node already has.
+    pub(super) idle: Amount,
+}
+
+/// What could still become available to a lease that was denied.
+#[derive(Clone, Copy)]
+pub(super) struct Shortfall {
+    /// The unreserved balance that the holder already has.
+    pub(super) idle: Amount,
+    /// The shortfall that would remain if everything recoverable were returned.
+    pub(super) missing: Amount,
+    /// The amount held by unresponsive sessions.
+    pub(super) silent: Amount,
+    /// At least one holder has not been recalled recently.
+    pub(super) may_recall: bool,
+    /// Part of the amount is reserved by running requests.
+    is_held: bool,
+}
+
+/// The amount to grant: `want`, capped at a share of `free` unless `need` is larger. Less than `need` is useless, so
+/// the result is then 0.
+pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> Amount {
+    let share = free / (SHARES_PER_HOLDER * u64::from(holders.max(1)));
+    let granted = request.want.max(request.need).min(request.need.max(share)).min(free);
+    if granted < request.need { 0 } else { granted }
+}
+
+impl QuotaState {
+    /// Grants what is available to the lease at `slot`, and returns the lease's state.
+    pub(super) fn grant(
+        &mut self,
+        slot: u32,
+        request: GrantRequest,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> LeaseState {
+        let lease = &self.leases[slot];
+        let bucket_slot = lease.bucket;
+        let session = lease.session;
+        let verdict = match self.decide(slot, request) {
+            Decision::Grant(amount) => {
+                if request.need > 0 {
+                    self.set_need(slot, 0);
+                }
+                self.add_grant(slot, amount);
+                Verdict::Granted
+            }
+            Decision::Deny(verdict) => {
+                self.remember_denied(slot, request.need);
+                verdict
+            }
+            Decision::Recall => {
+                self.remember_denied(slot, request.need);
+                self.set_need(slot, request.need);
+                self.recall(bucket_slot, Some(session), notifications);
+                Verdict::Wait
+            }
+        };
+        self.lease_state(slot, verdict)
+    }
+
+    pub(super) fn lease_state(&self, slot: u32, verdict: Verdict) -> LeaseState {
+        let lease = &self.leases[slot];
+        LeaseState {
+            lease: self.lease_id(slot),
+            window: self.buckets[lease.bucket].window,
+            granted: lease.granted,
+            covered: lease.covered,
+            verdict,
+            recalled: matches!(lease.recall, Recall::Requested(_)),
+            scarce: self.is_scarce(lease.bucket),
+        }
+    }
+
+    fn is_scarce(&self, bucket: u32) -> bool {
+        let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
+        let Some(elsewhere) = elsewhere else { return false };
+        let bucket = &self.buckets[bucket];
+        let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
+        let unspent =
+            bucket.free(entry.rule(&bucket.key)) + i128::from(bucket.outstanding) + i128::from(elsewhere);
+        unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(entry.rule(&bucket.key)))
+    }
+
+    fn decide(&mut self, slot: u32, request: GrantRequest) -> Decision {
+        if request.want == 0 && request.need == 0 {
+            return Decision::Grant(0); // Only a report: an earlier denial still stands.
+        }
+        let now = self.now;
+        let lease = &mut self.leases[slot];
+        let bucket_slot = lease.bucket;
+        let denied_before = lease.denied_need > 0;
+        let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
+        let is_superseded = is_superseded(self.sessions.get(&lease.session));
+        lease.denied_need = 0;
+        let bucket = &mut self.buckets[bucket_slot];
+        bucket.denied -= u32::from(denied_before);
+        if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
+            return Decision::Deny(Verdict::NotKept);
+        }
+        if bucket.window.end <= now || is_superseded {
+            return Decision::Deny(Verdict::Exhausted { until: bucket.window.end });
+        }
+        let session = lease.session;
+        let mut holders = bucket.leases;
+        if self.has_lost_grant_permit() {
+            return Decision::Deny(Verdict::Unreachable);
+        }
+        self.mint(bucket_slot);
+        if self.group_state().is_some() {
+            self.mark_used(bucket_slot);
+            // In a region, idle leases are missed sooner and another request costs less.
+            holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
+        }
+        // A lease's totals are capped like a bucket's. The holder closes the lease when idle and opens another.
+        let granted = grant_size(request, self.grantable(bucket_slot, session).min(headroom), holders);
+        if granted > 0 || request.need == 0 {
+            return Decision::Grant(granted);
+        }
+        let shortfall = self.shortfall(slot, request);
+        if self.group_state().is_some() {
+            self.refuse_borrowed(bucket_slot, request, shortfall)
+        } else {
+            self.refuse(bucket_slot, request, shortfall)
+        }
+    }
+
+    /// Determines why `request` gets nothing, checking the most permanent reason first.
+    fn refuse(&self, slot: u32, request: GrantRequest, shortfall: Shortfall) -> Decision {
+        let bucket = &self.buckets[slot];
+        let rule = self.rule_of(slot);
+        let Shortfall { idle, missing, silent, may_recall, is_held } = shortfall;
+        let capacity = bucket.capacity(rule);
+        if request.need.saturating_add(idle) > capacity {
+            return Decision::Deny(Verdict::TooLarge { limit: capacity });
+        }
+        match (missing, may_recall, is_held) {
+            (0, true, _) => Decision::Recall,
+            (0, false, true) => Decision::Deny(Verdict::Held),
+            _ => {
+                let until = bucket.available_at(rule, self.now, missing);
+                let may_return = silent > 0 && missing <= silent;
+                let until = if may_return { until.min(self.now.plus(SILENT_RETRY_MS)) } else { until };
+                Decision::Deny(Verdict::Exhausted { until })
+            }
+        }
+    }
+
+    fn shortfall(&self, requester: u32, request: GrantRequest) -> Shortfall {
+        let own = &self.leases[requester];
+        let idle = request.idle.min(own.outstanding());
+        let withheld = self.withheld(own.bucket, own.session);
+        // The session's own running requests will also end.
+        let mut is_held = own.outstanding() > idle;
+        let mut may_recall = withheld.advanced > 0;
+        let mut silent = withheld.silent;
+        let mut recoverable =
+            self.free(own.bucket) - silent - withheld.reserved_unspent + i128::from(own.outstanding() - idle);
+        for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
+            if slot == requester || lease.outstanding() == 0 {
+                continue;
+            }
+            if !self.is_active(lease.session) {
+                silent += i128::from(lease.outstanding()); // Recovered only if its node comes back.
+                continue;
+            }
+            recoverable += i128::from(lease.outstanding());
+            if lease.session == own.session {
+                is_held = true; // A retired lease with requests still running.
+                continue;
+            }
+            match lease.recall {
+                Recall::Acknowledged(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
+                Recall::No | Recall::Requested(_) | Recall::Acknowledged(_) => may_recall = true,
+            }
+        }
+        let missing = Amount::try_from(i128::from(request.need) - recoverable).unwrap_or(0);
+        Shortfall {
+            idle,
+            missing,
+            silent: Amount::try_from(silent).unwrap_or(Amount::MAX),
+            may_recall,
+            is_held,
+        }
+    }
+
+    /// Records the denied amount, so that the holder is notified when it becomes available.
+    fn remember_denied(&mut self, slot: u32, need: Amount) {
+        let lease = &mut self.leases[slot];
+        lease.denied_need = need;
+        self.buckets[lease.bucket].denied += u32::from(need > 0);
+    }
+
+    pub(super) fn add_grant(&mut self, slot: u32, amount: Amount) {
+        if amount == 0 {
+            return;
+        }
+        let lease = &mut self.leases[slot];
+        lease.granted += amount;
+        lease.recall = match lease.recall {
+            Recall::Acknowledged(_) | Recall::No => Recall::No,
+            requested @ Recall::Requested(_) => requested,
+        };
+        if !fault::planted(PlantedFault::GrantUncounted) {
+            self.buckets[lease.bucket].outstanding += amount;
+        }
+    }
+
+    /// Asks all holders of the bucket other than `except` to return what they do not need.
+    pub(super) fn recall(
+        &mut self,
+        bucket: u32,
+        except: Option<SessionId>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        self.recall_groups(bucket, except, if except.is_some() { Urgency::Needed } else { Urgency::Owed });
+        let now = self.now;
+        let mut at = self.buckets[bucket].first_lease;
+        while let Some(lease) = self.leases.get_mut(at) {
+            let slot = at;
+            at = lease.next;
+            let due = match lease.recall {
+                Recall::No => true,
+                // The holder may not have received the last recall.
+                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
+            };
+            if !due
+                || lease.outstanding() == 0
+                || Some(lease.session) == except
+                || self.regions.is_group(lease.session)
+                || self.shares.is_share(slot)
+            {
+                continue;
+            }
+            lease.recall = Recall::Requested(now);
+            let session = lease.session;
+            notifications.push(LeaseNotification {
+                session,
+                lease: self.lease_id(slot),
+                reason: NotificationReason::Recalled,
+            });
+        }
+        self.rebalance_shares(bucket, notifications);
+    }
+
+    /// Notifies denied sessions whose need can now be met.
+    pub(super) fn notify_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
+        if self.buckets.get(bucket).is_none() {
+            return;
+        }
+        if self.group_state().is_some() {
+            self.mark_changed(bucket);
+        }
+        self.serve_groups(bucket);
+        self.rebalance_shares(bucket, notifications);
+        let state = &self.buckets[bucket];
+        let is_over = || {
+            self.budgets.get(&state.budget).is_none_or(|entry| entry.deleted) || state.window.end <= self.now
+        };
+        if state.denied == 0 || is_over() {
+            return; // An expired or deleted bucket grants nothing, even if it has a balance.
+        }
+        self.mint(bucket);
+        let free = self.free(bucket);
+        self.notify_changed(bucket, notifications, |quota_state, lease| {
+            i128::from(lease.denied_need) <= free
+                && lease.denied_need <= quota_state.grantable(bucket, lease.session)
+        });
+    }
+
+    /// Notifies all denied sessions to retry.
+    pub(super) fn notify_all_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
+        self.notify_changed(bucket, notifications, |_, _| true);
+    }
+
+    fn notify_changed(
+        &mut self,
+        bucket: u32,
+        notifications: &mut Vec<LeaseNotification>,
+        helps: impl Fn(&Self, &Lease) -> bool,
+    ) {
+        let mut at = self.buckets[bucket].first_lease;
+        while let Some(lease) = self.leases.get(at) {
+            let slot = std::mem::replace(&mut at, lease.next);
+            if lease.denied_need > 0 && helps(self, lease) {
+                notifications.push(LeaseNotification {
+                    session: lease.session,
+                    lease: self.lease_id(slot),
+                    reason: NotificationReason::Changed,
+                });
+                self.leases[slot].denied_need = 0;
+                self.buckets[bucket].denied -= 1;
+            }
+        }
+    }
+
+    pub(super) fn bucket_leases<'a>(&'a self, bucket: &Bucket) -> BucketLeases<'a> {
+        BucketLeases { leases: &self.leases, at: bucket.first_lease }
+    }
+}
+
+/// How the quota state responds to a grant request.
+pub(super) enum Decision {
+    Grant(Amount),
+    Deny(Verdict),
+    /// Other holders have enough: recall their leases and tell the requester to wait.
+    Recall,
+}

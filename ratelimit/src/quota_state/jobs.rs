@@ -1,0 +1,269 @@
+//! Jobs: work that a provider finishes later, such as a batch. A job's reservation belongs to no node, so it outlives
+//! nodes and windows. Since data format 6.
+//!
+//! ```text
+//!  Reserve ─▶ counted as spent ─▶ Update (the provider's ID) ─▶ Settle: refund the rest, add the rows, mark the job
+//! ```
+//!
+//! A job is charged to the windows in which it was reserved. Every command is idempotent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::QuotaState;
+use super::command::SessionId;
+use super::limits::{MAX_JOB_PARTS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
+use super::outcome::{LeaseNotification, Rejected};
+use super::rows::{Row, RowKey};
+use crate::budget::{BucketName, Enforcement};
+use crate::time::Timestamp;
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::window::{Minted, Window};
+
+/// No session has this ID. A job is in no region, so it cannot use a region's reserve.
+const NO_SESSION: SessionId = SessionId(0);
+
+/// A random number that the proposer of a job chooses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct JobId(pub [u8; 16]);
+
+/// A change to one job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobCommand {
+    /// Reserves an amount from each bucket, or from none.
+    Reserve {
+        /// The job.
+        id: JobId,
+        /// The buckets, each at most once, and the max cost in each.
+        parts: Vec<(BucketName, Amount)>,
+        /// See [`Job::task`].
+        task: String,
+    },
+    /// Replaces the task of an open job.
+    Update {
+        /// The job.
+        id: JobId,
+        /// See [`Job::task`].
+        task: String,
+    },
+    /// Ends a job. If the job is unknown, a `Reserve` that arrives later has no effect.
+    Settle {
+        /// The job.
+        id: JobId,
+        /// The cost of each part, in order. A missing part costs nothing.
+        actual: Vec<Amount>,
+        /// The usage.
+        rows: Vec<(RowKey, Row)>,
+        /// What the quota state remembers of the job, and for how many milliseconds.
+        receipt: (String, u64),
+    },
+}
+
+/// A job that is not settled yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// When it was reserved.
+    pub at: Timestamp,
+    /// What is reserved.
+    pub parts: Vec<JobPart>,
+    /// What another node needs to finish the job. The quota state does not read it.
+    pub task: String,
+}
+
+/// What a job has reserved from one bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobPart {
+    /// The bucket.
+    pub bucket: BucketName,
+    /// The start of the bucket's window.
+    pub start: Timestamp,
+    /// The reserved amount.
+    pub amount: Amount,
+}
+
+/// All jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Jobs {
+    /// The jobs that are not settled.
+    pub open: BTreeMap<JobId, Job>,
+    /// The receipts of settled jobs.
+    pub settled: BTreeMap<JobId, String>,
+    /// When each receipt is removed.
+    expiry: BTreeSet<(Timestamp, JobId)>,
+}
+
+impl Jobs {
+    pub(super) fn expire(&mut self, now: Timestamp) {
+        while let Some(&(at, id)) = self.expiry.first()
+            && (at <= now || self.expiry.len() > MAX_SETTLED_JOBS)
+        {
+            self.expiry.pop_first();
+            self.settled.remove(&id);
+        }
+    }
+}
+
+impl QuotaState {
+    /// The jobs.
+    pub const fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
+    pub(super) fn job_command(
+        &mut self,
+        command: &JobCommand,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
+        let (JobCommand::Reserve { id, task: text, .. }
+        | JobCommand::Update { id, task: text }
+        | JobCommand::Settle { id, receipt: (text, _), .. }) = command;
+        if self.group_state().is_some() {
+            return Err(Rejected::invalid("command", "a command for a regional ledger"));
+        } else if text.len() > MAX_TASK_BYTES {
+            return Err(Rejected::invalid("task", format!("at most {MAX_TASK_BYTES} bytes")));
+        } else if self.jobs.settled.contains_key(id) {
+            return Ok(());
+        }
+        match command {
+            JobCommand::Reserve { .. } if self.jobs.open.contains_key(id) => {}
+            JobCommand::Reserve { parts, task, .. } => {
+                let parts = self.reserve_parts(parts, notifications)?;
+                self.jobs.open.insert(*id, Job { at: self.now, parts, task: task.clone() });
+            }
+            JobCommand::Update { task, .. } => {
+                self.jobs.open.entry(*id).and_modify(|job| job.task.clone_from(task));
+            }
+            JobCommand::Settle { actual, rows, receipt: (receipt, keep_ms), .. } => {
+                if let Some(job) = self.jobs.open.remove(id) {
+                    for (index, part) in job.parts.iter().enumerate() {
+                        let actual = actual.get(index).copied().unwrap_or(0);
+                        self.refund(part, (part.amount.saturating_sub(actual), job.at), notifications);
+                        self.charge_excess(part, actual.saturating_sub(part.amount), notifications);
+                    }
+                    for (key, row) in rows {
+                        self.record_row(key, row);
+                    }
+                }
+                self.jobs.settled.insert(*id, receipt.clone());
+                self.jobs.expiry.insert((self.now.plus(*keep_ms), *id));
+                self.jobs.expire(self.now);
+            }
+        }
+        Ok(())
+    }
+
+    fn reserve_parts(
+        &mut self,
+        parts: &[(BucketName, Amount)],
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<Vec<JobPart>, Rejected> {
+        let names: BTreeSet<_> = parts.iter().map(|(name, _)| name).collect();
+        if names.len() != parts.len() || parts.len() > MAX_JOB_PARTS {
+            return Err(Rejected::invalid("parts", format!("at most {MAX_JOB_PARTS} distinct buckets")));
+        } else if self.jobs.open.len() >= MAX_OPEN_JOBS {
+            return Err(Rejected::full("running batches and background responses", MAX_OPEN_JOBS));
+        }
+        let mut slots = Vec::new();
+        let opened =
+            parts.iter().try_for_each(|(name, _)| self.current_bucket(name).map(|slot| slots.push(slot)));
+        let funded = opened.and_then(|()| self.check_funds(&slots, parts, notifications));
+        let mut reserved = Vec::new();
+        for (slot, (bucket, amount)) in slots.into_iter().zip(parts) {
+            if funded.is_ok() {
+                self.buckets[slot].spent += amount;
+                let start = self.buckets[slot].window.start;
+                reserved.push(JobPart { bucket: bucket.clone(), start, amount: *amount });
+                self.send_availability(slot);
+            }
+            // The bucket of a refused job stays open while groups return their advances.
+            if funded.is_ok() || self.unclaimed(slot).next().is_none() {
+                self.close_if_over(slot);
+            }
+        }
+        funded.map(|()| reserved)
+    }
+
+    /// Fails unless every bucket can pay. If leases hold what is missing, recalls them.
+    fn check_funds(
+        &mut self,
+        slots: &[u32],
+        parts: &[(BucketName, Amount)],
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
+        let mut leased = Vec::new();
+        for (part, (&slot, (name, amount))) in (0..).zip(slots.iter().zip(parts)) {
+            self.mint(slot);
+            let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
+            let bucket = &self.buckets[slot];
+            let withheld = self.withheld(slot, NO_SESSION);
+            let at_best = self.free(slot) + i128::from(bucket.outstanding)
+                - withheld.silent
+                - withheld.reserved_unspent;
+            if *amount > bucket.grantable(if is_shadow { i128::MAX } else { at_best }) {
+                return Err(Rejected::Unfunded { part, is_leased: false });
+            } else if !is_shadow && *amount > self.grantable(slot, NO_SESSION) {
+                leased.push((part, slot));
+            }
+        }
+        for (_, slot) in &leased {
+            self.recall(*slot, None, notifications);
+        }
+        leased.first().map_or(Ok(()), |(part, _)| Err(Rejected::Unfunded { part: *part, is_leased: true }))
+    }
+
+    /// Returns `unused` to the window of a part that was reserved `at`.
+    fn refund(
+        &mut self,
+        part: &JobPart,
+        (unused, at): (Amount, Timestamp),
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let slot = self.find(&part.bucket, part.start);
+        let now = self.now;
+        let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
+        let unused = match (&entry.budget.window, slot) {
+            // What has been refilled since is not returned a second time.
+            (Window::Rolling(rolling), Some(slot)) => {
+                let refilled = rolling.mint(
+                    entry.rule(&part.bucket.key).limit,
+                    &mut Minted { upto: at, remainder: 0 },
+                    now,
+                    unused,
+                );
+                self.mint(slot);
+                (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
+            }
+            (Window::Rolling(_), None) => return,
+            (Window::Fixed(_) | Window::Lifetime, Some(_)) => unused,
+            (Window::Fixed(_) | Window::Lifetime, None) => {
+                let closed = entry.closed.get_mut(&part.start).unwrap_or(&mut entry.earlier);
+                closed.spent -= unused.min(closed.spent.saturating_sub(closed.forfeited));
+                return;
+            }
+        };
+        let Some(slot) = slot else { return };
+        let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
+        self.buckets[slot].spent -= unused.min(self.buckets[slot].spent - forfeited);
+        self.send_availability(slot);
+        self.notify_all_denied(slot, notifications);
+        self.close_if_over(slot);
+    }
+
+    /// Charges what a job cost beyond its reservation, as a debt if necessary.
+    fn charge_excess(&mut self, part: &JobPart, excess: Amount, notifications: &mut Vec<LeaseNotification>) {
+        if excess == 0 {
+            return;
+        }
+        let slot = self.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
+        let Some((slot, entry)) = slot.zip(self.budgets.get_mut(&part.bucket.budget)) else { return };
+        entry.overran = true;
+        let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
+        let excess = excess.min(MAX_AMOUNT.saturating_sub(self.buckets[slot].spent));
+        self.mint(slot);
+        self.add_debt(slot, if is_shadow { 0 } else { excess });
+        self.buckets[slot].spent += excess;
+        self.limit_changed(slot, notifications);
+        self.close_if_over(slot);
+    }
+}

@@ -1,0 +1,81 @@
+//! A lease: the share of a bucket that one session may spend. Its amounts are totals since it began and only grow.
+
+use serde::{Deserialize, Serialize};
+
+use super::command::SessionId;
+use super::slab::Slab;
+use crate::time::Timestamp;
+use crate::unit::Amount;
+
+/// Marks the end of a bucket's lease list.
+pub(crate) const NONE: u32 = u32::MAX;
+
+/// The quota state's record of a lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    /// The slot of the lease's bucket.
+    pub(crate) bucket: u32,
+    pub(crate) session: SessionId,
+    pub(crate) granted: Amount,
+    pub(crate) settled: Amount,
+    /// Spend beyond the lease.
+    pub(crate) overrun: Amount,
+    /// The part of `overrun` that the bucket was able to pay for.
+    pub(crate) covered: Amount,
+    pub(crate) returned: Amount,
+    /// The last denied need, or 0. The holder is notified when this much becomes available.
+    pub(crate) denied_need: Amount,
+    pub(crate) recall: Recall,
+    /// The next lease of the same bucket.
+    pub(crate) next: u32,
+}
+
+/// Whether the lease was recalled, that is, whether its holder was asked to return what it does not need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Recall {
+    /// Not recalled.
+    No,
+    /// Recalled at this time, with no reply yet.
+    Requested(Timestamp),
+    /// The holder has replied, and needs what it kept.
+    Acknowledged(Timestamp),
+}
+
+impl Lease {
+    pub(crate) const fn new(bucket: u32, session: SessionId, next: u32) -> Self {
+        Self {
+            bucket,
+            session,
+            granted: 0,
+            settled: 0,
+            overrun: 0,
+            covered: 0,
+            returned: 0,
+            denied_need: 0,
+            recall: Recall::No,
+            next,
+        }
+    }
+
+    /// The amount that the holder may still spend, as far as the quota state knows.
+    pub(crate) const fn outstanding(&self) -> Amount {
+        self.granted - self.settled - self.returned
+    }
+}
+
+/// Iterates over the leases of one bucket, newest first.
+pub(crate) struct BucketLeases<'a> {
+    pub(crate) leases: &'a Slab<Lease>,
+    pub(crate) at: u32,
+}
+
+impl<'a> Iterator for BucketLeases<'a> {
+    type Item = (u32, &'a Lease);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let slot = self.at;
+        let lease = self.leases.get(slot)?;
+        self.at = lease.next;
+        Some((slot, lease))
+    }
+}

@@ -1,0 +1,247 @@
+//! The replicated state machine. Every member applies the same commands and reaches the same state. A command is
+//! validated before it changes anything, so it cannot fail halfway.
+//!
+//! ```text
+//!  Command ─▶ apply ─▶ batch ─▶ item: apply totals, then grant ─▶ BatchResponse
+//!                 ├──▶ define · adjust · session · regions · jobs
+//!                 └──▶ tick: close windows, fence unresponsive sessions, roll up rows
+//! ```
+//!
+//! For each bucket, `spent + outstanding + free = allowed`. A grant moves an amount from free to outstanding, a
+//! settlement from outstanding to spent, and a return back to free. A job moves its reservation from free to spent, and
+//! its refund back. Nothing else moves amounts. In particular, a timeout never frees an amount.
+
+mod adjust;
+mod batch;
+mod bucket;
+mod check;
+pub mod command;
+mod debt;
+mod define;
+mod grant;
+mod index;
+pub mod jobs;
+mod lease;
+pub mod limits;
+mod open;
+pub mod outcome;
+mod overridden;
+mod reconcile;
+pub mod regions;
+mod resize;
+pub mod rows;
+mod session;
+mod shares;
+mod slab;
+mod snapshot;
+mod tick;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use self::bucket::Bucket;
+use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
+use self::index::Index;
+use self::jobs::Jobs;
+use self::lease::Lease;
+use self::outcome::{Applied, LeaseNotification, Outcome};
+use self::regions::{EndedGroup, Exemptions, GroupDemand, Regions, Rules};
+use self::resize::Excess;
+use self::rows::{Row, RowKey, Rows};
+use self::session::Session;
+use self::shares::Shares;
+use self::slab::Slab;
+use crate::budget::{Budget, BudgetId, Key};
+use crate::fault::{self, PlantedFault};
+use crate::time::{Span, Timestamp};
+use crate::unit::Amount;
+
+pub use check::Violation;
+pub use resize::Resizing;
+pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
+pub use snapshot::{QuotaStateRestorer, RestoreError, SECTIONS};
+pub use view::{BucketView, LeaseView};
+
+/// The replicated state of all budgets, buckets, leases, sessions and usage rows.
+#[derive(Clone, Default)]
+pub struct QuotaState {
+    now: Timestamp,
+    budgets: BTreeMap<BudgetId, BudgetEntry>,
+    names: BTreeMap<String, BudgetId>,
+    next_budget: u32,
+    buckets: Slab<Bucket>,
+    leases: Slab<Lease>,
+    /// By bucket, the part of `spent` that closed sessions forfeited.
+    forfeited: BTreeMap<u32, Amount>,
+    /// By bucket, the spend beyond leases. It is a debt to the extent that the bucket cannot pay for it. See `debt`.
+    overruns: BTreeMap<u32, Amount>,
+    /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
+    excess: BTreeMap<u32, Excess>,
+    resizing: Resizing,
+    /// See `set_max_budgets`.
+    max_budgets: Option<usize>,
+    sessions: BTreeMap<SessionId, Session>,
+    next_session: u32,
+    /// The latest incarnation of each node.
+    incarnations: BTreeMap<NodeId, u64>,
+    rows: Rows,
+    adjustments: VecDeque<AppliedAdjustment>,
+    regions: Regions,
+    /// Set once the cluster has data format 4. Until then, commands have the effects that they have in format 3, because
+    /// released versions apply the same log.
+    rules: Option<Rules>,
+    /// The recent spend of each regional group.
+    demand: BTreeMap<SessionId, GroupDemand>,
+    /// Groups that ended while nodes may still have unreported rows for them.
+    ended_groups: BTreeMap<SessionId, EndedGroup>,
+    shares: Shares,
+    jobs: Jobs,
+    exemptions: Exemptions,
+    /// Each node's region. See `set_node_regions`.
+    node_regions: BTreeMap<NodeId, String>,
+    /// The leases of each session. Derived from `leases`.
+    session_leases: BTreeMap<SessionId, BTreeSet<u32>>,
+    /// The buckets to check, by due time. Derived from `buckets`.
+    due: BTreeMap<Timestamp, BTreeSet<u32>>,
+    /// Derived from `buckets`.
+    index: Index,
+}
+
+/// A budget and the history of its windows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BudgetEntry {
+    pub(crate) budget: Budget,
+    pub(crate) deleted: bool,
+    pub(crate) open_buckets: u32,
+    /// Whether the limit was ever lowered or an override changed. Only this or an overrun can make a bucket's free amount negative.
+    pub(crate) lowered: bool,
+    /// Whether any of the budget's buckets ever had spend beyond a lease.
+    pub(crate) overran: bool,
+    /// The most recent closed windows.
+    pub(crate) closed: BTreeMap<Timestamp, ClosedWindow>,
+    /// The total of all older windows.
+    pub(crate) earlier: ClosedWindow,
+    /// The part of a rolling limit that disconnected regional groups currently refill on their own. Derived from the
+    /// groups.
+    #[serde(skip)]
+    pub(crate) ceded: Amount,
+    /// The rules of the buckets that have an override (see `overridden`). Stored in a snapshot section of their own.
+    #[serde(skip)]
+    pub(crate) overridden: BTreeMap<Key, Budget>,
+}
+
+/// The totals of a window's closed buckets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClosedWindow {
+    /// The window. For merged windows, from the start of the first to the end of the last.
+    pub window: Span,
+    /// The number of buckets.
+    pub buckets: u64,
+    /// Total spend, including forfeits.
+    pub spent: Amount,
+    /// The part of `spent` that lost sessions forfeited.
+    pub forfeited: Amount,
+    /// Net operator adjustments.
+    pub adjusted: i64,
+}
+
+/// An adjustment and the time at which it was applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppliedAdjustment {
+    /// When the adjustment was applied.
+    pub at: Timestamp,
+    /// The adjustment.
+    pub entry: Adjustment,
+}
+
+impl QuotaState {
+    /// Creates an empty quota state. `seed` only affects an in-memory hash index, so each member may use its own.
+    pub fn new(seed: u64) -> Self {
+        Self { index: Index::new(seed), ..Self::default() }
+    }
+
+    /// Applies one command from the log. `stamp` is the time at the leader that proposed it. Time never runs backwards:
+    /// an older stamp is treated as the previous one.
+    pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
+        let backwards = fault::planted(PlantedFault::TimeRunsBack);
+        self.now = if backwards { stamp } else { self.now.max(stamp) };
+        self.detect_disconnected();
+        let mut notifications = Vec::new();
+        let outcome = match command {
+            Command::Batches(batches) => self.apply_batches(batches, &mut notifications),
+            Command::SetBudget(budget) => self.set_budget(budget, None, &mut notifications),
+            Command::Define(definition) => {
+                self.set_budget(&definition.budget, Some(&definition.overrides), &mut notifications)
+            }
+            Command::DeleteBudget { name } => self.delete_budget(name, &mut notifications),
+            Command::ExtendCalendar { name, boundaries } => self.extend_calendar(name, boundaries),
+            Command::OpenSession { node, incarnation } => self.open_session(*node, *incarnation),
+            Command::CloseSession { session } => self.close_session(*session),
+            Command::ForgetNode { node } => self.forget_node(*node),
+            Command::Adjust(entry) => self.adjust(entry, &mut notifications),
+            Command::Tick => self.tick(&mut notifications),
+            Command::Region(command) => self.region_command(command, &mut notifications),
+            Command::Job(command) => self
+                .job_command(command, &mut notifications)
+                .map_or_else(Outcome::Rejected, |()| Outcome::Done),
+        };
+        debug_assert_eq!(self.check_if_small(), Ok(()), "after {command:?}");
+        Applied { outcome, notifications }
+    }
+
+    /// See [`Rows::archive`].
+    pub const fn archive_rows(&mut self) {
+        self.rows.archive();
+    }
+
+    /// Removes and returns all rows, to write them to a segment. Later usage for the same hours creates new rows.
+    pub fn take_rows(&mut self) -> Rows {
+        let rows = std::mem::take(&mut self.rows);
+        self.rows.archive();
+        rows
+    }
+
+    /// Returns all leases to their buckets, and removes all sessions and regional groups. This is only correct for a
+    /// copy of the quota state that starts a new cluster, whose nodes hold nothing.
+    pub fn release_all(&mut self) {
+        for lease in self.leases.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.end_lease(lease);
+        }
+        self.remove_all_groups();
+        self.sessions.clear();
+        self.session_leases.clear();
+        self.incarnations.clear();
+    }
+
+    fn apply_batches(&mut self, batches: &[Batch], notifications: &mut Vec<LeaseNotification>) -> Outcome {
+        Outcome::Answers(batches.iter().map(|batch| self.apply_batch(batch, notifications)).collect())
+    }
+
+    /// Adds usage to a row. A future hour means that the node's clock is ahead, so the current hour is used instead.
+    fn record_row(&mut self, key: &RowKey, row: &Row) {
+        let now = self.now.hour();
+        if self.group_state().is_some() {
+            self.queue_row(key, row);
+        } else if key.hour > now {
+            let key = RowKey { hour: now, ..key.clone() };
+            self.rows.add(&key, row);
+        } else {
+            self.rows.add(key, row);
+        }
+    }
+}
+
+#[cfg(test)]
+mod debts_test;
+#[cfg(test)]
+mod edges_test;
+#[cfg(test)]
+mod idle_test;
+#[cfg(test)]
+mod quota_state_test;
+#[cfg(test)]
+mod reconcile_test;
+#[cfg(test)]
+mod sessions_test;

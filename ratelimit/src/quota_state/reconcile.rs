@@ -1,0 +1,129 @@
+//! Computes the commands that reconcile the quota state's budgets with the configured ones.
+//!
+//! A budget that is no longer configured is retired before it is deleted: it keeps its ID but matches no request. If
+//! the budget is configured again, even a day later, it keeps its spend, and nodes keep their leases. A retired budget
+//! is deleted when its windows have ended and no regional group can still spend from it. It is deleted earlier only if
+//! the quota state is running out of space, or if an incompatible budget takes its name.
+
+use std::collections::BTreeSet;
+
+use super::QuotaState;
+use super::command::Command;
+use super::define::check_compatible;
+use super::limits::MAX_BUCKETS;
+use crate::budget::Budget;
+use crate::overrides::{Definition, Overrides};
+use crate::time::{DAY_MS, Timestamp};
+use crate::window::Window;
+
+/// A calendar that ends within this time is extended.
+const EXTEND_AHEAD_MS: u64 = 7 * DAY_MS;
+/// Above this many open buckets, retired budgets are deleted.
+const EVICTION_THRESHOLD: usize = MAX_BUCKETS / 4 * 3;
+
+impl QuotaState {
+    /// The commands to propose so that the quota state's budgets equal `desired`. Each desired budget must carry its
+    /// calendar boundaries from `now` on. Overrides stay as they are.
+    pub fn reconcile(&self, desired: Vec<Budget>, now: Timestamp) -> Vec<Command> {
+        self.reconcile_all(desired.into_iter().map(|budget| (budget, None)).collect(), now)
+    }
+
+    /// Like [`QuotaState::reconcile`], but for the overrides too. A budget and its overrides change in one command.
+    pub fn reconcile_definitions(&self, desired: Vec<Definition>, now: Timestamp) -> Vec<Command> {
+        let (budgets, overrides): (Vec<_>, Vec<_>) =
+            desired.into_iter().map(|one| (one.budget, one.overrides)).unzip();
+        self.reconcile_all(budgets.into_iter().zip(overrides.iter().map(Some)).collect(), now)
+    }
+
+    fn reconcile_all(&self, desired: Vec<(Budget, Option<&Overrides>)>, now: Timestamp) -> Vec<Command> {
+        let names: BTreeSet<&str> = desired.iter().map(|(budget, _)| budget.name.as_str()).collect();
+        let obsolete: Vec<&str> = self
+            .budgets()
+            .map(|(_, budget)| budget.name.as_str())
+            .filter(|name| !names.contains(name))
+            .collect();
+        let mut surplus = (desired.len() + obsolete.len()).saturating_sub(self.max_budgets());
+        // Removals come first, to free capacity for the desired budgets.
+        let mut commands: Vec<Command> =
+            obsolete.into_iter().filter_map(|name| self.reconcile_obsolete(name, &mut surplus)).collect();
+        for (budget, overrides) in desired {
+            self.reconcile_desired(budget, overrides, now, &mut commands);
+        }
+        commands
+    }
+
+    /// The next step in removing a budget that is no longer configured, if one is due. `surplus` is the number of
+    /// budgets that must go even if their windows have not ended, and is counted down.
+    pub fn reconcile_obsolete(&self, name: &str, surplus: &mut usize) -> Option<Command> {
+        let (id, budget) = self.budget(name)?;
+        let has_capacity = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;
+        *surplus = surplus.saturating_sub(1);
+        if !budget.is_retired() {
+            Some(Command::SetBudget(Box::new(budget.retired())))
+        } else if has_capacity && (self.budgets[&id].open_buckets > 0 || self.is_advanced(id)) {
+            None
+        } else {
+            Some(Command::DeleteBudget { name: name.to_owned() })
+        }
+    }
+
+    /// Adds the commands for one desired budget. Without `overrides`, it keeps those that it has.
+    pub fn reconcile_desired(
+        &self,
+        budget: Budget,
+        overrides: Option<&Overrides>,
+        now: Timestamp,
+        commands: &mut Vec<Command>,
+    ) {
+        let known = self.budget(&budget.name);
+        let compatible = known.filter(|(_, known)| check_compatible(known, &budget).is_ok());
+        let has_other = |overrides: &&Overrides| {
+            compatible.map(|(id, _)| self.overrides(id)).unwrap_or_default() != **overrides
+        };
+        let definition = overrides
+            .filter(has_other)
+            .map(|overrides| Definition { budget: budget.clone(), overrides: overrides.clone() });
+        let before = commands.len();
+        reconcile_budget(known.map(|(_, known)| known), budget, now.max(self.now), commands);
+        if let Some(definition) = definition {
+            if commands.len() > before {
+                commands.pop_if(|command| matches!(command, Command::SetBudget(_)));
+            }
+            commands.push(Command::Define(Box::new(definition)));
+        }
+    }
+
+    /// The number of budgets that are not deleted.
+    pub fn budget_count(&self) -> usize {
+        self.names.len()
+    }
+}
+
+fn reconcile_budget(known: Option<&Budget>, desired: Budget, now: Timestamp, commands: &mut Vec<Command>) {
+    let Some(known) = known else {
+        commands.push(Command::SetBudget(Box::new(desired)));
+        return;
+    };
+    if !is_equivalent(known, &desired) {
+        if known.is_retired() && check_compatible(known, &desired).is_err() {
+            commands.push(Command::DeleteBudget { name: known.name.clone() });
+        }
+        commands.push(Command::SetBudget(Box::new(desired)));
+    } else if let Window::Fixed(fixed) = desired.window
+        && known.window.runs_out_before(now.plus(EXTEND_AHEAD_MS))
+    {
+        commands.push(Command::ExtendCalendar { name: desired.name, boundaries: fixed.boundaries });
+    }
+}
+
+/// Whether two definitions are equal, ignoring calendar boundaries, which depend on when they were computed.
+fn is_equivalent(known: &Budget, desired: &Budget) -> bool {
+    let without_boundaries = |budget: &Budget| {
+        let mut budget = budget.clone();
+        if let Window::Fixed(fixed) = &mut budget.window {
+            fixed.boundaries.clear();
+        }
+        budget
+    };
+    without_boundaries(known) == without_boundaries(desired)
+}

@@ -1,0 +1,95 @@
+//! Recovers the rows that a group did not report before it ended. Since data format 4.
+//!
+//! They are in two places. A surviving voter's log has the rows that the group had received, and each node's journal
+//! has those that it had not. The voter also lists the group's sessions, which tells each node whether its last batch
+//! is among the former. Budgets are not affected: a lost group's leases count as spent, because no log proves otherwise.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{MAX_REGIONS, Phase};
+use crate::quota_state::QuotaState;
+use crate::quota_state::command::{NodeId, SessionId};
+use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_SESSIONS};
+use crate::quota_state::outcome::Rejected;
+use crate::quota_state::rows::{Row, RowKey};
+
+/// The global quota state's record of a group that ended with open sessions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedGroup {
+    /// The number of the group's reports that were applied.
+    pub reports: u64,
+    /// The nodes that may have the group's log.
+    pub voters: Vec<NodeId>,
+    /// The voter that listed the sessions. Only this voter may submit the rows in its log.
+    pub listed_by: Option<NodeId>,
+    /// The sequence number of each session's last batch. Empty if unknown.
+    pub sessions: BTreeMap<SessionId, u64>,
+    /// The number of parts that were applied, by source.
+    parts: BTreeMap<Option<SessionId>, u32>,
+}
+
+impl QuotaState {
+    /// The record of an ended group. `None` if it has no rows to recover, or is not among the latest 64 such groups.
+    pub fn ended_group(&self, group: SessionId) -> Option<&EndedGroup> {
+        self.ended_groups.get(&group)
+    }
+
+    /// In a regional quota state, the sequence number of each session's last batch.
+    pub fn last_sequences(&self) -> BTreeMap<SessionId, u64> {
+        self.sessions.iter().map(|(id, session)| (*id, session.last_sequence)).collect()
+    }
+
+    pub(super) fn record_ended(&mut self, group: SessionId, reports: u64, voters: Vec<NodeId>) {
+        self.ended_groups.insert(group, EndedGroup { reports, voters, ..EndedGroup::default() });
+        if self.ended_groups.len() > MAX_REGIONS {
+            self.ended_groups.pop_first();
+        }
+    }
+
+    pub(super) fn list_sessions(
+        &mut self,
+        group: SessionId,
+        by: NodeId,
+        sessions: &BTreeMap<SessionId, u64>,
+    ) -> Result<(), Rejected> {
+        if sessions.len() > MAX_SESSIONS {
+            return Err(Rejected::full("sessions", MAX_SESSIONS));
+        }
+        if self.groups().get(&group).is_some_and(|record| record.phase != Phase::Lost) {
+            return Err(Rejected::invalid("group", "a group that has ended"));
+        }
+        if !self.ended_groups.contains_key(&group) && !sessions.is_empty() {
+            self.record_ended(group, u64::MAX, Vec::new()); // The group closed, so its log has no rows left.
+        }
+        if let Some(ended) = self.ended_groups.get_mut(&group).filter(|ended| ended.listed_by.is_none()) {
+            ended.listed_by = Some(by);
+            ended.sessions = sessions.clone();
+        }
+        Ok(())
+    }
+
+    pub(super) fn recover_rows(
+        &mut self,
+        group: SessionId,
+        (source, part): (Option<SessionId>, u32),
+        rows: &[(RowKey, Row)],
+    ) -> Result<(), Rejected> {
+        let ended = self.ended_groups.get_mut(&group).ok_or(Rejected::UnknownSession)?;
+        let applied = ended.parts.get(&source).copied().unwrap_or(0);
+        if part > applied || rows.len() > MAX_BATCH_ROWS || applied == 0 && ended.parts.len() > MAX_SESSIONS {
+            return Err(Rejected::invalid(
+                "part",
+                format!("part {applied}, with at most {MAX_BATCH_ROWS} rows"),
+            ));
+        }
+        if part == applied {
+            ended.parts.insert(source, applied.saturating_add(1));
+            for (key, row) in rows {
+                self.record_row(key, row);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,289 @@
+//! The regional group's side of regional quota (see `regions` for the terms). A regional quota state has ordinary sessions
+//! and leases, but its buckets hold what the global quota state has lent instead of the budget's limit. `notices` applies
+//! notices, `report` drafts reports, and `refuse` decides denials.
+
+mod notices;
+mod refuse;
+mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::messages::{Advance, Availability, Report, Urgency};
+use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
+use crate::budget::BudgetId;
+use crate::quota_state::QuotaState;
+use crate::quota_state::bucket::{Minted, base_capacity};
+use crate::quota_state::rows::{Row, RowKey};
+use crate::time::Timestamp;
+use crate::unit::Amount;
+use crate::window::{Window, rolling};
+
+/// The interval between reports if there are changes, none of them urgent.
+const REPORT_MS: u64 = 250;
+/// The interval between reports if nothing has changed.
+const HEARTBEAT_MS: u64 = 1_000;
+/// The group is cut off if a report is unconfirmed for this long.
+const CUT_OFF_MS: u64 = 4_000;
+
+/// A regional group's record of its exchange with the global quota state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupState {
+    /// The number of notices applied.
+    pub notices_applied: u64,
+    /// The report that the global quota state has not confirmed yet.
+    pub report: Option<Report>,
+    /// The number of confirmed reports, and the local time of the last confirmation.
+    confirmed_reports: u64,
+    confirmed_at: Timestamp,
+    /// When the last report was drafted.
+    drafted_at: Timestamp,
+    /// The end of the grant permit. Advances apply only to windows that begin before this time.
+    until: Timestamp,
+    advances: BTreeMap<BudgetId, Advance>,
+    /// The global quota state has told the group to shut down.
+    pub is_closing: bool,
+    /// More notices are pending. No report is drafted meanwhile, because a report must not come between a larger
+    /// advance and the recalls that make room for it.
+    is_behind: bool,
+    /// One entry per open bucket.
+    buckets: BTreeMap<u32, Borrowed>,
+    /// Buckets with changes that a request is waiting for. `changed` has those with other changes.
+    urgent: BTreeSet<u32>,
+    changed: BTreeSet<u32>,
+    /// Rows not yet reported.
+    rows: BTreeMap<RowKey, Row>,
+}
+
+/// The group's lease on one bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Borrowed {
+    /// The initial advance, and the sequence number of the report that claims it.
+    advance: Amount,
+    claimed_in: Option<u64>,
+    /// The amounts that the group has refilled locally, and has returned, since the last report.
+    refilled: Amount,
+    returned: Amount,
+    /// Total returned since the claim.
+    returned_ever: Amount,
+    /// Totals already reported.
+    spent: Amount,
+    forfeited: Amount,
+    /// Reported as overrun and not yet covered.
+    owed: Amount,
+    /// The latest availability from the global quota state, and when it arrived.
+    availability: Option<(Timestamp, Availability)>,
+    /// The smallest need denied to a node since the last report.
+    refused: Option<Amount>,
+    /// When a node last requested a grant.
+    used_at: Timestamp,
+    /// The earliest time for the next top-up request, and the current backoff.
+    quiet_until: Timestamp,
+    pause_ms: u64,
+    recalled: Option<Recalled>,
+}
+
+/// A recall in progress. Until it expires or the global quota state lends again, amounts that nodes return are passed on to
+/// the global quota state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Recalled {
+    until: Timestamp,
+    urgency: Urgency,
+    keep: Amount,
+}
+
+impl GroupState {
+    /// Whether applying an empty list of notices would draft a report.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        let pause_ms = if self.changed.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
+        self.report.is_none()
+            && !self.is_behind
+            && (!self.urgent.is_empty() || now.since(self.drafted_at) >= pause_ms)
+    }
+
+    /// Whether a report has been unconfirmed for several seconds.
+    pub const fn is_partitioned(&self, now: Timestamp) -> bool {
+        self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
+    }
+
+    /// Whether the grant permit, the group's time-limited permission to grant leases, has expired. Nodes' leases must not be
+    /// renewed after that.
+    pub fn is_grant_permit_expired(&self, now: Timestamp) -> bool {
+        self.until <= now.plus(SKEW_MS)
+    }
+
+    /// The number of rows that the global quota state has not confirmed.
+    pub fn unconfirmed_rows(&self) -> usize {
+        self.rows.len() + self.report.as_ref().map_or(0, |report| report.rows.len())
+    }
+
+    /// The rows that are missing from a global quota state that has applied `reports` of the group's reports. `None` if
+    /// this replica is too old to tell.
+    pub fn unreported_rows(&self, reports: u64) -> Option<Vec<(RowKey, Row)>> {
+        let pending = self.report.as_ref();
+        let drafted = pending.map_or(self.confirmed_reports, |report| report.sequence);
+        let unapplied = pending.filter(|report| report.sequence > reports).map(|report| report.rows.clone());
+        let queued = self.rows.iter().map(|(key, row)| (key.clone(), *row));
+        (drafted >= reports).then(|| unapplied.into_iter().flatten().chain(queued).collect())
+    }
+
+    /// Whether the group has drafted its final report.
+    pub fn has_closed(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.is_last)
+    }
+
+    fn advance(&self, budget: BudgetId) -> Advance {
+        self.advances.get(&budget).copied().unwrap_or_default()
+    }
+}
+
+impl QuotaState {
+    /// Whether this is a regional quota state that has not received `budget` yet.
+    pub fn awaits_budget(&self, budget: BudgetId) -> bool {
+        self.group_state().is_some() && budget.0 > self.next_budget
+    }
+
+    /// Funds a new bucket with the advance.
+    pub(in crate::quota_state) fn take_advance(&mut self, slot: u32) {
+        let advance = self.advance_of(slot).amount;
+        let Some(group_state) = &mut self.regions.group_state else { return };
+        let bucket = &mut self.buckets[slot];
+        let advance = if bucket.window.start < group_state.until { advance } else { 0 };
+        let state = rolling::Minted { upto: self.now, remainder: 0 };
+        bucket.minted = Some(Box::new(Minted { total: advance, state }));
+        group_state.buckets.insert(slot, Borrowed { advance, ..Borrowed::default() });
+        group_state.changed.insert(slot);
+    }
+
+    /// The group's advance on a bucket. A bucket with a reduced limit has none.
+    fn advance_of(&self, slot: u32) -> Advance {
+        let bucket = &self.buckets[slot];
+        let group_state =
+            self.group_state().filter(|_| !self.budgets[&bucket.budget].is_reduced(&bucket.key));
+        group_state.map(|group_state| group_state.advance(bucket.budget)).unwrap_or_default()
+    }
+
+    /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's capacity.
+    fn stock_level(&self, slot: u32) -> Amount {
+        let budget = self.buckets[slot].budget;
+        let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
+        let own = base_capacity(self.rule_of(slot));
+        let default = base_capacity(&self.budgets[&budget].budget);
+        if own >= default {
+            return advance;
+        }
+        Amount::try_from((u128::from(advance) * u128::from(own)).div_ceil(u128::from(default)))
+            .unwrap_or(advance)
+    }
+
+    /// Queues a row for the next report.
+    pub(in crate::quota_state) fn queue_row(&mut self, key: &RowKey, row: &Row) {
+        self.group_state_mut().rows.entry(key.clone()).or_default().merge(row);
+    }
+
+    /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global quota state still
+    /// counts that amount as leased, so the two together never exceed the burst.
+    pub(in crate::quota_state) fn refill(&mut self, slot: u32) {
+        if self.refills_itself(slot) {
+            return self.refill_fast(slot);
+        }
+        let rate = self.advance_of(slot).rate;
+        let (Some(group_state), bucket) = (&mut self.regions.group_state, &mut self.buckets[slot]) else {
+            return;
+        };
+        let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
+        let from = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
+        if from < self.now
+            && !group_state.is_grant_permit_expired(self.now)
+            && let (Some(minted), Some(own)) = (&mut bucket.minted, group_state.buckets.get_mut(&slot))
+        {
+            minted.state.upto = minted.state.upto.max(from);
+            let fresh =
+                rolling.mint(rate, &mut minted.state, self.now, bucket.spent - own.spent - own.refilled);
+            minted.total += fresh;
+            own.refilled += fresh;
+            // What a partitioned group refills is for its own nodes.
+            own.recalled.take_if(|recalled| fresh > 0 && recalled.until == Timestamp::NEVER);
+        }
+    }
+
+    /// Whether the group refills its part of the bucket even while it is connected. See `shares`.
+    fn refills_itself(&self, slot: u32) -> bool {
+        self.rules.is_some() && self.refill_of(slot).is_fast_rolling()
+    }
+
+    fn refill_fast(&mut self, slot: u32) {
+        let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(slot) };
+        let capacity = headroom.saturating_add(self.unlent(slot));
+        let bucket = &mut self.buckets[slot];
+        let rule = self.budgets[&bucket.budget].rule(&bucket.key);
+        let (Window::Rolling(rolling), Some(minted)) = (&rule.window, &mut bucket.minted) else { return };
+        let fresh = rolling.mint_for((rule.limit, capacity), &mut minted.state, self.now, headroom);
+        minted.total += fresh;
+        self.report_refilled(slot, fresh);
+    }
+
+    /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
+    pub(in crate::quota_state) fn unrefilled(&self, slot: u32) -> Amount {
+        let own = self
+            .group_state()
+            .and_then(|group_state| group_state.buckets.get(&slot))
+            .filter(|_| self.is_rolling(slot));
+        own.map_or(0, |own| self.buckets[slot].spent - own.spent - own.refilled)
+    }
+
+    /// In a regional quota state, adds a refill by the group or by one of its nodes to the next report.
+    pub(in crate::quota_state) fn report_refilled(&mut self, slot: u32, amount: Amount) {
+        if self.group_state().is_some() {
+            self.borrowed_mut(slot).refilled += amount;
+        }
+    }
+
+    /// Includes a bucket in the next report, and makes that report due.
+    pub(in crate::quota_state) fn mark_urgent(&mut self, slot: u32) {
+        self.group_state_mut().urgent.insert(slot);
+    }
+
+    /// Marks a bucket as changed for the next report.
+    pub(in crate::quota_state) fn mark_changed(&mut self, slot: u32) {
+        let now = self.now;
+        if let Some(Recalled { keep, .. }) = self.borrowed_mut(slot).recalled.filter(|one| now < one.until) {
+            self.return_to_global(slot, self.unlent(slot), keep);
+        }
+        if let Some(share) = self.shares.borrowed(slot) {
+            self.return_to_global(slot, self.unlent(slot), share.size);
+        }
+        if self.restock_amount(slot) > 0
+            && self.current_availability(slot).is_none_or(|availability| availability.soon > 0)
+        {
+            self.group_state_mut().urgent.insert(slot);
+        }
+        self.group_state_mut().changed.insert(slot);
+    }
+
+    /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its
+    /// leases.
+    fn return_to_global(&mut self, slot: u32, max: Amount, keep: Amount) {
+        let amount = max.min((self.unlent(slot) + self.buckets[slot].outstanding).saturating_sub(keep));
+        let Some(minted) = self.buckets[slot].minted.as_mut().filter(|_| amount > 0) else { return };
+        minted.total -= amount;
+        let own = self.borrowed_mut(slot);
+        own.returned += amount;
+        own.returned_ever = own.returned_ever.saturating_add(amount);
+        self.group_state_mut().urgent.insert(slot);
+    }
+
+    /// The part of a bucket that the group holds and has not leased to a node.
+    fn unlent(&self, slot: u32) -> Amount {
+        Amount::try_from(self.free(slot)).unwrap_or(0)
+    }
+
+    fn group_state_mut(&mut self) -> &mut GroupState {
+        self.regions.group_state.get_or_insert_default()
+    }
+
+    fn borrowed_mut(&mut self, slot: u32) -> &mut Borrowed {
+        self.group_state_mut().buckets.entry(slot).or_default()
+    }
+}

@@ -1,0 +1,197 @@
+//! Applies the global quota state's messages (notices) to a regional quota state, once each and in order.
+
+use std::collections::BTreeSet;
+
+use super::Recalled;
+use super::report::TOP_UP_MS;
+use crate::budget::{Budget, BudgetId};
+use crate::overrides::Overrides;
+use crate::quota_state::outcome::{LeaseNotification, Rejected};
+use crate::quota_state::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
+use crate::quota_state::{BudgetEntry, QuotaState};
+use crate::time::Timestamp;
+use crate::unit::Amount;
+
+/// A bucket that nodes requested within this time is in use, and a recall takes only part of it.
+pub(super) const IN_USE_MS: u64 = 3_000;
+/// Time allowed for nodes to reply to a recall.
+const RECALL_MS: u64 = 1_000;
+
+impl QuotaState {
+    pub(in crate::quota_state::regions) fn apply_notices(
+        &mut self,
+        batch: &Notices,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
+        if self.group_state().is_none() && (self.next_budget > 0 || self.next_session > 0) {
+            return Err(Rejected::invalid("command", "a command for the global ledger"));
+        }
+        if batch.after != self.group_state_mut().notices_applied {
+            return Ok(()); // Another leader already applied these notices.
+        }
+        let mut changed = BTreeSet::new();
+        let mut resized = BTreeSet::new();
+        for Notice(kind) in &batch.notices {
+            self.group_state_mut().notices_applied += 1;
+            self.group_state_mut().is_behind = !batch.is_complete;
+            match kind {
+                NoticeKind::ReportApplied { at } => {
+                    self.now = self.now.max(*at);
+                    let now = self.now;
+                    let group_state = self.group_state_mut();
+                    group_state.report = None;
+                    group_state.confirmed_reports = group_state.confirmed_reports + 1;
+                    group_state.confirmed_at = now;
+                }
+                NoticeKind::Terms { id, budget, advance } => {
+                    self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
+                    changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
+                }
+                NoticeKind::Defined { id, definition, advance } => {
+                    self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
+                    changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
+                }
+                NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
+                NoticeKind::Lent { bucket, window, granted, covered, availability } => {
+                    if let Some(slot) = self.find(bucket, window.start) {
+                        self.apply_grant(slot, (*granted, *covered), *availability, notifications);
+                    }
+                }
+                NoticeKind::Recall { bucket, window, urgency, keep } => {
+                    if let Some(slot) =
+                        self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window))
+                    {
+                        self.apply_recall(slot, *urgency, *keep, notifications);
+                    }
+                }
+                NoticeKind::Close => self.group_state_mut().is_closing = true,
+                NoticeKind::Rules(rules) => self.rules = Some(*rules),
+                NoticeKind::Share { bucket, window, share } => {
+                    if let Some(slot) = self.find(bucket, window.start).filter(|slot| self.has_shares(*slot))
+                    {
+                        self.shares.set_borrowed(slot, *share);
+                        resized.insert(slot);
+                    }
+                }
+            }
+        }
+        for slot in resized {
+            self.notify_denied(slot, notifications);
+        }
+        if !changed.is_empty() {
+            self.apply_changed_terms(&changed, notifications);
+        }
+        let now = self.now;
+        // A closing group reports at once, because its time may be standing still (see `is_ahead_of`).
+        let is_closing = self.rules.is_some() && self.group_state_mut().is_closing;
+        if self.group_state_mut().is_due(if is_closing { Timestamp::NEVER } else { now }) {
+            self.draft_report();
+        }
+        Ok(())
+    }
+
+    fn apply_changed_terms(
+        &mut self,
+        budgets: &BTreeSet<BudgetId>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
+        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.borrowed_mut(slot).availability = None;
+            if self.rules.is_some() && self.buckets[slot].denied == 0 && !self.has_shares(slot) {
+                // A smaller advance also applies to the buckets that are in use.
+                self.return_to_global(slot, self.unlent(slot).saturating_sub(self.stock_level(slot)), 0);
+            }
+            self.resolve_window_end(slot);
+            self.close_if_over(slot);
+            self.notify_all_denied(slot, notifications);
+        }
+    }
+
+    fn apply_terms(
+        &mut self,
+        id: BudgetId,
+        budget: Option<&Budget>,
+        overrides: &Overrides,
+        advance: Advance,
+    ) {
+        self.next_budget = self.next_budget.max(id.0);
+        if let Some(budget) = budget {
+            let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+            entry.budget = budget.clone();
+            entry.set_overrides(overrides);
+            self.group_state_mut().advances.insert(id, advance);
+        } else {
+            self.budgets.entry(id).and_modify(|entry| entry.deleted = true);
+            self.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
+            self.group_state_mut().advances.remove(&id);
+        }
+    }
+
+    fn apply_grant(
+        &mut self,
+        slot: u32,
+        (granted, covered): (Amount, Amount),
+        availability: Availability,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let now = self.now;
+        let taken = self.group_state_mut().confirmed_reports;
+        let before = self.current_availability(slot);
+        let borrowed = self.borrowed_mut(slot);
+        if borrowed.claimed_in.is_none_or(|report| report > taken) {
+            return; // The grant was for an earlier, closed lease and is returned with it.
+        }
+        borrowed.owed = borrowed.owed.saturating_sub(covered);
+        borrowed.availability = Some((now, availability));
+        if granted > 0 {
+            borrowed.recalled = None;
+        }
+        if let Some(minted) = &mut self.buckets[slot].minted {
+            minted.total = minted.total.saturating_add(granted).saturating_add(covered);
+        }
+        if before.is_some_and(|before| {
+            before.capacity < availability.capacity || before.silent > availability.silent
+        }) {
+            self.notify_all_denied(slot, notifications);
+        }
+        if availability.soon < self.restock_amount(slot) {
+            self.recall(slot, None, notifications); // Regions can only rebalance what nodes do not hold.
+        }
+        if granted > 0 {
+            self.notify_denied(slot, notifications);
+        }
+    }
+
+    fn apply_recall(
+        &mut self,
+        slot: u32,
+        urgency: Urgency,
+        keep: Amount,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let now = self.now;
+        let unlent = self.unlent(slot);
+        // A node that is down returns its lease much later, and the group must not lend that again. Its lease on a fast
+        // rolling bucket is forfeited instead.
+        let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(slot);
+        let borrowed = self.borrowed_mut(slot);
+        let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
+        borrowed.quiet_until = now.plus(TOP_UP_MS);
+        let amount = match urgency {
+            Urgency::None => 0,
+            Urgency::Wanted { even } if is_in_use => unlent.saturating_sub(even),
+            Urgency::Wanted { .. } => unlent.div_ceil(2),
+            Urgency::Needed if is_in_use => unlent.div_ceil(2),
+            Urgency::Needed | Urgency::Owed => {
+                let until = if is_lasting { Timestamp::NEVER } else { now.plus(RECALL_MS) };
+                borrowed.recalled = Some(Recalled { until, urgency, keep });
+                unlent
+            }
+        };
+        self.return_to_global(slot, amount, keep);
+        if urgency != Urgency::None {
+            self.recall(slot, None, notifications);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Decides how a regional group responds when it cannot grant what a node needs. The group uses the last `Availability`
+//! that the global quota state sent, and refreshes it in the background. A request therefore waits for another region only
+//! if that is likely to help.
+
+use crate::quota_state::QuotaState;
+use crate::quota_state::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};
+use crate::quota_state::outcome::Verdict;
+use crate::quota_state::regions::messages::{Availability, Urgency};
+use crate::unit::Amount;
+use crate::window::{Minted, Window};
+
+/// How long an availability stays valid. Longer than a node caches a denial.
+const AVAILABILITY_TTL_MS: u64 = 15_000;
+
+impl QuotaState {
+    /// Records that a node requested a grant from the bucket.
+    pub(in crate::quota_state) fn mark_used(&mut self, slot: u32) {
+        let now = self.now;
+        let own = self.borrowed_mut(slot);
+        own.used_at = now;
+        own.pause_ms = 0;
+        own.recalled.take_if(|recalled| recalled.urgency != Urgency::Owed);
+    }
+
+    pub(in crate::quota_state) fn refuse_borrowed(
+        &mut self,
+        slot: u32,
+        request: GrantRequest,
+        local: Shortfall,
+    ) -> Decision {
+        let now = self.now;
+        let global = self.current_availability(slot);
+        let own = self.borrowed_mut(slot);
+        own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
+        let lacking = request.need.saturating_sub(self.unlent(slot));
+        let is_partitioned = self.group_state_mut().is_partitioned(now);
+        let verdict = match global {
+            Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
+                Verdict::TooLarge { limit: capacity }
+            }
+            Some(global) if local.missing > global.at_best => self.exhausted(slot, local, global),
+            _ if is_partitioned && (local.missing == 0 || self.can_refill(slot, local.missing)) => {
+                Verdict::Held
+            }
+            _ if is_partitioned => Verdict::Unreachable,
+            Some(global) if lacking > global.soon => Verdict::Held,
+            Some(_) | None => Verdict::Wait,
+        };
+        if !matches!(verdict, Verdict::Wait | Verdict::Held) {
+            return Decision::Deny(verdict);
+        }
+        self.mark_urgent(slot);
+        if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
+    }
+
+    fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
+        let bucket = &self.buckets[slot];
+        let missing = local.missing - global.at_best;
+        let now = self.now;
+        let rule = self.rule_of(slot);
+        let until = match &rule.window {
+            Window::Rolling(rolling) => {
+                rolling.available_at(rule.limit, &Minted { upto: now, remainder: 0 }, now, missing)
+            }
+            Window::Fixed(_) | Window::Lifetime => bucket.window.end,
+        };
+        let may_return = missing <= local.silent.saturating_add(global.silent);
+        Verdict::Exhausted { until: if may_return { until.min(now.plus(SILENT_RETRY_MS)) } else { until } }
+    }
+
+    /// Whether `missing` will be refilled locally, without the global quota state.
+    fn can_refill(&self, slot: u32, missing: Amount) -> bool {
+        missing <= self.unrefilled(slot) && (self.refills_itself(slot) || self.advance_of(slot).rate > 0)
+    }
+
+    /// The most that the global quota state could still lend, if known.
+    pub(in crate::quota_state) fn global_remaining(&self, slot: u32) -> Option<Amount> {
+        self.current_availability(slot).map(|global| global.at_best)
+    }
+
+    /// The last availability from the global quota state, plus what was returned and refilled since.
+    pub(super) fn current_availability(&self, slot: u32) -> Option<Availability> {
+        let own = self.group_state()?.buckets.get(&slot)?;
+        let (at, global) = own.availability?;
+        let returned = own.returned_ever.saturating_sub(global.returned);
+        let rule = self.rule_of(slot);
+        let more = match &rule.window {
+            Window::Rolling(rolling) => {
+                rolling.mint(rule.limit, &mut Minted { upto: at, remainder: 0 }, self.now, rolling.burst)
+            }
+            Window::Fixed(_) | Window::Lifetime => 0,
+        };
+        let soon = global.soon.saturating_add(more);
+        let at_best = global.at_best.saturating_add(more).saturating_add(returned);
+        (self.now.since(at) < AVAILABILITY_TTL_MS).then_some(Availability { soon, at_best, ..global })
+    }
+}

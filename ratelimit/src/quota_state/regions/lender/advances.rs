@@ -1,0 +1,300 @@
+//! Sizes and renews advances: the amounts that regional groups may spend without asking the global quota state. Advances are
+//! changed in an order that never lets two quota states spend the same amount.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Phase;
+use crate::budget::{BudgetId, Enforcement};
+use crate::overrides::Definition;
+use crate::quota_state::bucket::{Bucket, base_capacity};
+use crate::quota_state::command::SessionId;
+use crate::quota_state::regions::DISCONNECTED_AFTER_MS;
+use crate::quota_state::regions::messages::{Advance, NoticeKind, Urgency};
+use crate::quota_state::{BudgetEntry, QuotaState};
+use crate::time::Timestamp;
+use crate::unit::Amount;
+use crate::window::Refill;
+
+/// At most half of a budget is advanced to regions. The rest is granted on demand, without a recall.
+const ADVANCE_DIVISOR: u64 = 2;
+
+/// One group's advance on one budget.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct AdvanceState {
+    /// The advance last sent to the group, and the number of that notice.
+    pub(super) announced: Advance,
+    pub(super) notice: u64,
+    /// The most that the group may still claim.
+    pub(super) withheld: Advance,
+}
+
+impl QuotaState {
+    /// A bucket's advances that groups may have taken but have not claimed.
+    pub(in crate::quota_state) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
+        let bucket = &self.buckets[slot];
+        self.groups().iter().filter_map(move |(id, group)| {
+            let amount = group.advances.get(&bucket.budget)?.withheld.amount;
+            let is_unclaimed = amount > 0
+                && bucket.window.start < group.until
+                && self.lease_of(*id, slot).is_none()
+                && !self.is_exempt(*id, slot);
+            is_unclaimed.then_some((*id, amount))
+        })
+    }
+
+    /// Sends a changed budget to all groups. Unresponsive groups receive it when they return.
+    pub(in crate::quota_state) fn broadcast_terms(&mut self, budget: BudgetId) {
+        for id in self.groups().keys().copied().collect::<Vec<_>>() {
+            let is_active = self.is_active(id);
+            let group = self.group_mut(id);
+            if group.advances.contains_key(&budget) {
+                group.changed.insert(budget);
+            }
+            if is_active && group.reports > 0 {
+                self.update_terms(id, [budget].into());
+            } else {
+                group.regions = 0;
+            }
+        }
+    }
+
+    /// Renews the grant permit and updates the advances of a group that has reported. Its demand has changed for `outgrown`.
+    pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
+        if let Some(rules) = self.rules
+            && self.demand.entry(id).or_default().announced_rules.replace(rules) != Some(rules)
+        {
+            self.group_mut(id).push_notice(NoticeKind::Rules(rules));
+        }
+        self.renew_grant_permit(id);
+        self.age_demand(id);
+        let regions = self.region_count();
+        if std::mem::replace(&mut self.group_mut(id).regions, regions) != regions {
+            let known = self.groups()[&id].advances.keys().copied();
+            self.update_terms(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
+        } else if !outgrown.is_empty() {
+            self.update_terms(id, outgrown);
+        }
+    }
+
+    /// Extends the grant permit if that is due, or shortens it if the rules have changed.
+    fn renew_grant_permit(&mut self, id: SessionId) {
+        let rules = self.rules.unwrap_or_default();
+        let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
+        let before = announced.map_or(self.groups()[&id].until, |(until, _)| until);
+        let until = self.now.plus(rules.grant_permit_ms());
+        if before <= until && until.since(before) < rules.renewal_ms() {
+            return;
+        }
+        let group = self.group_mut(id);
+        group.until = group.until.max(until); // A shorter grant permit applies once the group has confirmed it.
+        self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
+        self.group_mut(id).push_notice(NoticeKind::GrantPermit { until });
+        let notice = self.groups()[&id].notice_count();
+        self.demand.entry(id).and_modify(|demand| demand.announced_grant_permit = Some((until, notice)));
+    }
+
+    /// Whether a group may still spend an advance on the budget.
+    pub(in crate::quota_state) fn is_advanced(&self, budget: BudgetId) -> bool {
+        let advances = self.groups().values().filter_map(|group| group.advances.get(&budget));
+        advances.map(|state| state.withheld.amount).any(|amount| amount > 0)
+    }
+
+    /// Refills the buckets whose rate depends on the advances. Call this before an advance shrinks.
+    pub(super) fn mint_fast_buckets(&mut self) {
+        let has_fast = |entry: &BudgetEntry| {
+            let mut rules = entry.overridden.values().chain([&entry.budget]);
+            entry.open_buckets > 0 && rules.any(|rule| Refill::of(rule).is_fast_rolling())
+        };
+        if self.rules.is_none() || !self.budgets.values().any(has_fast) {
+            return;
+        }
+        let fast = self.buckets.iter().filter(|(slot, _)| self.refill_of(*slot).is_fast_rolling());
+        for slot in fast.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.mint(slot);
+        }
+    }
+
+    /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
+    /// has claimed everything that it took under the earlier advance.
+    pub(super) fn lower_withheld(&mut self, id: SessionId) {
+        self.confirm_exemptions(id);
+        let confirmed = self.groups()[&id].confirmed;
+        let grant_permit = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
+        if let Some((until, _)) = grant_permit.filter(|(_, notice)| *notice <= confirmed) {
+            self.group_mut(id).until = until;
+        }
+        let is_due = |state: &AdvanceState| state.notice <= confirmed && state.withheld != state.announced;
+        if !self.groups()[&id].advances.values().any(is_due) {
+            return;
+        }
+        self.mint_fast_buckets();
+        for state in self.group_mut(id).advances.values_mut().filter(|state| is_due(state)) {
+            state.withheld = state.announced;
+        }
+        self.invalidate_advances();
+        self.cede_rates(self.now);
+    }
+
+    /// Recomputes each group's advances at its next report.
+    pub(in crate::quota_state::regions) fn invalidate_advances(&mut self) {
+        self.regions.groups.values_mut().for_each(|group| group.regions = 0);
+    }
+
+    fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
+        let mut raised = BTreeSet::new();
+        let mut terms = Vec::new();
+        let regions = self.region_count();
+        for budget in budgets {
+            let advance = self.advance(id, budget, regions);
+            let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
+            let announced = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
+            if has_buckets && announced.is_none() && advance.is_some() {
+                self.send_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
+            }
+            if !self.group_mut(id).changed.remove(&budget) && announced == advance {
+                continue;
+            }
+            let has_exemption_ended = self.announce_exemptions(id, budget);
+            let group = self.group_mut(id);
+            terms.push((budget, advance));
+            let Some(advance) = advance else {
+                group.advances.remove(&budget);
+                continue;
+            };
+            let AdvanceState { announced, withheld, .. } = group.advances.entry(budget).or_default();
+            let is_raised = advance.amount > announced.amount || has_exemption_ended;
+            raised.extend((has_buckets && is_raised).then_some(budget));
+            *announced = advance;
+            *withheld = Advance {
+                amount: withheld.amount.max(announced.amount),
+                rate: withheld.rate.max(announced.rate),
+            };
+        }
+        if !raised.is_empty() {
+            self.recall_for_advance(id, |bucket| raised.contains(&bucket.budget));
+        }
+        for (budget, advance) in terms {
+            self.send_terms(id, budget, advance);
+        }
+        if self.group_mut(id).is_alone {
+            self.cede_rates(self.now);
+        }
+    }
+
+    fn send_terms(&mut self, id: SessionId, budget_id: BudgetId, advance: Option<Advance>) {
+        let budget = advance.and(self.budget_by_id(budget_id)).cloned();
+        let overrides = self.overrides(budget_id);
+        let advance = advance.unwrap_or_default();
+        let group = self.group_mut(id);
+        group.push_notice(match budget {
+            Some(budget) if !overrides.is_empty() => NoticeKind::Defined {
+                id: budget_id,
+                definition: Box::new(Definition { budget, overrides }),
+                advance,
+            },
+            Some(_) | None => NoticeKind::Terms { id: budget_id, budget: budget.map(Box::new), advance },
+        });
+        let notice = group.notice_count();
+        group.advances.entry(budget_id).and_modify(|state| state.notice = notice);
+    }
+
+    /// Makes the group open each bucket that matches `filter` and may not have room for a larger advance, so that the
+    /// bucket starts with the current advance. This includes claimed buckets, because a report that closes them may be
+    /// in transit.
+    fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
+        let open = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
+        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            if self.free_for(slot, id) < 0 || self.lease_of(id, slot).is_some() {
+                self.send_recall(id, slot, Urgency::None);
+            }
+        }
+    }
+
+    /// The region's reserve, plus what its recent spend justifies of an equal share of the rest. Limited to what other
+    /// groups' advances leave. `None` for a deleted budget.
+    fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
+        let rule = &self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
+        let group = &self.groups()[&id];
+        // A group keeps a bucket open until it holds a full advance again, so an exhausted session would never expire.
+        let takes_none =
+            !rule.is_listed() || rule.enforcement == Enforcement::Shadow || rule.idle_ms().is_some();
+        if takes_none || group.phase == Phase::Closing {
+            return Some(Advance::default());
+        }
+        let reserved = self.reserved(budget);
+        let own = reserved.and_then(|all| all.get(&group.region)).copied().unwrap_or(0);
+        let all: Amount = reserved.into_iter().flat_map(BTreeMap::values).sum();
+        let others = self.groups().iter().filter(|(other, _)| **other != id);
+        let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
+        let part = |total: Amount, max: Amount, of: fn(Advance) -> Amount| {
+            let left = others.clone().map(of).fold(total, Amount::saturating_sub);
+            let rest = total.saturating_sub(all);
+            // If the limit is small, one unit for each region is better than none.
+            let min = Amount::from(self.rules.is_some() && rest >= regions as u64);
+            left.min(own + (rest / (ADVANCE_DIVISOR * regions as u64)).clamp(min, max))
+        };
+        let refill = Refill::of(rule);
+        let has_rate =
+            matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
+        Some(Advance {
+            amount: part(base_capacity(rule), self.demanded(id, budget), |one| one.amount),
+            rate: if has_rate { part(rule.limit, Amount::MAX, |one| one.rate) } else { 0 },
+        })
+    }
+
+    pub(in crate::quota_state::regions) fn region_count(&self) -> usize {
+        let live = self.groups().values().filter(|group| group.phase != Phase::Lost);
+        self.node_regions
+            .values()
+            .chain(live.map(|group| &group.region))
+            .collect::<BTreeSet<_>>()
+            .len()
+            .max(1)
+    }
+
+    /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this quota state
+    /// stops using that group's share of the refill rate, effective from when the group became disconnected.
+    pub(in crate::quota_state) fn detect_disconnected(&mut self) {
+        let now = self.now;
+        let mut since = None;
+        for group in self.regions.groups.values_mut() {
+            let from = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
+            let is_alone = from < now && now < group.until;
+            if std::mem::replace(&mut group.is_alone, is_alone) != is_alone {
+                since = Some(since.unwrap_or(now).min(if is_alone { from } else { now }));
+            }
+        }
+        if let Some(since) = since {
+            self.cede_rates(since);
+        }
+    }
+
+    /// Refills rolling buckets at the old rate until `at`, and afterwards at the rate not ceded to disconnected groups.
+    pub(super) fn cede_rates(&mut self, at: Timestamp) {
+        let is_changed = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
+        let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_changed).collect();
+        if changed.is_empty() {
+            return;
+        }
+        let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
+        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.mint_until(slot, at);
+        }
+        self.derive_ceded();
+    }
+
+    pub(in crate::quota_state) fn derive_ceded(&mut self) {
+        let all: Vec<Amount> = self.budgets.keys().map(|budget| self.ceded(*budget)).collect();
+        self.budgets.values_mut().zip(all).for_each(|(entry, ceded)| entry.ceded = ceded);
+    }
+
+    /// The part of a budget's refill rate that is left to disconnected groups.
+    fn ceded(&self, budget: BudgetId) -> Amount {
+        let alone = self.groups().values().filter(|group| group.is_alone);
+        alone
+            .filter_map(|group| Some(group.advances.get(&budget)?.withheld.rate))
+            .fold(0, Amount::saturating_add)
+    }
+}

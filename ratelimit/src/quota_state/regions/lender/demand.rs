@@ -1,0 +1,104 @@
+//! Measures each group's recent spend, which sizes its advances. An advance should last through a partition, but a lost
+//! group strands its advance in every bucket, so it should be no larger. Since data format 4.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::budget::BudgetId;
+use crate::quota_state::QuotaState;
+use crate::quota_state::command::SessionId;
+use crate::quota_state::limits::MAX_BUDGETS;
+use crate::quota_state::regions::Rules;
+use crate::time::Timestamp;
+use crate::unit::{Amount, Unit};
+
+/// Spend is measured over periods of this length. Earlier periods count half as much with each period that passes.
+const PERIOD_MS: u64 = 10 * 60_000;
+
+/// The global quota state's measurements of one group, and what it has told the group in data format 4.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::quota_state) struct GroupDemand {
+    pub(super) announced_rules: Option<Rules>,
+    /// The end of the grant permit that was last announced, and the number of that notice.
+    pub(super) announced_grant_permit: Option<(Timestamp, u64)>,
+    period_start: Timestamp,
+    /// By budget, the highest spend of any bucket in one period.
+    peaks: BTreeMap<BudgetId, Amount>,
+    /// By lease, the spend in the current period.
+    spent: BTreeMap<u32, Amount>,
+}
+
+impl QuotaState {
+    /// Records what a group has spent from a lease, and what its requests are waiting for. Returns the budget if that
+    /// justifies another advance.
+    pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) -> Option<BudgetId> {
+        let id = self.leases[lease].session;
+        let budget = self.buckets[self.leases[lease].bucket].budget;
+        if self.rules.is_none() || spent.max(need) == 0 {
+            return None;
+        }
+        let before = self.demanded(id, budget);
+        let demand = self.demand.entry(id).or_default();
+        let total = demand.spent.entry(lease).or_default();
+        *total = total.saturating_add(spent);
+        let peak = demand.peaks.entry(budget).or_default();
+        *peak = total.saturating_add(need).max(*peak);
+        let has_changed = self.demanded(id, budget) != before;
+        // Before data format 8, which allows more budgets, released versions update all advances.
+        if has_changed && self.max_budgets() < MAX_BUDGETS {
+            self.group_mut(id).regions = 0;
+        }
+        has_changed.then_some(budget)
+    }
+
+    /// Starts a new period if the current one has ended.
+    pub(super) fn age_demand(&mut self, id: SessionId) {
+        let now = self.now;
+        let Some(demand) = self.demand.get_mut(&id).filter(|own| now.since(own.period_start) >= PERIOD_MS)
+        else {
+            return;
+        };
+        let mut last: BTreeMap<BudgetId, Amount> = BTreeMap::new();
+        for (lease, spent) in std::mem::take(&mut demand.spent) {
+            let peak = last.entry(self.buckets[self.leases[lease].bucket].budget).or_default();
+            *peak = spent.max(*peak);
+        }
+        demand.peaks.retain(|budget, peak| {
+            *peak = last.get(budget).copied().unwrap_or(0).max(*peak / 2);
+            *peak > 0
+        });
+        demand.period_start = now;
+        self.group_mut(id).regions = 0;
+    }
+
+    /// The advance that a group's recent spend justifies: what its busiest bucket would spend during a partition,
+    /// rounded up to a power of two so that it rarely changes. Unlimited in data format 3.
+    pub(super) fn demanded(&self, id: SessionId, budget: BudgetId) -> Amount {
+        let Some(rules) = self.rules else { return Amount::MAX };
+        let peak = self.demand.get(&id).and_then(|demand| demand.peaks.get(&budget)).copied().unwrap_or(0);
+        let expected = peak.saturating_mul(rules.partition_ms.div_ceil(PERIOD_MS));
+        let floor = min_advance(&self.budgets[&budget].budget.unit);
+        if expected <= floor { floor } else { expected.checked_next_power_of_two().unwrap_or(Amount::MAX) }
+    }
+
+    pub(in crate::quota_state) fn forget_lease_demand(&mut self, session: SessionId, lease: u32) {
+        if let Some(demand) = self.demand.get_mut(&session) {
+            demand.spent.remove(&lease);
+        }
+    }
+}
+
+/// The advance of a group without recent spend: enough for a user's first requests.
+const fn min_advance(unit: &Unit) -> Amount {
+    match unit {
+        Unit::Requests => 100,
+        Unit::Cost => 2_000_000_000, // 2 USD
+        Unit::InputTokens
+        | Unit::OutputTokens
+        | Unit::TotalTokens
+        | Unit::CachedInputTokens
+        | Unit::ReasoningTokens
+        | Unit::Expression(_) => 250_000,
+    }
+}

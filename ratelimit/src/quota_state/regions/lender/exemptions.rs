@@ -1,0 +1,88 @@
+//! Tracks the buckets that are exempt from advances. Since data format 7.
+//!
+//! Advances are sized for the budget's limit, so together they could exceed a lower override. A group therefore takes
+//! no advance of such a bucket. An exemption is a smaller advance and its end a larger one, so both follow the rules in
+//! `regions`: the advance is withheld until the group has confirmed the exemption, and again before it is told of its
+//! end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::super::messages::Advance;
+use crate::budget::{BudgetId, Key};
+use crate::quota_state::QuotaState;
+use crate::quota_state::command::SessionId;
+
+/// The exemptions of each group and budget that has any.
+pub(in crate::quota_state) type Exemptions = BTreeMap<(SessionId, BudgetId), Exemption>;
+
+/// The buckets of one budget that one group takes no advance of.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::quota_state) struct Exemption {
+    /// According to the terms last sent to the group.
+    announced: BTreeSet<Key>,
+    /// According to all terms that the group may still act on.
+    confirmed: BTreeSet<Key>,
+}
+
+impl QuotaState {
+    /// Whether the group is known to take no advance of a bucket.
+    pub(super) fn is_exempt(&self, group: SessionId, slot: u32) -> bool {
+        let bucket = &self.buckets[slot];
+        self.exemptions.get(&(group, bucket.budget)).is_some_and(|one| one.confirmed.contains(&bucket.key))
+    }
+
+    /// Whether no group takes an advance of a bucket, or refills it at a share of the budget's rate.
+    pub(in crate::quota_state) fn is_exempt_everywhere(&self, slot: u32) -> bool {
+        let budget = self.buckets[slot].budget;
+        self.groups().iter().all(|(id, group)| {
+            group.advances.get(&budget).is_none_or(|state| state.withheld == Advance::default())
+                || self.is_exempt(*id, slot)
+        })
+    }
+
+    /// Call this before sending a budget's terms and raising its advance. Returns whether an exemption has ended.
+    pub(super) fn announce_exemptions(&mut self, group: SessionId, budget: BudgetId) -> bool {
+        let entry = self.budgets.get(&budget).filter(|entry| !entry.deleted);
+        let reduced =
+            entry.into_iter().flat_map(|entry| entry.overridden.keys().filter(|key| entry.is_reduced(key)));
+        let announced: BTreeSet<Key> = reduced.cloned().collect();
+        let old = self.exemptions.remove(&(group, budget)).unwrap_or_default();
+        let has_ended = !old.announced.is_subset(&announced);
+        let state = self.groups()[&group].advances.get(&budget);
+        let has_advance = state.is_some_and(|state| state.withheld != Advance::default());
+        let confirmed = if has_advance { &old.confirmed & &announced } else { announced.clone() };
+        if !announced.is_empty() {
+            self.exemptions.insert((group, budget), Exemption { announced, confirmed });
+        }
+        has_ended
+    }
+
+    /// Stops withholding the advances of exempt buckets, if the group has applied the terms and reported everything.
+    pub(super) fn confirm_exemptions(&mut self, id: SessionId) {
+        let group = &self.groups()[&id];
+        let due = self.exemptions.iter().filter(|((of, budget), one)| {
+            *of == id
+                && one.confirmed.len() < one.announced.len()
+                && group.advances.get(budget).is_some_and(|state| state.notice <= group.confirmed)
+        });
+        for key in due.map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.mint_buckets_of(key.1);
+            self.exemptions.entry(key).and_modify(|one| one.confirmed.clone_from(&one.announced));
+        }
+    }
+
+    /// Call this before a group is removed.
+    pub(super) fn forget_exemptions(&mut self, id: SessionId) {
+        for budget in self.exemptions.keys().map(|(_, budget)| *budget).collect::<BTreeSet<_>>() {
+            self.mint_buckets_of(budget);
+            self.exemptions.remove(&(id, budget));
+        }
+    }
+
+    /// Refills at the current rates, which depend on the exemptions.
+    fn mint_buckets_of(&mut self, budget: BudgetId) {
+        self.buckets_of(budget).into_iter().for_each(|slot| self.mint(slot));
+    }
+}

@@ -1,0 +1,393 @@
+//! Applies a regional group's report to the global quota state and serves the requests in it. An amount that a group is
+//! waiting for is sent as soon as it is available, without another request.
+
+use serde::{Deserialize, Serialize};
+
+use super::Phase;
+use crate::budget::BudgetId;
+use crate::quota_state::QuotaState;
+use crate::quota_state::command::{NodeId, SessionId};
+use crate::quota_state::grant::RECALL_RETRY_MS;
+use crate::quota_state::lease::Recall;
+use crate::quota_state::outcome::{LeaseNotification, Rejected};
+use crate::quota_state::regions::messages::{
+    Availability, BucketDelta, BucketRequest, NoticeKind, Report, Urgency,
+};
+use crate::quota_state::session::SessionStatus;
+use crate::quota_state::shares::{Share, ShareDemand};
+use crate::unit::{Amount, MAX_AMOUNT};
+
+/// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
+const RECALL_LAG_DIVISOR: u64 = 25;
+
+/// State of a group's lease in addition to its totals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::quota_state::regions) struct GroupLease {
+    /// The amount that the group has not leased to a node.
+    idle: Amount,
+    /// Whether the group's nodes requested a grant recently.
+    is_in_use: bool,
+    /// The shortfall of the group's waiting requests: the smallest one, and the total.
+    waits: Option<(Amount, Amount)>,
+    /// The part of the overrun that the group knows to be covered.
+    covered: Amount,
+}
+
+impl QuotaState {
+    pub(in crate::quota_state::regions) fn apply_report(
+        &mut self,
+        id: SessionId,
+        voters: &[NodeId],
+        report: &Report,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
+        let group = self.live_group(id)?;
+        let now = self.now;
+        let was_silent = !self.is_active(id);
+        if report.sequence <= group.reports {
+            return Ok(());
+        }
+        if report.sequence != group.reports + 1
+            || !(group.confirmed..=group.notice_count()).contains(&report.notices_applied)
+        {
+            return self.abandon_group(id); // The global log lost entries that the group relied on.
+        }
+        let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
+        session.status = SessionStatus::Active;
+        let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
+        let group = self.group_mut(id);
+        group.notices.drain(..usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0));
+        group.reports = report.sequence;
+        group.confirmed = report.notices_applied;
+        group.confirmed_at = confirmed_at;
+        group.voters = voters.to_vec();
+        if group.phase == Phase::Forming && report.notices_applied > 0 {
+            group.phase = Phase::Open;
+        }
+        group.push_notice(NoticeKind::ReportApplied { at: now });
+        for (key, row) in &report.rows {
+            self.record_row(key, row);
+        }
+        let outgrown =
+            report.deltas.iter().filter_map(|delta| self.apply_delta(id, delta, notifications)).collect();
+        if report.is_last {
+            self.remove_group(id);
+            return Ok(());
+        }
+        if report.is_complete {
+            self.lower_withheld(id);
+        }
+        if was_silent {
+            // The group missed any limits that were lowered while it was unresponsive.
+            for slot in self.buckets.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+                self.recall_owed(slot);
+            }
+        }
+        self.renew_group(id, outgrown);
+        Ok(())
+    }
+
+    /// Returns the budget if its demand has changed.
+    fn apply_delta(
+        &mut self,
+        id: SessionId,
+        delta: &BucketDelta,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Option<BudgetId> {
+        let lease = self.claim_lease(id, delta)?;
+        let slot = self.leases[lease].bucket;
+        self.apply_delta_amounts(lease, delta);
+        let lent = self.group_mut(id).leases.entry(lease).or_default();
+        lent.idle = delta.idle;
+        lent.is_in_use = delta.is_in_use;
+        let (demand, need) = match delta.request {
+            BucketRequest::Share { demand, need } => (demand, need),
+            BucketRequest::More { need, .. } => (ShareDemand::default(), need),
+            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Close => Default::default(),
+        };
+        let outgrown = self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
+        self.set_demand(lease, demand);
+        let free = self.lendable(lease);
+        // A group that only restocks must not take what was recalled for a request elsewhere.
+        let unneeded = free.saturating_sub(self.total_need(slot).saturating_sub(self.need_of(lease)));
+        match delta.request {
+            BucketRequest::Share { .. } if demand.wanted > 0 => {
+                self.set_need(lease, need);
+                self.grant_share(lease, notifications);
+            }
+            BucketRequest::Close => self.end_lease(lease),
+            BucketRequest::TopUp(amount) if amount <= unneeded => self.lend(lease, amount),
+            BucketRequest::More { want, need, min_need } => {
+                let unlent = free.saturating_add(Amount::try_from(self.left_in_groups(slot)).unwrap_or(0));
+                let even = unlent / self.competitors(lease);
+                let share = even.saturating_sub(delta.idle);
+                let granted =
+                    if free < min_need { 0 } else { want.min(share).min(unneeded).max(need).min(free) };
+                let waits = (granted < min_need).then_some((min_need, need));
+                self.group_mut(id).leases.entry(lease).or_default().waits = waits;
+                self.lend(lease, granted);
+                self.set_need(lease, need.saturating_sub(granted));
+                if granted < need {
+                    self.recall(slot, Some(id), notifications);
+                } else if free - granted < want
+                    && (delta.idle.saturating_add(granted) < even - even / 3 || self.has_unused(slot))
+                {
+                    self.recall_groups(slot, Some(id), Urgency::Wanted { even });
+                }
+            }
+            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
+                if self.groups()[&id].leases[&lease].covered < self.leases[lease].covered {
+                    self.lend(lease, 0);
+                }
+            }
+        }
+        if self.rules.is_some() && delta.request != BucketRequest::Close {
+            self.lend_reserve(lease, notifications);
+        }
+        self.recall_owed(slot);
+        self.notify_denied(slot, notifications);
+        outgrown
+    }
+
+    /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes groups
+    /// that are not using the bucket, and empty leases that nodes still have from before their group opened.
+    fn competitors(&self, requester: u32) -> u64 {
+        let leases = self.bucket_leases(&self.buckets[self.leases[requester].bucket]);
+        let competing = leases.filter(|(slot, lease)| {
+            let is_held = lease.outstanding() > 0 || lease.denied_need > 0;
+            let is_in_use = self.group_lease(*slot).map_or(is_held, |lent| lent.is_in_use);
+            is_in_use || *slot == requester || self.rules.is_none()
+        });
+        competing.count() as u64
+    }
+
+    /// Lends a group the part of its region's reserve that it lacks. A group that opened the bucket with less than its
+    /// current advance would otherwise face a partition without the reserve.
+    fn lend_reserve(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) {
+        let id = self.leases[lease].session;
+        let slot = self.leases[lease].bucket;
+        let group = &self.groups()[&id];
+        let missing = self.reserve_left(slot, &group.region).saturating_sub(self.leases[lease].outstanding());
+        if missing == 0 || group.phase == Phase::Closing {
+            return;
+        }
+        let granted = missing.min(self.lendable(lease));
+        if granted > 0 {
+            self.lend(lease, granted);
+        }
+        if granted < missing {
+            let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
+            waits.get_or_insert((1, missing - granted));
+            self.recall(slot, Some(id), notifications);
+        }
+    }
+
+    /// Tells a group the size of its share, and lends it `granted`.
+    pub(in crate::quota_state) fn send_share(&mut self, lease: u32, share: Share, granted: Amount) {
+        let id = self.leases[lease].session;
+        let bucket = &self.buckets[self.leases[lease].bucket];
+        let notice = NoticeKind::Share { bucket: bucket.name(), window: bucket.window, share };
+        self.group_mut(id).push_notice(notice);
+        if granted > 0 {
+            self.lend(lease, granted);
+        }
+    }
+
+    /// The lease that a delta refers to. A claim ignores the bucket limit, because the advance may already be spent.
+    fn claim_lease(&mut self, id: SessionId, delta: &BucketDelta) -> Option<u32> {
+        let open = self.find(&delta.bucket, delta.window.start);
+        let known = open.and_then(|slot| self.lease_of(id, slot));
+        if known.is_some() || delta.claim.is_none() {
+            return known;
+        }
+        let span = self.budget_by_id(delta.bucket.budget)?.window.span_at(delta.window.start);
+        let window = span.filter(|span| span.start == delta.window.start).unwrap_or(delta.window);
+        let slot = open.or_else(|| self.open_bucket(&delta.bucket, window))?;
+        self.group_mut(id).recalled.remove(&slot);
+        self.open_lease(slot, id).ok()
+    }
+
+    fn apply_delta_amounts(&mut self, lease: u32, delta: &BucketDelta) {
+        let slot = self.leases[lease].bucket;
+        self.mint(slot);
+        let bucket = &mut self.buckets[slot];
+        if let Some(minted) = &mut bucket.minted {
+            minted.total = minted.total.saturating_add(delta.refilled);
+        }
+        let taken = bucket.grantable(i128::from(delta.claim.unwrap_or(0)) + i128::from(delta.refilled));
+        self.add_grant(lease, taken.min(MAX_AMOUNT.saturating_sub(self.leases[lease].granted)));
+        let settled = delta.settled.min(self.leases[lease].outstanding());
+        self.spend(lease, settled);
+        if delta.forfeited > 0 {
+            *self.forfeited.entry(slot).or_default() += delta.forfeited.min(settled);
+        }
+        self.give_back(lease, delta.returned.min(self.leases[lease].outstanding()));
+        if delta.overrun > 0 {
+            self.record_overrun(lease, delta.overrun);
+        }
+        self.cover_overrun(lease);
+        if self.free(slot) < 0 {
+            // Possible after a recovery that lost log entries. The snapshot must still pass the invariant checks.
+            self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
+        }
+        if let Recall::Requested(at) = self.leases[lease].recall
+            && (delta.returned > 0 || delta.idle == 0)
+        {
+            self.leases[lease].recall = Recall::Acknowledged(at);
+        }
+    }
+
+    pub(in crate::quota_state) fn lendable(&self, lease: u32) -> Amount {
+        let lease = &self.leases[lease];
+        let bucket = &self.buckets[lease.bucket];
+        if bucket.window.end <= self.now
+            || self.budgets[&bucket.budget].deleted
+            || !self.is_active(lease.session)
+        {
+            return 0;
+        }
+        self.grantable(lease.bucket, lease.session).min(MAX_AMOUNT.saturating_sub(lease.granted))
+    }
+
+    fn lend(&mut self, lease: u32, granted: Amount) {
+        self.add_grant(lease, granted);
+        let availability = self.availability_for(lease);
+        let record = &self.leases[lease];
+        let id = record.session;
+        let all_covered = record.covered;
+        let bucket = &self.buckets[record.bucket];
+        let window = bucket.window;
+        let bucket = bucket.name();
+        let group = self.group_mut(id);
+        let lent = group.leases.entry(lease).or_default();
+        lent.idle = lent.idle.saturating_add(granted);
+        let covered = all_covered - std::mem::replace(&mut lent.covered, all_covered);
+        group.push_notice(NoticeKind::Lent { bucket, window, granted, covered, availability });
+    }
+
+    fn availability_for(&self, requester: u32) -> Availability {
+        let slot = self.leases[requester].bucket;
+        let id = self.leases[requester].session;
+        let bucket = &self.buckets[slot];
+        let withheld = self.withheld(slot, id);
+        let capacity = bucket.capacity(self.rule_of(slot));
+        let mut soon = self.free_for(slot, id) + withheld.advanced;
+        let mut at_best = self.free(slot) - withheld.silent - withheld.reserved_unspent;
+        let mut silent = withheld.silent;
+        for (lease_slot, lease) in
+            self.bucket_leases(bucket).filter(|(lease_slot, _)| *lease_slot != requester)
+        {
+            if !self.is_active(lease.session) {
+                silent += i128::from(lease.outstanding());
+                continue;
+            }
+            at_best += i128::from(lease.outstanding());
+            soon += i128::from(match self.group_lease(lease_slot) {
+                Some(lent) if lent.is_in_use => lent.idle.saturating_sub(capacity / RECALL_LAG_DIVISOR) / 2,
+                Some(_) | None if lease.recall == Recall::No => lease.outstanding(),
+                Some(_) | None => 0,
+            });
+        }
+        let [soon, at_best, silent] =
+            [soon.min(at_best), at_best, silent].map(|one| Amount::try_from(one).unwrap_or(0));
+        Availability { soon, at_best, silent, returned: self.leases[requester].returned, capacity }
+    }
+
+    /// Whether any group holds a part of the bucket that its nodes are not using.
+    fn has_unused(&self, slot: u32) -> bool {
+        let mut lent = self.leases_of_groups(slot).into_iter().filter_map(|lease| self.group_lease(lease));
+        self.unclaimed(slot).next().is_some() || lent.any(|lent| !lent.is_in_use && lent.idle > 0)
+    }
+
+    /// The group's state for a lease. `None` if the lease belongs to a node.
+    fn group_lease(&self, lease: u32) -> Option<&GroupLease> {
+        self.groups().get(&self.leases[lease].session)?.leases.get(&lease)
+    }
+
+    /// What remains of a bucket beyond its free amount: the groups' idle balances, minus the advances of unresponsive
+    /// groups.
+    pub(in crate::quota_state) fn left_in_groups(&self, slot: u32) -> i128 {
+        let idle = self
+            .leases_of_groups(slot)
+            .into_iter()
+            .filter_map(|lease| Some(self.group_lease(lease)?.idle.min(self.leases[lease].outstanding())));
+        let silent = self.unclaimed(slot).filter(|(group, _)| !self.is_active(*group));
+        idle.map(i128::from).sum::<i128>() - silent.map(|(_, amount)| i128::from(amount)).sum::<i128>()
+    }
+
+    /// The leases that active groups hold on a bucket.
+    fn leases_of_groups(&self, slot: u32) -> Vec<u32> {
+        self.groups()
+            .keys()
+            .filter(|id| self.is_active(**id))
+            .filter_map(|id| self.lease_of(*id, slot))
+            .collect()
+    }
+
+    /// Grants groups what their requests are waiting for, if it is now available.
+    pub(in crate::quota_state) fn serve_groups(&mut self, slot: u32) {
+        for lease in self.leases_of_groups(slot) {
+            let free = self.lendable(lease);
+            let id = self.leases[lease].session;
+            let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
+            if let Some((_, need)) = waits.take_if(|(min_need, _)| *min_need <= free) {
+                self.lend(lease, need.min(free));
+            }
+        }
+    }
+
+    /// Sends groups the bucket's new availability after an adjustment.
+    pub(in crate::quota_state) fn send_availability(&mut self, slot: u32) {
+        self.leases_of_groups(slot).into_iter().for_each(|lease| self.lend(lease, 0));
+    }
+
+    /// Recalls from groups if leases and advances together exceed the bucket's balance.
+    pub(in crate::quota_state) fn recall_owed(&mut self, slot: u32) {
+        let advanced = || self.unclaimed(slot).map(|(_, amount)| i128::from(amount)).sum();
+        if self.buckets.get(slot).is_some() && self.free(slot) < advanced() {
+            self.recall_groups(slot, None, Urgency::Owed);
+        }
+    }
+
+    pub(in crate::quota_state) fn recall_groups(
+        &mut self,
+        slot: u32,
+        except: Option<SessionId>,
+        urgency: Urgency,
+    ) {
+        let now = self.now;
+        if self.buckets[slot].window.end <= now {
+            return;
+        }
+        for (id, _) in self.unclaimed(slot).collect::<Vec<_>>() {
+            if self.is_active(id) && self.group_mut(id).recalled.insert(slot) {
+                self.send_recall(id, slot, urgency);
+            }
+        }
+        for lease_slot in self.leases_of_groups(slot) {
+            if self.shares.is_share(lease_slot) && urgency != Urgency::Owed {
+                continue; // A share is resized instead.
+            }
+            let lease = &mut self.leases[lease_slot];
+            let is_due = match lease.recall {
+                Recall::No => true,
+                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
+            };
+            let id = lease.session;
+            if (is_due || urgency == Urgency::Owed) && lease.outstanding() > 0 && Some(id) != except {
+                if !matches!(urgency, Urgency::Wanted { .. }) {
+                    lease.recall = Recall::Requested(now);
+                }
+                self.send_recall(id, slot, urgency);
+            }
+        }
+    }
+
+    pub(super) fn send_recall(&mut self, id: SessionId, slot: u32, urgency: Urgency) {
+        let reserved = self.reserve_left(slot, &self.groups()[&id].region);
+        let keep = if urgency == Urgency::Owed { 0 } else { reserved };
+        let bucket = self.buckets[slot].name();
+        let window = self.buckets[slot].window;
+        self.group_mut(id).push_notice(NoticeKind::Recall { bucket, window, urgency, keep });
+    }
+}

@@ -1,0 +1,79 @@
+//! Keeps the spend of a rolling bucket when its capacity changes. Since data format 8.
+//!
+//! The bucket's content changes with its capacity, so it lacks as much as before. A smaller bucket is at most emptied:
+//! at the lower rate, a deeper deficit could lock a caller out for many periods. The spend that does not fit is kept
+//! aside as *excess* until the old limit would have refilled it, and a raise in that time pays for it first. Lowering a
+//! limit and raising it again therefore frees nothing.
+
+use serde::{Deserialize, Serialize};
+
+use super::QuotaState;
+use super::bucket::base_capacity;
+use crate::budget::Budget;
+use crate::time::Timestamp;
+use crate::unit::Amount;
+
+/// What a change of capacity does to a rolling bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Resizing {
+    /// The bucket keeps its spend.
+    #[default]
+    KeepsSpend,
+    /// The bucket keeps its content, unless its override changes. This is the effect up to data format 7, which every
+    /// member must reproduce for the log entries that released versions apply too.
+    KeepsContent,
+}
+
+/// Spend beyond a bucket's lowered capacity. It falls steadily from `amount` at `since` to 0 at `until`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Excess {
+    amount: Amount,
+    since: Timestamp,
+    until: Timestamp,
+}
+
+impl QuotaState {
+    /// Selects the effect that the cluster's data format has. Snapshots do not store it.
+    pub const fn set_resizing(&mut self, resizing: Resizing) {
+        self.resizing = resizing;
+    }
+
+    /// Adapts a bucket that is refilled up to now to its new rule. `old` is the rule that it had.
+    pub(super) fn resize(&mut self, slot: u32, old: &Budget) {
+        let now = self.now;
+        let bucket = &mut self.buckets[slot];
+        let Some(entry) = self.budgets.get(&bucket.budget).filter(|_| bucket.minted.is_some()) else {
+            return;
+        };
+        let rule = entry.rule(&bucket.key);
+        let old_capacity = base_capacity(old);
+        let capacity = base_capacity(rule);
+        if old_capacity == capacity {
+            return;
+        }
+        let before = self.excess.remove(&slot).unwrap_or_default();
+        let kept = before.amount_at(now);
+        let missing = bucket.missing(old);
+        let (amount, until) = if capacity > old_capacity {
+            let paid = kept.min(capacity - old_capacity);
+            bucket.resize(rule, old_capacity + paid);
+            (kept - paid, before.until)
+        } else {
+            let full_at = bucket.full_at(old, now);
+            bucket.resize(rule, old_capacity);
+            let unpaid = missing.saturating_sub(bucket.missing(rule));
+            (kept.saturating_add(unpaid), before.until.max(full_at))
+        };
+        if amount > 0 {
+            self.excess.insert(slot, Excess { amount, since: now, until });
+        }
+    }
+}
+
+impl Excess {
+    fn amount_at(self, now: Timestamp) -> Amount {
+        let parts = u128::from(self.amount) * u128::from(self.until.since(now));
+        let whole = u128::from(self.until.since(self.since)).max(1);
+        Amount::try_from(parts.div_ceil(whole)).unwrap_or(self.amount)
+    }
+}

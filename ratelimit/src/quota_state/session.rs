@@ -1,0 +1,248 @@
+//! Sessions: which node processes may hold leases, and the last batch of each.
+
+use serde::{Deserialize, Serialize};
+
+use super::QuotaState;
+use super::command::{LeaseId, NodeId, SessionId};
+use super::limits::{MAX_NODES, MAX_SESSIONS};
+use super::outcome::{BatchResponse, LeaseRecord, Outcome, Rejected, UnfinishedSession};
+use super::regions::GroupState;
+use crate::fault::{self, PlantedFault};
+use crate::time::Timestamp;
+use crate::window::Refill;
+
+/// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
+/// long a disconnected node keeps using a revoked key, an old limit or an old price.
+pub const VALIDITY_MS: u64 = 30_000;
+/// A session that sends no batch for this long is fenced: requests stop waiting for its leases. This is one second
+/// after its validity ends on the slowest plausible clock (a drift of 200 ppm).
+pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + VALIDITY_MS * 400 / 1_000_000 + 1_000;
+/// A fenced node forfeits its leases on rolling buckets that fill within this time.
+const MAX_FORFEITED_FILL_MS: u64 = 10 * 60_000;
+
+/// One run of a node's process.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) node: NodeId,
+    /// Identifies the node's process. It increases with each restart.
+    pub(crate) incarnation: u64,
+    pub(crate) last_sequence: u64,
+    /// Returned again if the batch is resent.
+    pub(crate) last_response: Option<BatchResponse>,
+    pub(crate) last_seen_at: Timestamp,
+    pub(crate) status: SessionStatus,
+}
+
+/// What a session is allowed to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SessionStatus {
+    /// Active: the session may spend and request more.
+    Active,
+    /// Unresponsive for so long that it may no longer spend. Its leases stay outstanding, but no request waits for
+    /// them. Its next batch reactivates it.
+    Fenced,
+    /// A newer process of the node has started, so this session's process is gone. Its batches may still arrive, and
+    /// the newer process reports the rest on its behalf. The session can settle but gets no grants.
+    Superseded,
+    /// The node was forgotten and its leases were forfeited. If the process is alive and sends a batch, this session is
+    /// closed and the process must open a new session. If the node restarts, this session becomes superseded, and the
+    /// new process settles the rest of the old journal.
+    Forgotten,
+}
+
+impl SessionStatus {
+    /// The status after a batch is received.
+    pub(super) const fn after_batch(self) -> Self {
+        match self {
+            Self::Active | Self::Fenced => Self::Active,
+            Self::Superseded | Self::Forgotten => self,
+        }
+    }
+}
+
+/// Whether the session can only settle.
+pub(super) fn is_superseded(session: Option<&Session>) -> bool {
+    session.is_none_or(|session| session.status == SessionStatus::Superseded)
+}
+
+impl Session {
+    /// Whether this is the live session of the given process.
+    fn is_live_for(&self, node: NodeId, incarnation: u64) -> bool {
+        let is_live = matches!(self.status, SessionStatus::Active | SessionStatus::Fenced);
+        self.node == node && self.incarnation == incarnation && is_live
+    }
+}
+
+impl QuotaState {
+    /// Opens a session, or returns the one that this incarnation already has.
+    pub(super) fn open_session(&mut self, node: NodeId, incarnation: u64) -> Outcome {
+        let newest = self.incarnations.get(&node).copied();
+        let known = self
+            .sessions
+            .iter()
+            .find(|(_, session)| session.is_live_for(node, incarnation))
+            .map(|(id, _)| *id);
+        let session = match known {
+            Some(session) => session,
+            None if newest.is_some_and(|newest| incarnation <= newest) => {
+                return Outcome::Rejected(Rejected::OldIncarnation { newest: newest.unwrap_or_default() });
+            }
+            None if self.group_state().is_some_and(GroupState::has_closed) => {
+                return Outcome::Rejected(Rejected::UnknownSession);
+            }
+            None if !self.ensure_session_capacity() => {
+                return Outcome::Rejected(Rejected::full("sessions", MAX_SESSIONS));
+            }
+            None if newest.is_none() && self.incarnations.len() >= MAX_NODES => {
+                return Outcome::Rejected(Rejected::full("nodes", MAX_NODES));
+            }
+            None => self.begin_session(node, incarnation),
+        };
+        Outcome::SessionOpened { session, earlier: self.unfinished(node, session) }
+    }
+
+    /// Whether another session fits. If the table is full, first evicts the oldest session of a forgotten node.
+    pub(super) fn ensure_session_capacity(&mut self) -> bool {
+        if self.sessions.len() >= MAX_SESSIONS {
+            let oldest = self.sessions.iter().find(|(_, session)| session.status == SessionStatus::Forgotten);
+            if let Some(oldest) = oldest.map(|(id, _)| *id) {
+                self.sessions.remove(&oldest);
+            }
+        }
+        self.sessions.len() < MAX_SESSIONS && self.next_session < u32::MAX
+    }
+
+    fn begin_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
+        self.incarnations.insert(node, incarnation);
+        for earlier in self.sessions.values_mut().filter(|earlier| earlier.node == node) {
+            earlier.status = SessionStatus::Superseded;
+        }
+        self.add_session(node, incarnation)
+    }
+
+    pub(super) fn add_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
+        self.next_session += 1;
+        let session = SessionId(self.next_session);
+        let fresh = Session {
+            node,
+            incarnation,
+            last_sequence: 0,
+            last_response: None,
+            last_seen_at: self.now,
+            status: SessionStatus::Active,
+        };
+        self.sessions.insert(session, fresh);
+        session
+    }
+
+    /// The sessions that earlier processes of `node` left open.
+    fn unfinished(&self, node: NodeId, except: SessionId) -> Vec<UnfinishedSession> {
+        let earlier = self.sessions.iter().filter(|(id, session)| session.node == node && **id != except);
+        earlier
+            .map(|(id, session)| UnfinishedSession {
+                session: *id,
+                incarnation: session.incarnation,
+                last_sequence: session.last_sequence,
+                leases: self.leases_of(*id).map(|slot| self.lease_record(slot)).collect(),
+            })
+            .collect()
+    }
+
+    pub(super) fn lease_record(&self, slot: u32) -> LeaseRecord {
+        let lease = &self.leases[slot];
+        LeaseRecord {
+            lease: self.lease_id(slot),
+            granted: lease.granted,
+            settled: lease.settled,
+            overrun: lease.overrun,
+            returned: lease.returned,
+        }
+    }
+
+    pub(super) fn lease_id(&self, slot: u32) -> LeaseId {
+        LeaseId { slot, generation: self.leases.generation(slot) }
+    }
+
+    pub(super) fn leases_of(&self, session: SessionId) -> impl Iterator<Item = u32> {
+        self.session_leases.get(&session).into_iter().flatten().copied()
+    }
+
+    /// Whether a session has sent a batch recently, so that requests may wait for its leases.
+    pub fn is_active(&self, session: SessionId) -> bool {
+        self.sessions.get(&session).is_some_and(|session| session.status == SessionStatus::Active)
+    }
+
+    /// Ends a session. The balance of its leases is forfeited: it may have been spent, so it counts as spent.
+    pub(super) fn close_session(&mut self, session: SessionId) -> Outcome {
+        if !self.sessions.contains_key(&session) {
+            return Outcome::Rejected(Rejected::UnknownSession);
+        }
+        self.forfeit_all(session);
+        self.sessions.remove(&session);
+        Outcome::Done
+    }
+
+    fn forfeit_all(&mut self, session: SessionId) {
+        let leases: Vec<u32> = self.leases_of(session).collect();
+        for slot in leases {
+            self.forfeit(slot);
+        }
+        self.session_leases.remove(&session);
+    }
+
+    /// Forfeits the leases of all of a node's sessions. The sessions are kept, so that the node's next process, if
+    /// there is one, can still report their usage.
+    pub(super) fn forget_node(&mut self, node: NodeId) -> Outcome {
+        if !self.incarnations.contains_key(&node) {
+            return Outcome::Rejected(Rejected::UnknownNode);
+        }
+        let of_node = self.sessions.iter().filter(|(_, session)| session.node == node);
+        let sessions: Vec<SessionId> = of_node.map(|(id, _)| *id).collect();
+        for id in sessions {
+            self.forfeit_all(id);
+            if let Some(session) = self.sessions.get_mut(&id) {
+                session.status = SessionStatus::Forgotten;
+                session.last_response = None;
+            }
+        }
+        Outcome::Done
+    }
+
+    /// Counts as spent a fenced node's leases on rolling buckets that fill quickly, so that they are refilled. They
+    /// would otherwise occupy the burst, or a caller's concurrency slots, until the node is forgotten. A node that
+    /// returns drops these leases before it spends anything.
+    fn forfeit_rolling(&mut self, session: SessionId) {
+        let fills_quickly = |lease: &u32| {
+            let refill = self.refill_of(self.leases[*lease].bucket);
+            matches!(refill, Refill::Rolling { fill_ms, .. } if fill_ms <= MAX_FORFEITED_FILL_MS)
+        };
+        for lease in self.leases_of(session).filter(fills_quickly).collect::<Vec<_>>() {
+            self.forfeit(lease);
+        }
+    }
+
+    /// Fences sessions that have been unresponsive for too long.
+    pub(super) fn fence_silent(&mut self) {
+        let now = self.now;
+        let silent = |session: &Session| {
+            session.status == SessionStatus::Active && now.since(session.last_seen_at) > FENCED_AFTER_MS
+        };
+        let fenced: Vec<SessionId> =
+            self.sessions.iter().filter(|(_, session)| silent(session)).map(|(id, _)| *id).collect();
+        for id in fenced {
+            if let Some(session) = self.sessions.get_mut(&id) {
+                session.status = SessionStatus::Fenced;
+            }
+            if self.rules.is_some() && !self.regions.is_group(id) {
+                self.forfeit_rolling(id);
+            }
+            if fault::planted(PlantedFault::ReclaimedByTimeout) {
+                let leases: Vec<u32> = self.leases_of(id).collect();
+                for slot in leases {
+                    let outstanding = self.leases[slot].outstanding();
+                    self.give_back(slot, outstanding);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! Standing shares of buckets that refill within seconds. Since data format 4.
+//!
+//! An ordinary lease is requested, spent, reported and requested again. Between distant regions that cycle takes longer
+//! than such a bucket needs to refill, so most of the rate would be lost. A holder with steady traffic therefore states
+//! how much of the bucket it needs, and keeps that much:
+//!
+//! - In a rolling window, the holder refills its share by itself. Every part of the bucket refills at the same fraction
+//!   of the rate as it is of the burst, so the parts together never exceed the rate or the burst.
+//! - In windows of one second, the holder gets its share of each window a few seconds before the window begins.
+//!
+//! A share is a lease, so the quota state's invariants apply. Sizes are max-min fair, and requests that wait for an ordinary
+//! lease come first. A regional group holds the shares of its nodes as one share of the global bucket.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::QuotaState;
+use super::bucket::base_capacity;
+use super::outcome::{LeaseNotification, NotificationReason, Verdict};
+use crate::time::Timestamp;
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::window::{Refill, Window};
+
+/// Shares make room for a denied request for this long, which covers the retry of a distant node.
+const NEED_TTL_MS: u64 = 3_000;
+
+/// The state of all shares.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Shares {
+    /// By lease.
+    holders: BTreeMap<u32, Holder>,
+    /// By lease on a bucket that shares or groups compete for, what its requests for an ordinary lease are waiting for, and since when.
+    needs: BTreeMap<u32, (Amount, Timestamp)>,
+    /// In a regional quota state, by bucket, the group's share of the global bucket.
+    borrowed: BTreeMap<u32, Share>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Holder {
+    demand: ShareDemand,
+    /// The share that was last sent to the holder.
+    announced: Share,
+    /// The holder was asked to send an item, and has not done so yet.
+    is_notified: bool,
+}
+
+/// The size that a holder asks for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct ShareDemand {
+    /// 0 means that the lease is not a share.
+    pub(super) wanted: Amount,
+    /// The size of one request. A smaller share is useless.
+    pub(super) min: Amount,
+    /// The number of nodes that this is for. A group's demand has the weight of all its nodes that hold a share.
+    pub(super) nodes: u32,
+}
+
+/// The most that a holder may keep.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Share {
+    pub(super) size: Amount,
+    /// The size is less than the holder wants.
+    pub(super) is_limited: bool,
+}
+
+impl Shares {
+    pub(super) fn is_share(&self, lease: u32) -> bool {
+        self.holders.contains_key(&lease)
+    }
+
+    pub(super) fn borrowed(&self, bucket: u32) -> Option<Share> {
+        self.borrowed.get(&bucket).copied()
+    }
+
+    pub(super) fn set_borrowed(&mut self, bucket: u32, share: Share) {
+        self.borrowed.insert(bucket, share);
+    }
+
+    pub(super) fn forget_lease(&mut self, lease: u32) {
+        self.holders.remove(&lease);
+        self.needs.remove(&lease);
+    }
+
+    pub(super) fn forget_bucket(&mut self, bucket: u32) {
+        self.borrowed.remove(&bucket);
+    }
+}
+
+impl QuotaState {
+    /// Makes a lease a share, or an ordinary lease if nothing is wanted. The bucket must be refilled up to now.
+    pub(super) fn set_demand(&mut self, lease: u32, demand: ShareDemand) {
+        if demand.wanted == 0 {
+            self.shares.holders.remove(&lease);
+            return;
+        }
+        let holder = self.shares.holders.entry(lease).or_default();
+        let wanted = demand.wanted.min(MAX_AMOUNT);
+        let nodes = demand.nodes.max(1);
+        holder.demand = ShareDemand { wanted, nodes, ..demand };
+        holder.is_notified = false;
+        self.shares.needs.remove(&lease);
+        let lease = &mut self.leases[lease];
+        self.buckets[lease.bucket].denied -= u32::from(std::mem::take(&mut lease.denied_need) > 0);
+    }
+
+    /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
+    pub(super) fn set_need(&mut self, lease: u32, need: Amount) {
+        let has_groups = self.rules.is_some() && !self.groups().is_empty();
+        if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
+            self.shares.needs.insert(lease, (need, self.now));
+        } else {
+            self.shares.needs.remove(&lease);
+        }
+    }
+
+    /// Adds to a lease what its holder has refilled by itself.
+    pub(super) fn add_refilled(&mut self, lease: u32, amount: Amount) {
+        let slot = self.leases[lease].bucket;
+        let Some(minted) = self.buckets[slot].minted.as_mut().filter(|_| amount > 0) else { return };
+        minted.total = minted.total.saturating_add(amount);
+        self.add_grant(lease, amount);
+        self.report_refilled(slot, amount);
+    }
+
+    /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
+    pub(super) fn refilled_elsewhere(&self, slot: u32) -> (Amount, Amount) {
+        let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
+        (if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded }, self.delegated(slot))
+    }
+
+    /// The part of a rolling bucket's capacity that its holders refill: the shares and, in a fast bucket, everything
+    /// that regional groups hold.
+    fn delegated(&self, slot: u32) -> Amount {
+        let bucket = &self.buckets[slot];
+        if bucket.minted.is_none() || self.shares.holders.is_empty() && self.groups().is_empty() {
+            return 0;
+        }
+        let groups_refill = self.rules.is_some() && self.refill_of(slot).is_fast_rolling();
+        let leased = self.bucket_leases(bucket).filter(|(lease, state)| {
+            self.shares.is_share(*lease) || groups_refill && self.regions.is_group(state.session)
+        });
+        let advanced = self.unclaimed(slot).filter(|_| groups_refill).map(|(_, amount)| amount);
+        leased.map(|(_, lease)| lease.outstanding()).chain(advanced).fold(0, Amount::saturating_add)
+    }
+
+    /// Grants a share what it lacks, as far as that is free, and starts to collect the rest.
+    pub(super) fn grant_share(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) -> Verdict {
+        let slot = self.leases[lease].bucket;
+        let session = self.leases[lease].session;
+        if self.budgets[&self.buckets[slot].budget].deleted {
+            return Verdict::NotKept;
+        }
+        if self.group_state().is_some() {
+            self.mark_used(slot);
+        }
+        let all = self.allocate(slot);
+        let share = all.iter().find(|(holder, _)| *holder == lease).map(|(_, share)| *share);
+        let share = share.unwrap_or_default();
+        self.fill_share(lease, share);
+        let is_short = self.lacks(lease, share);
+        if is_short {
+            self.recall(slot, Some(session), notifications);
+        }
+        if self.group_state().is_some() && (is_short || share.is_limited) {
+            self.mark_urgent(slot);
+        }
+        Verdict::Share { size: share.size }
+    }
+
+    /// Resizes the shares of groups, and prompts nodes whose shares must change to send an item.
+    pub(super) fn rebalance_shares(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
+        if !self.has_shares(slot) {
+            return;
+        }
+        for (lease, share) in self.allocate(slot) {
+            let session = self.leases[lease].session;
+            let holder = self.shares.holders[&lease];
+            let can_grow = self.lacks(lease, share) && self.grantable(slot, session) > 0;
+            let must_shrink = share.size < holder.announced.size.min(self.leases[lease].outstanding());
+            if !can_grow && !must_shrink {
+                continue;
+            }
+            if self.regions.is_group(session) {
+                self.fill_share(lease, share);
+            } else if !holder.is_notified {
+                self.shares.holders.insert(lease, Holder { is_notified: true, ..holder });
+                let lease = self.lease_id(lease);
+                let reason = NotificationReason::Changed;
+                notifications.push(LeaseNotification { session, lease, reason });
+            }
+        }
+    }
+
+    /// The demand of all holders of a bucket's shares. `None` if it has no shares.
+    pub(super) fn total_demand(&self, slot: u32) -> Option<ShareDemand> {
+        let demands = self.claimants(slot).into_iter().map(|(demand, _)| demand);
+        demands.reduce(|sum, one| ShareDemand {
+            wanted: sum.wanted.saturating_add(one.wanted),
+            min: sum.min.min(one.min),
+            nodes: sum.nodes.saturating_add(one.nodes),
+        })
+    }
+
+    pub(super) fn has_shares(&self, slot: u32) -> bool {
+        !self.shares.holders.is_empty()
+            && self.bucket_leases(&self.buckets[slot]).any(|(lease, _)| self.shares.is_share(lease))
+    }
+
+    pub(super) fn refill_of(&self, slot: u32) -> Refill {
+        Refill::of(self.rule_of(slot))
+    }
+
+    pub(super) fn is_rolling(&self, slot: u32) -> bool {
+        matches!(self.budgets[&self.buckets[slot].budget].budget.window, Window::Rolling(_))
+    }
+
+    /// Whether a holder has less than it both wants and may have.
+    fn lacks(&self, lease: u32, share: Share) -> bool {
+        self.leases[lease].outstanding()
+            < share.size.min(self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease)))
+    }
+
+    fn fill_share(&mut self, lease: u32, share: Share) {
+        self.mint(self.leases[lease].bucket);
+        let granted = share.size.saturating_sub(self.leases[lease].outstanding()).min(self.lendable(lease));
+        let holder = self.shares.holders.entry(lease).or_default();
+        let is_changed = std::mem::replace(&mut holder.announced, share) != share;
+        if !self.regions.is_group(self.leases[lease].session) {
+            self.add_grant(lease, granted);
+        } else if is_changed || granted > 0 {
+            self.send_share(lease, share, granted);
+        }
+    }
+
+    /// The active holders of a bucket's shares, as (demand, lease).
+    fn holders_of(&self, slot: u32) -> impl Iterator<Item = (ShareDemand, u32)> {
+        let active =
+            self.bucket_leases(&self.buckets[slot]).filter(|(_, lease)| self.is_active(lease.session));
+        active.filter_map(|(lease, _)| Some((self.shares.holders.get(&lease)?.demand, lease)))
+    }
+
+    /// The demands for a bucket, smallest per node first, each with its lease. Holders in the previous window that have not asked
+    /// for this one yet are included without a lease. Otherwise the first to ask would have to give their part back.
+    fn claimants(&self, slot: u32) -> Vec<(ShareDemand, Option<u32>)> {
+        let mut all: Vec<_> = self.holders_of(slot).map(|(demand, lease)| (demand, Some(lease))).collect();
+        let bucket = &self.buckets[slot];
+        if !all.is_empty()
+            && self.refill_of(slot) == Refill::EverySecond
+            && let Some(previous) =
+                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(1_000)))
+        {
+            let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, lease)| lease.session).collect();
+            let expected = self
+                .holders_of(previous)
+                .filter(|(_, lease)| !present.contains(&self.leases[*lease].session));
+            all.extend(expected.map(|(demand, _)| (demand, None)));
+        }
+        all.sort_unstable_by_key(|&(demand, lease)| (demand.wanted / u64::from(demand.nodes), demand, lease));
+        all
+    }
+
+    pub(super) fn need_of(&self, lease: u32) -> Amount {
+        let recent = self.shares.needs.get(&lease).filter(|(_, at)| self.now.since(*at) < NEED_TTL_MS);
+        recent.map_or(0, |(need, _)| *need)
+    }
+
+    /// What all requests for ordinary leases on a bucket are waiting for.
+    pub(super) fn total_need(&self, slot: u32) -> Amount {
+        self.bucket_leases(&self.buckets[slot])
+            .map(|(lease, _)| self.need_of(lease))
+            .fold(0, Amount::saturating_add)
+    }
+
+    /// Divides a bucket among the holders of its shares. A holder keeps a surplus until someone else needs it.
+    fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
+        let claimants = self.claimants(slot);
+        let need = self.total_need(slot);
+        let Some(any) = claimants.iter().find_map(|(_, lease)| *lease) else { return Vec::new() };
+        let pool = self.pool(slot, any);
+        let count = claimants.len() as u64;
+        let mut left = pool.saturating_sub(need);
+        let mut lacking = need;
+        let mut held = 0;
+        let mut shares = Vec::with_capacity(claimants.len());
+        let mut remaining: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
+        for (ShareDemand { wanted, min, nodes }, lease) in claimants {
+            let fair = Amount::try_from(u128::from(left) * u128::from(nodes) / remaining).unwrap_or(left);
+            remaining -= u128::from(nodes);
+            let size = Some(fair.max(min).min(wanted)).filter(|size| *size <= left).unwrap_or(0);
+            let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
+            left -= size;
+            lacking = lacking.saturating_add(size.saturating_sub(outstanding));
+            held += outstanding;
+            shares.extend(lease.map(|lease| (lease, Share { size, is_limited: size < wanted })));
+        }
+        let is_contended = held > pool || lacking > self.grantable(slot, self.leases[any].session);
+        for (lease, share) in &mut shares {
+            let kept = if is_contended { 0 } else { self.leases[*lease].outstanding() };
+            share.size = (share.size + left / (2 * count) + self.need_of(*lease).min(pool)).max(kept);
+        }
+        shares
+    }
+
+    /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
+    fn pool(&self, slot: u32, holder: u32) -> Amount {
+        let bucket = &self.buckets[slot];
+        let entry = &self.budgets[&bucket.budget];
+        let free = self.free(slot);
+        let leases = self.bucket_leases(bucket).filter(|(_, lease)| self.is_active(lease.session));
+        let active: i128 = leases.map(|(_, lease)| i128::from(lease.outstanding())).sum();
+        let withheld = self.withheld(slot, self.leases[holder].session);
+        let pool = match self.group_state() {
+            _ if entry.deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() => 0,
+            Some(group_state) if group_state.is_partitioned(self.now) => {
+                free + active + i128::from(self.unrefilled(slot))
+            }
+            Some(_) => match self.shares.borrowed(slot).unwrap_or_default() {
+                Share { size, is_limited: true } => i128::from(size),
+                Share { size, is_limited: false } => {
+                    let wanted = self.total_demand(slot).unwrap_or_default().wanted;
+                    i128::from(size.max(wanted.saturating_add(self.total_need(slot))))
+                }
+            },
+            None if self.is_rolling(slot) && free >= 0 => {
+                let silent = i128::from(bucket.outstanding) - active + withheld.silent;
+                i128::from(base_capacity(self.rule_of(slot))) - silent
+            }
+            None => free + active - withheld.silent - withheld.reserved_unspent,
+        };
+        // A credit must not raise the rate, as it would if a holder refilled it.
+        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(slot)))
+    }
+}

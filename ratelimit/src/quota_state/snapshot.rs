@@ -1,0 +1,266 @@
+//! Writes and restores the quota state as snapshot sections. Members with the same state write the same bytes, and a
+//! restored quota state is checked before use.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::check::Violation;
+use super::command::NodeId;
+use super::slab::Slab;
+use super::{QuotaState, Timestamp};
+use crate::budget::BudgetId;
+use crate::overrides::Overrides;
+use crate::unit::Amount;
+use crate::wire::bytes;
+use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
+
+/// The quota state's section numbers always stay below this. Higher ones are for other data in the same snapshot.
+pub const SECTIONS: u8 = 100;
+
+/// Sections in write order. The numbers are part of the format and must never change.
+const HEAD: u8 = 1;
+const BUDGETS: u8 = 2;
+const SESSIONS: u8 = 3;
+const INCARNATIONS: u8 = 4;
+const BUCKETS: u8 = 5;
+const EMPTY_BUCKETS: u8 = 6;
+const LEASES: u8 = 7;
+const EMPTY_LEASES: u8 = 8;
+const FORFEITED: u8 = 9;
+const OVERRUNS: u8 = 10;
+const ADJUSTMENTS: u8 = 11;
+/// Each of the remaining sections is a single value, split into chunks, and is omitted if the value is the default.
+/// Since data format 3.
+const REGIONS: u8 = 12;
+/// Since data format 4.
+const RULES: u8 = 13;
+const DEMAND: u8 = 14;
+const ENDED_GROUPS: u8 = 15;
+const SHARES: u8 = 16;
+/// Since data format 6.
+const JOBS: u8 = 17;
+/// Since data format 7.
+const OVERRIDES: u8 = 18;
+const EXEMPTIONS: u8 = 19;
+/// Since data format 8. The rows have the sections from 20 to 23.
+const EXCESS: u8 = 24;
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// The quota state's scalar fields.
+#[derive(Serialize, Deserialize)]
+struct Head {
+    now: Timestamp,
+    next_budget: u32,
+    next_session: u32,
+}
+
+/// The reason that a snapshot cannot be restored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoreError {
+    /// The bytes are not a snapshot, or are corrupted.
+    Unreadable(SnapshotError),
+    /// The snapshot is readable but violates the quota state's invariants.
+    Inconsistent(Violation),
+}
+
+/// Restores a quota state chunk by chunk, from a snapshot that also contains other data.
+pub struct QuotaStateRestorer {
+    quota_state: QuotaState,
+    /// The encodings of the sections that are a single value.
+    values: BTreeMap<u8, Vec<u8>>,
+}
+
+impl QuotaStateRestorer {
+    /// Starts with an empty quota state. See [`QuotaState::new`] for `seed`.
+    pub fn new(seed: u64) -> Self {
+        Self { quota_state: QuotaState::new(seed), values: BTreeMap::new() }
+    }
+
+    /// Restores a chunk of one of the quota state's sections.
+    pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || chunk.section == EXCESS {
+            self.values.entry(chunk.section).or_default().extend(chunk.items::<Vec<u8>>()?.concat());
+            return Ok(());
+        }
+        self.quota_state.restore_chunk(chunk)
+    }
+
+    /// Checks and returns the quota state. Call this after the end of the snapshot was read.
+    pub fn finish(self) -> Result<QuotaState, Violation> {
+        let Self { mut quota_state, values } = self;
+        quota_state.regions = read_value(&values, REGIONS)?;
+        quota_state.rules = read_value(&values, RULES)?;
+        quota_state.demand = read_value(&values, DEMAND)?;
+        quota_state.ended_groups = read_value(&values, ENDED_GROUPS)?;
+        quota_state.shares = read_value(&values, SHARES)?;
+        quota_state.jobs = read_value(&values, JOBS)?;
+        quota_state.exemptions = read_value(&values, EXEMPTIONS)?;
+        quota_state.excess = read_value(&values, EXCESS)?;
+        for (id, overrides) in read_value::<BTreeMap<BudgetId, Overrides>>(&values, OVERRIDES)? {
+            let entry = quota_state.budgets.get_mut(&id);
+            entry.ok_or_else(|| Violation(format!("overrides of missing {id:?}")))?.set_overrides(&overrides);
+        }
+        quota_state.derive_ceded();
+        let named = quota_state.budgets.iter().filter(|(_, entry)| !entry.deleted);
+        quota_state.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
+        quota_state.build_indexes().and_then(|()| quota_state.check())?;
+        Ok(quota_state)
+    }
+}
+
+impl QuotaState {
+    /// Writes every section. Their numbers are below [`SECTIONS`].
+    pub fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
+        let Self {
+            now,
+            budgets,
+            names: _,
+            next_budget,
+            buckets,
+            leases,
+            forfeited,
+            overruns,
+            excess,
+            resizing: _,
+            max_budgets: _,
+            sessions,
+            next_session,
+            incarnations,
+            rows,
+            adjustments,
+            regions,
+            rules,
+            demand,
+            ended_groups,
+            shares,
+            jobs,
+            exemptions,
+            node_regions: _,
+            session_leases: _,
+            due: _,
+            index: _,
+        } = self;
+        out.item(HEAD, &Head { now: *now, next_budget: *next_budget, next_session: *next_session })?;
+        write_section(out, BUDGETS, budgets.iter())?;
+        write_section(out, SESSIONS, sessions.iter())?;
+        write_section(out, INCARNATIONS, incarnations.iter())?;
+        write_section(out, BUCKETS, buckets.entries.iter())?;
+        write_section(out, EMPTY_BUCKETS, buckets.vacant.iter())?;
+        write_section(out, LEASES, leases.entries.iter())?;
+        write_section(out, EMPTY_LEASES, leases.vacant.iter())?;
+        write_section(out, FORFEITED, forfeited.iter())?;
+        write_section(out, OVERRUNS, overruns.iter())?;
+        write_section(out, ADJUSTMENTS, adjustments.iter())?;
+        write_value(out, REGIONS, regions)?;
+        write_value(out, RULES, rules)?;
+        write_value(out, DEMAND, demand)?;
+        write_value(out, ENDED_GROUPS, ended_groups)?;
+        write_value(out, SHARES, shares)?;
+        write_value(out, JOBS, jobs)?;
+        let overridden = budgets.iter().filter(|(_, entry)| !entry.overridden.is_empty());
+        let overrides: BTreeMap<_, _> = overridden.map(|(id, entry)| (*id, entry.overrides())).collect();
+        write_value(out, OVERRIDES, &overrides)?;
+        write_value(out, EXEMPTIONS, exemptions)?;
+        write_value(out, EXCESS, excess)?;
+        rows.write(out)
+    }
+
+    /// Restores a quota state from a snapshot that contains nothing else. See [`QuotaState::new`] for `seed`.
+    pub fn read<R: Read>(reader: &mut Reader<R>, seed: u64) -> Result<Self, RestoreError> {
+        let mut restorer = QuotaStateRestorer::new(seed);
+        while let Some(chunk) = reader.chunk().map_err(RestoreError::Unreadable)? {
+            restorer.restore(&chunk).map_err(RestoreError::Unreadable)?;
+        }
+        restorer.finish().map_err(RestoreError::Inconsistent)
+    }
+
+    fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+        match chunk.section {
+            HEAD => {
+                for Head { now, next_budget, next_session } in chunk.items()? {
+                    self.now = now;
+                    self.next_budget = next_budget;
+                    self.next_session = next_session;
+                }
+            }
+            BUDGETS => self.budgets.extend(chunk.items()?),
+            SESSIONS => self.sessions.extend(chunk.items()?),
+            INCARNATIONS => self.incarnations.extend(chunk.items::<(NodeId, u64)>()?),
+            BUCKETS => self.buckets.entries.extend(chunk.items()?),
+            EMPTY_BUCKETS => self.buckets.vacant.extend(chunk.items::<u32>()?),
+            LEASES => self.leases.entries.extend(chunk.items()?),
+            EMPTY_LEASES => self.leases.vacant.extend(chunk.items::<u32>()?),
+            FORFEITED => self.forfeited.extend(chunk.items::<(u32, Amount)>()?),
+            OVERRUNS => self.overruns.extend(chunk.items::<(u32, Amount)>()?),
+            ADJUSTMENTS => self.adjustments.extend(chunk.items()?),
+            _ => self.rows.restore(chunk)?,
+        }
+        Ok(())
+    }
+
+    /// Fills the derived indexes, which snapshots do not store and which are still empty.
+    fn build_indexes(&mut self) -> Result<(), Violation> {
+        self.buckets.check_vacant("buckets")?;
+        self.leases.check_vacant("leases")?;
+        for (slot, bucket) in self.buckets.iter() {
+            self.index.insert(slot, &self.buckets);
+            if bucket.due < Timestamp::NEVER {
+                self.due.entry(bucket.due).or_default().insert(slot);
+            }
+        }
+        for (slot, lease) in self.leases.iter() {
+            self.session_leases.entry(lease.session).or_default().insert(slot);
+        }
+        match self.leases.iter().find(|(_, lease)| self.buckets.get(lease.bucket).is_none()) {
+            Some((slot, lease)) => Err(Violation(format!("lease {slot} has no bucket: {lease:?}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn write_section<W: Write, T: Serialize>(
+    out: &mut Writer<W>,
+    section: u8,
+    mut items: impl Iterator<Item = T>,
+) -> Result<(), SnapshotError> {
+    items.try_for_each(|item| out.item(section, &item))
+}
+
+fn write_value<W: Write, T: Serialize + Default + PartialEq>(
+    out: &mut Writer<W>,
+    section: u8,
+    value: &T,
+) -> Result<(), SnapshotError> {
+    let mut encoded = Vec::new();
+    if *value != T::default() {
+        bytes::append(value, &mut encoded);
+    }
+    write_section(out, section, encoded.chunks(CHUNK_BYTES))
+}
+
+fn read_value<T: DeserializeOwned + Default>(
+    values: &BTreeMap<u8, Vec<u8>>,
+    section: u8,
+) -> Result<T, Violation> {
+    let Some(encoded) = values.get(&section) else { return Ok(T::default()) };
+    bytes::read(encoded).map_err(|error| Violation(format!("section {section}: {error}")))
+}
+
+impl<T> Slab<T> {
+    /// Checks that the vacant list names exactly the vacant slots.
+    fn check_vacant(&self, what: &str) -> Result<(), Violation> {
+        let vacant = self.entries.iter().filter(|entry| entry.value.is_none()).count();
+        let mut listed = self.vacant.clone();
+        listed.sort_unstable();
+        listed.dedup();
+        let empty = |slot: &u32| self.entries.get(*slot as usize).is_some_and(|entry| entry.value.is_none());
+        if listed.len() == vacant && self.vacant.len() == vacant && listed.iter().all(empty) {
+            Ok(())
+        } else {
+            Err(Violation(format!("{what}: {vacant} vacant slots, but {} listed", self.vacant.len())))
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Time-driven maintenance: closes windows, marks unresponsive sessions as fenced, carries debts forward and rolls up
+//! old rows. It never frees an amount that a node may have spent.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+use super::QuotaState;
+use super::lease::NONE;
+use super::limits::MAX_CLOSED_PER_TICK;
+use super::outcome::{LeaseNotification, Outcome};
+use super::rows::Retention;
+use crate::time::{DAY_MS, Timestamp};
+
+/// A fenced session's leases are forfeited this long after their window ends. The node may still return with exact
+/// usage, but the window must close eventually.
+const FORFEIT_AFTER_MS: u64 = 7 * DAY_MS;
+
+impl QuotaState {
+    pub(super) fn tick(&mut self, notifications: &mut Vec<LeaseNotification>) -> Outcome {
+        self.fence_silent();
+        self.expire_lost_groups();
+        self.jobs.expire(self.now);
+        let with_jobs = OnceCell::new();
+        for slot in self.take_due() {
+            self.close_or_wait(slot, &with_jobs, notifications);
+        }
+        self.rows.roll_up(self.now.day(), Retention::default());
+        Outcome::Done
+    }
+
+    /// Removes and returns the buckets that are due for a check. Each check schedules the next one.
+    fn take_due(&mut self) -> Vec<u32> {
+        let mut due = Vec::new();
+        while due.len() < MAX_CLOSED_PER_TICK {
+            let Some(mut first) = self.due.first_entry().filter(|first| *first.key() <= self.now) else {
+                break;
+            };
+            match first.get_mut().pop_first() {
+                Some(slot) => due.push(slot),
+                None => drop(first.remove()),
+            }
+        }
+        for slot in &due {
+            // Clear the stored time too, so that a member restored from a snapshot checks the same buckets as the
+            // others.
+            self.buckets[*slot].due = Timestamp::NEVER;
+        }
+        due
+    }
+
+    /// Closes the bucket of a session if no node has leased it since its check was scheduled, and no job will settle into
+    /// it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
+    fn close_if_idle(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
+        let bucket = &self.buckets[slot];
+        let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
+        let reserved = || {
+            let parts = self.jobs.open.values().flat_map(|job| &job.parts);
+            parts.filter_map(|part| self.find(&part.bucket, part.start)).collect()
+        };
+        let is_idle = is_session
+            && bucket.minted.is_none()
+            && self.now < bucket.window.end
+            && self.group_state().is_none()
+            && !with_jobs.get_or_init(reserved).contains(&slot);
+        if is_idle {
+            self.overruns.remove(&slot);
+            self.close(slot);
+        }
+        is_idle
+    }
+
+    fn close_or_wait(
+        &mut self,
+        slot: u32,
+        with_jobs: &OnceCell<BTreeSet<u32>>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let now = self.now;
+        let Some(bucket) = self.buckets.get(slot) else { return };
+        if bucket.first_lease == NONE {
+            if !self.close_if_idle(slot, with_jobs) {
+                self.close_if_over(slot);
+            }
+            return;
+        }
+        if bucket.window.end > now {
+            // A rolling bucket, or that of a session, which has been leased from since the check was scheduled.
+            self.schedule_check(slot, bucket.window.end);
+            self.notify_denied(slot, notifications);
+            return;
+        }
+        // The holders have yet to settle. Unresponsive ones are waited for only up to `FORFEIT_AFTER_MS`.
+        let late = now.since(bucket.window.end) >= FORFEIT_AFTER_MS;
+        if late {
+            let abandoned: Vec<u32> = self
+                .bucket_leases(bucket)
+                .filter(|(_, lease)| !self.is_active(lease.session))
+                .map(|(lease, _)| lease)
+                .collect();
+            for lease in abandoned {
+                self.forfeit(lease);
+            }
+        }
+        if self.buckets.get(slot).is_some_and(|bucket| bucket.window.end <= now) {
+            let next_check =
+                if late { now.plus(DAY_MS) } else { self.buckets[slot].window.end.plus(FORFEIT_AFTER_MS) };
+            self.schedule_check(slot, next_check);
+        }
+    }
+}

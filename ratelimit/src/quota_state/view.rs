@@ -1,0 +1,220 @@
+//! Read-only views of the quota state's budgets, buckets, leases and sessions.
+
+use std::ops::{Bound, Range};
+
+use super::bucket::Bucket;
+use super::command::{NodeId, SessionId};
+use super::lease::Recall;
+use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
+use super::rows::Rows;
+use super::session::SessionStatus;
+use super::{AppliedAdjustment, ClosedWindow, QuotaState};
+use crate::budget::{BucketName, Budget, BudgetId};
+use crate::overrides::BucketLimit;
+use crate::time::{Span, Timestamp};
+use crate::unit::Amount;
+
+/// The current state of a bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BucketView {
+    /// The bucket's name.
+    pub name: BucketName,
+    /// The bucket's window.
+    pub window: Span,
+    /// The bucket's override, or else its budget's limit.
+    pub limit: BucketLimit,
+    /// The limit plus adjustments. For a rolling window, the total refilled so far takes the place of the limit.
+    pub allowed: i128,
+    /// Total spend, including forfeits.
+    pub spent: Amount,
+    /// The part of `spent` that lost sessions forfeited.
+    pub forfeited: Amount,
+    /// Leased to nodes, or held by an unresponsive region.
+    pub outstanding: Amount,
+    /// Available to grant. Negative if the bucket is in debt.
+    pub free: i128,
+    /// Net operator adjustments, minus debts from earlier windows.
+    pub adjusted: i64,
+    /// The amount by which the bucket is short of full: spend that was neither credited nor refilled.
+    pub missing: Amount,
+    /// When the bucket is full again if nothing more is spent: at the window's end, or when a rolling bucket has
+    /// refilled.
+    pub full_at: Timestamp,
+}
+
+/// The current state of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseView {
+    /// The holder.
+    pub session: SessionId,
+    /// The lease's totals.
+    pub record: LeaseRecord,
+    /// Whether the holder has been unresponsive for too long.
+    pub fenced: bool,
+}
+
+impl QuotaState {
+    /// Cluster time as of the last command.
+    pub const fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// All budgets that are not deleted.
+    pub fn budgets(&self) -> impl Iterator<Item = (BudgetId, &Budget)> {
+        self.budgets.iter().filter(|(_, entry)| !entry.deleted).map(|(id, entry)| (*id, &entry.budget))
+    }
+
+    /// Looks up a budget by name.
+    pub fn budget(&self, name: &str) -> Option<(BudgetId, &Budget)> {
+        let id = *self.names.get(name)?;
+        Some((id, &self.budgets.get(&id)?.budget))
+    }
+
+    /// Looks up a budget that is listed and not deleted.
+    pub fn active_budget(&self, id: BudgetId) -> Option<&Budget> {
+        self.budgets
+            .get(&id)
+            .filter(|entry| !entry.deleted && entry.budget.is_listed())
+            .map(|entry| &entry.budget)
+    }
+
+    /// The budgets after `id` that are listed and not deleted, for reading them in chunks.
+    pub fn active_budgets_after(&self, id: BudgetId) -> impl Iterator<Item = (BudgetId, &Budget)> {
+        let later = self.budgets.range((Bound::Excluded(id), Bound::Unbounded));
+        later
+            .filter(|(_, entry)| !entry.deleted && entry.budget.is_listed())
+            .map(|(id, entry)| (*id, &entry.budget))
+    }
+
+    /// Looks up a budget by ID, including deleted budgets that are still kept.
+    pub fn budget_by_id(&self, id: BudgetId) -> Option<&Budget> {
+        self.budgets.get(&id).map(|entry| &entry.budget)
+    }
+
+    /// Calendar budgets whose known windows end before `by`, and so need more boundaries.
+    pub fn running_out(&self, by: Timestamp) -> impl Iterator<Item = &Budget> {
+        self.budgets().map(|(_, budget)| budget).filter(move |budget| budget.window.runs_out_before(by))
+    }
+
+    /// The open bucket with this name whose window begins at `start`.
+    pub fn bucket(&self, name: &BucketName, start: Timestamp) -> Option<BucketView> {
+        self.find(name, start).map(|slot| self.view(slot))
+    }
+
+    /// All open buckets.
+    pub fn buckets(&self) -> impl Iterator<Item = BucketView> {
+        self.buckets.iter().map(|(slot, _)| self.view(slot))
+    }
+
+    /// Like [`QuotaState::bucket`], but with a rolling window refilled up to the later time `at`.
+    pub fn bucket_at(&self, name: &BucketName, start: Timestamp, at: Timestamp) -> Option<BucketView> {
+        self.find(name, start).map(|slot| self.view_at(slot, at))
+    }
+
+    /// The open buckets in a range of slots, refilled up to `at`, and the next slot to read, if any.
+    pub fn buckets_at(&self, at: Timestamp, slots: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
+        let next = Some(slots.end).filter(|next| self.buckets.has_slot(*next));
+        let slots = slots.take_while(|slot| self.buckets.has_slot(*slot));
+        let occupied = slots.filter(|slot| self.buckets.get(*slot).is_some());
+        (occupied.map(|slot| self.view_at(slot, at)).collect(), next)
+    }
+
+    /// The outstanding amount of each of a session's leases.
+    pub fn outstanding(&self, session: SessionId) -> impl Iterator<Item = (BudgetId, Amount)> {
+        let leases = self.leases_of(session).map(|slot| &self.leases[slot]);
+        leases.map(|lease| (self.buckets[lease.bucket].budget, lease.outstanding()))
+    }
+
+    /// The recalls that a session has not replied to. A session that reconnects may have missed them.
+    pub fn recalled(&self, session: SessionId) -> Vec<LeaseNotification> {
+        let is_due = |slot: &u32| {
+            let lease = &self.leases[*slot];
+            matches!(lease.recall, Recall::Requested(_)) && lease.outstanding() > 0
+        };
+        let due = self.leases_of(session).filter(is_due);
+        due.map(|slot| LeaseNotification {
+            session,
+            lease: self.lease_id(slot),
+            reason: NotificationReason::Recalled,
+        })
+        .collect()
+    }
+
+    fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
+        let mut bucket = self.buckets[slot].clone();
+        bucket.mint(self.rule_of(slot), self.refilled_elsewhere(slot), at);
+        self.build_view(slot, &bucket, at)
+    }
+
+    fn view(&self, slot: u32) -> BucketView {
+        self.build_view(slot, &self.buckets[slot], self.now)
+    }
+
+    fn build_view(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
+        let rule = self.rule_of(slot);
+        let in_groups = self.left_in_groups(slot);
+        BucketView {
+            name: bucket.name(),
+            window: bucket.window,
+            limit: BucketLimit::of(rule),
+            allowed: bucket.allowed(rule),
+            spent: bucket.spent,
+            forfeited: self.forfeited.get(&slot).copied().unwrap_or_default(),
+            outstanding: Amount::try_from(i128::from(bucket.outstanding) - in_groups).unwrap_or(0),
+            free: bucket.free(rule) + in_groups,
+            adjusted: bucket.adjusted,
+            missing: bucket.missing(rule),
+            full_at: bucket.full_at(rule, now),
+        }
+    }
+
+    /// The leases of a bucket.
+    pub fn leases(&self, name: &BucketName, start: Timestamp) -> Vec<LeaseView> {
+        let Some(bucket) = self.find(name, start) else { return Vec::new() };
+        self.bucket_leases(&self.buckets[bucket]).map(|(slot, _)| self.lease_view(slot)).collect()
+    }
+
+    fn lease_view(&self, slot: u32) -> LeaseView {
+        let session = self.leases[slot].session;
+        LeaseView { session, record: self.lease_record(slot), fenced: !self.is_active(session) }
+    }
+
+    /// A budget's closed windows: the merged total of the oldest ones, and the recent ones individually.
+    pub fn closed(&self, budget: BudgetId) -> (ClosedWindow, Vec<ClosedWindow>) {
+        self.budgets.get(&budget).map_or((ClosedWindow::EMPTY, Vec::new()), |entry| {
+            (entry.earlier, entry.closed.values().copied().collect())
+        })
+    }
+
+    /// The usage table.
+    pub const fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    /// Operator adjustments, oldest first.
+    pub fn adjustments(&self) -> impl Iterator<Item = &AppliedAdjustment> {
+        self.adjustments.iter()
+    }
+
+    /// Open sessions, as (session, node, incarnation, last sequence number, is inactive).
+    pub fn sessions(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64, bool)> {
+        let open = self.sessions.iter().filter(|(_, session)| session.status != SessionStatus::Forgotten);
+        open.map(|(id, session)| {
+            let is_inactive = session.status != SessionStatus::Active;
+            (*id, session.node, session.incarnation, session.last_sequence, is_inactive)
+        })
+    }
+
+    /// When a session was opened or last reported. A regional group has a session too.
+    pub fn last_seen_at(&self, session: SessionId) -> Option<Timestamp> {
+        self.sessions.get(&session).map(|session| session.last_seen_at)
+    }
+
+    /// Sessions of forgotten nodes that have not returned, as (session, node, incarnation, last sequence number). Their
+    /// unreported usage is missing from the rows, but buckets count their whole leases as spent.
+    pub fn forgotten(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64)> {
+        let forgotten =
+            self.sessions.iter().filter(|(_, session)| session.status == SessionStatus::Forgotten);
+        forgotten.map(|(id, session)| (*id, session.node, session.incarnation, session.last_sequence))
+    }
+}
