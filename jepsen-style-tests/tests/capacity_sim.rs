@@ -2,7 +2,7 @@
 
 use tollgate_jepsen::capacity_sim::table::with_two_backlogs;
 use tollgate_jepsen::capacity_sim::{Fault, Limits, Scenario};
-use tollgate_simulator::rate_limit::Vendor;
+use tollgate_mock_provider::rate_limit::Vendor;
 
 const VENDORS: [Vendor; 5] =
     [Vendor::OpenAi, Vendor::Azure, Vendor::Anthropic, Vendor::Bedrock, Vendor::Gemini];

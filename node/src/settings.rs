@@ -174,7 +174,7 @@ pub(crate) enum Command {
         all: Option<PathBuf>,
     },
     /// Run a mock provider for testing, with exact token counts, streaming and scripted failures.
-    SimulateProvider(Box<tollgate_simulator::Options>),
+    SimulateProvider(Box<tollgate_mock_provider::Options>),
 }
 
 /// The value of an on/off flag.

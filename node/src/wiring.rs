@@ -434,8 +434,11 @@ fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources,
     }
     let demo = bind("demo model", SocketAddr::from(([127, 0, 0, 1], 0)))?;
     let address = demo.local_addr().map_err(|error| error.to_string())?;
-    let served =
-        tollgate_simulator::serve(demo, tollgate_simulator::Behaviour::demo(), std::future::pending());
+    let served = tollgate_mock_provider::serve(
+        demo,
+        tollgate_mock_provider::Behaviour::demo(),
+        std::future::pending(),
+    );
     background.spawn("demo model", async move {
         if let Err(error) = served.await {
             tracing::error!(%error, "the demo model stopped");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const TOKEN: &str = "Bearer admin-token";
 const CONSUMER: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer", "metadata": {"name": "carol"},
@@ -109,7 +109,7 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
 
 #[tokio::test]
 async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
-    let (gateway, _simulator) = node_with_traffic().await;
+    let (gateway, _mock_provider) = node_with_traffic().await;
     let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
     let node = send(&gateway, TestRequest::get("/v1/nodes")).await.json()[0]["id"].to_string();
     let paths = document["paths"].as_object().unwrap().iter();
@@ -160,7 +160,7 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
 
 #[tokio::test]
 async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not() {
-    let (gateway, _simulator) = node_with_traffic().await;
+    let (gateway, _mock_provider) = node_with_traffic().await;
     let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
     for (path, item) in document["paths"].as_object().unwrap() {
         // There is no SignIn, and no BillingAccount.
@@ -203,9 +203,9 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
 }
 
 /// A node that has served one request and refused another.
-async fn node_with_traffic() -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&[]).await;
-    let url = format!("http://{}/v1", simulator.address());
+async fn node_with_traffic() -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&[]).await;
+    let url = format!("http://{}/v1", mock_provider.address());
     let variables = &[
         ("TOLLGATE_ADMIN_TOKEN", "admin-token"),
         ("OPENAI_API_KEY", "any"),
@@ -240,7 +240,7 @@ async fn node_with_traffic() -> (Gateway, Simulator) {
             .then_some(())
     })
     .await;
-    (gateway, simulator)
+    (gateway, mock_provider)
 }
 
 async fn send(gateway: &Gateway, request: TestRequest) -> TestResponse {

@@ -15,7 +15,7 @@ use tollgate_harness::install::run_with_timeout;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
 use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
 use tollgate_harness::skip::skip;
-use tollgate_harness::{Gateway, Simulator};
+use tollgate_harness::{Gateway, MockProvider};
 
 const TURN: Duration = Duration::from_mins(2);
 
@@ -33,7 +33,7 @@ const SMALL_CONTEXT: &str = "small-context";
 
 struct Fixture {
     gateway: Gateway,
-    _providers: [Simulator; 2],
+    _providers: [MockProvider; 2],
     home: TempDir,
     packages: Packages,
 }
@@ -48,8 +48,9 @@ impl Fixture {
                 return None;
             }
         };
-        let all = Simulator::start(&["--strict", "--no-auth"]).await;
-        let small = Simulator::start(&["--no-auth", "--fail", "400:code=context_length_exceeded,ok"]).await;
+        let all = MockProvider::start(&["--strict", "--no-auth"]).await;
+        let small =
+            MockProvider::start(&["--no-auth", "--fail", "400:code=context_length_exceeded,ok"]).await;
         let address = all.address();
         let rule = |model, name| rule(model, &format!("{{name: {name}}}"), "");
         let rules = [

@@ -11,7 +11,7 @@ use serde_json::Value;
 use recorded::TO;
 use tollgate_harness::manifest::route;
 use tollgate_harness::schemas::{TestBed, bed};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 const CONSUMERS: [&str; 2] = ["free", "covered"];
 const UNITS: [(&str, &str); 8] = [
@@ -94,16 +94,16 @@ struct Exchange {
 }
 
 async fn send_as(
-    simulator: &Simulator,
+    mock_provider: &MockProvider,
     gateway: &Gateway,
     request: &TestRequest,
     consumer: &str,
 ) -> Exchange {
-    simulator.play("").await; // Forgets which prompts it has cached.
+    mock_provider.play("").await; // Forgets which prompts it has cached.
     let response =
         gateway.send(&request.clone().header("authorization", &format!("Bearer sk-{consumer}"))).await;
     assert!(!response.truncated, "{consumer}: {request:?}: {response:?}");
-    let mut received = simulator.requests().await;
+    let mut received = mock_provider.requests().await;
     for request in &mut received {
         without_ids(request);
     }
@@ -145,12 +145,12 @@ fn strip_ids_and_times(text: &str) -> String {
 #[tokio::test]
 async fn ample_budgets_do_not_change_requests_or_responses() {
     let recorded = recorded::all();
-    let TestBed { simulator, gateway, .. } = &setup().await;
+    let TestBed { mock_provider, gateway, .. } = &setup().await;
     let mut succeeded = 0;
     let mut refused = Vec::new();
     for (name, request) in &recorded {
-        let free = send_as(simulator, gateway, request, "free").await;
-        let covered = send_as(simulator, gateway, request, "covered").await;
+        let free = send_as(mock_provider, gateway, request, "free").await;
+        let covered = send_as(mock_provider, gateway, request, "covered").await;
         let case = format!("{name}: {} {:?}", request.path, request.headers);
         assert_eq!(covered, free, "{case}");
         match free.status {
@@ -158,7 +158,7 @@ async fn ample_budgets_do_not_change_requests_or_responses() {
             status => refused.push(format!("{status} {case}: {}", free.response)),
         }
     }
-    // The simulator rejects signatures that it did not issue, and deliberately invalid golden files.
+    // The mock provider rejects signatures that it did not issue, and deliberately invalid golden files.
     let refused = refused.join("\n");
     assert!(succeeded >= MIN_SUCCESSES, "{succeeded} of {} were answered:\n{refused}", recorded.len());
 }

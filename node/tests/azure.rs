@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, backend, key, route, rule};
 use tollgate_harness::stub::StubServer;
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// Entra's token endpoint for one tenant: gives out `token-1`, `token-2`, …, each for three seconds.
 struct Entra {
@@ -70,9 +70,9 @@ fn is_complete(read: &[u8]) -> bool {
         .is_some_and(|(_, form)| form.contains("scope=") && form.ends_with(".default"))
 }
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &backend("azure", "{name: AzureOpenAI, version: v1}", &simulator.address())
+        + &backend("azure", "{name: AzureOpenAI, version: v1}", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: azure}", ""))
         + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: app}\nstringData: {client-secret: \"s&cret\"}\n---\n\
            apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {name: azure}\nspec:\n  \
@@ -104,19 +104,19 @@ async fn a_deployment_is_priced_by_its_model() {
 
 #[tokio::test]
 async fn an_applications_secret_is_exchanged_for_tokens() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let entra = Entra::start().await;
-    let manifest = manifest(&simulator);
+    let manifest = manifest(&mock_provider);
     let variables = [("AZURE_AUTHORITY_HOST", entra.url.as_str())];
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);
-    let used = simulator.last_request().await["headers"]["authorization"].clone();
+    let used = mock_provider.last_request().await["headers"]["authorization"].clone();
     assert!(used.as_str().unwrap().starts_with("Bearer token-"), "{used}");
     // Renewal needs no requests.
     until("a third token", async || (entra.issued.load(Ordering::SeqCst) >= 3).then_some(())).await;
     gateway.send(&TestRequest::chat("gpt").header("x-aigw-azure-access-token", "theirs")).await.expect(200);
-    let headers = simulator.last_request().await["headers"].take();
+    let headers = mock_provider.last_request().await["headers"].take();
     assert_eq!(headers["authorization"], "Bearer theirs");
     assert_eq!(headers.get("x-aigw-azure-access-token"), None);
 

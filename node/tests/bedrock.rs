@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const NOVA: &str = "us.amazon.nova-pro-v1:0";
 const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
@@ -17,8 +17,8 @@ const GPT: &str = "openai.gpt-oss-120b-1:0";
 const KEY: &str = "AKIATEST:a+secret/that=signs";
 
 /// `credentials` selects keys from a Secret or, if empty, the node's default credentials. `fields` extends the policy.
-fn manifest(simulator: &Simulator, credentials: &str, fields: &str) -> String {
-    let address = simulator.address();
+fn manifest(mock_provider: &MockProvider, credentials: &str, fields: &str) -> String {
+    let address = mock_provider.address();
     let (id, secret) = KEY.split_once(':').unwrap();
     GATEWAY.to_owned()
         + &backend("converse", "{name: AWSBedrock}", &address)
@@ -84,8 +84,8 @@ fn generate(model: &str, stream: bool) -> TestRequest {
 
 #[tokio::test]
 async fn every_client_is_served_and_every_request_is_signed() {
-    let simulator = Simulator::start(&["--aws-key", KEY]).await;
-    let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, "")).await;
+    let mock_provider = MockProvider::start(&["--aws-key", KEY]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, FROM_SECRET, "")).await;
     for (model, operations) in
         [(NOVA, ["converse", "converse-stream"]), (CLAUDE, ["invoke", "invoke-with-response-stream"])]
     {
@@ -102,14 +102,14 @@ async fn every_client_is_served_and_every_request_is_signed() {
                 let response = gateway.send(&request).await.expect(200);
                 let (text, output) = read(&response);
                 assert!(text.len() > 20 && output == 20, "{model} {}: {output} of {text}", request.path);
-                let request = simulator.last_request().await;
+                let request = mock_provider.last_request().await;
                 let path = request["path"].as_str().unwrap();
                 assert!(path.starts_with("/model/") && path.ends_with(&format!("/{operation}")), "{path}");
                 sent += 1;
             }
         }
         let row = gateway.ledger_row(model, sent).await;
-        let counted = simulator.model(model).await;
+        let counted = mock_provider.model(model).await;
         for (ours, theirs) in [("output", "output_tokens"), ("input", "input_tokens")] {
             assert_eq!(row["usage"][ours], counted[theirs], "{model}: {row} {counted}");
         }
@@ -119,8 +119,8 @@ async fn every_client_is_served_and_every_request_is_signed() {
 
 #[tokio::test]
 async fn errors_are_reported_in_the_client_dialect() {
-    let simulator = Simulator::start(&["--aws-key", KEY]).await;
-    let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, "")).await;
+    let mock_provider = MockProvider::start(&["--aws-key", KEY]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, FROM_SECRET, "")).await;
     for model in [NOVA, CLAUDE] {
         for (script, status, chat, messages) in [
             ("429", 429, "rate_limit_exceeded", "rate_limit_error"),
@@ -150,8 +150,8 @@ async fn errors_are_reported_in_the_client_dialect() {
 
 #[tokio::test]
 async fn tools_are_called() {
-    let simulator = Simulator::start(&["--aws-key", KEY]).await;
-    let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, "")).await;
+    let mock_provider = MockProvider::start(&["--aws-key", KEY]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, FROM_SECRET, "")).await;
     let schema = json!({"type": "object", "required": ["fish"], "properties": {"fish": {"type": "string"}}});
     let tool = json!({"type": "function", "function": {"name": "price", "parameters": schema}});
     for model in [NOVA, CLAUDE] {
@@ -173,14 +173,14 @@ async fn tools_are_called() {
 
 #[tokio::test]
 async fn callers_may_bring_their_own_keys() {
-    let simulator = Simulator::start(&["--aws-key", "AKIACALLER:theirs"]).await;
+    let mock_provider = MockProvider::start(&["--aws-key", "AKIACALLER:theirs"]).await;
     let fields = "  credentialOverride: {fromRequestHeaders: {}}\n";
-    let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, fields)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, FROM_SECRET, fields)).await;
     let request = TestRequest::chat(NOVA)
         .header("x-aigw-aws-access-key-id", "AKIACALLER")
         .header("x-aigw-aws-secret-access-key", "theirs");
     gateway.send(&request).await.expect(200);
-    let headers = simulator.last_request().await["headers"].take();
+    let headers = mock_provider.last_request().await["headers"].take();
     let kept = headers.as_object().unwrap().keys().find(|name| name.starts_with("x-aigw-"));
     assert_eq!(kept, None, "{headers}");
     assert!(headers["authorization"].as_str().unwrap().contains("Credential=AKIACALLER/"), "{headers}");
@@ -230,15 +230,15 @@ async fn keys(life_s: i64) -> Keys {
 
 #[tokio::test]
 async fn default_credentials_are_renewed_and_never_used_after_expiry() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     // Keys are renewed after half of their lifetime.
     let keys = keys(6).await;
-    let manifest = manifest(&simulator, "", "");
+    let manifest = manifest(&mock_provider, "", "");
     let variables = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", keys.url.as_str()), ("HOME", "/nonexistent")];
     let settings = Settings { manifest: &manifest, arguments: &[], variables: &variables };
     let gateway = Gateway::with(settings).await;
     gateway.send(&TestRequest::chat(NOVA)).await.expect(200);
-    let headers = simulator.last_request().await["headers"].take();
+    let headers = mock_provider.last_request().await["headers"].take();
     assert!(headers["authorization"].as_str().unwrap().contains("Credential=ASIA"), "{headers}");
     assert_eq!(headers["x-amz-security-token"], "t");
     keys.denies.store(true, Ordering::SeqCst);
@@ -249,9 +249,9 @@ async fn default_credentials_are_renewed_and_never_used_after_expiry() {
     .await;
     assert_eq!(refused.status, 502, "{refused:?}");
     assert_eq!(refused.json()["type"], "error");
-    let requests_before = simulator.total().await["requests"].clone();
+    let requests_before = mock_provider.total().await["requests"].clone();
     gateway.send(&TestRequest::chat(NOVA)).await.expect(502);
-    assert_eq!(simulator.total().await["requests"], requests_before, "nothing was sent");
+    assert_eq!(mock_provider.total().await["requests"], requests_before, "nothing was sent");
     assert!(gateway.process.output().contains("no keys today"), "the log says why");
     keys.denies.store(false, Ordering::SeqCst);
     until("new keys", async || (gateway.send(&TestRequest::chat(NOVA)).await.status == 200).then_some(()))
@@ -261,8 +261,8 @@ async fn default_credentials_are_renewed_and_never_used_after_expiry() {
 
 #[tokio::test]
 async fn openais_own_api_at_bedrock_is_signed_too() {
-    let simulator = Simulator::start(&["--aws-key", KEY]).await;
-    let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, "")).await;
+    let mock_provider = MockProvider::start(&["--aws-key", KEY]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, FROM_SECRET, "")).await;
     let respond = TestRequest::post(
         "/v1/responses",
         json!({"model": GPT, "input": "How much is the fish?"}).to_string(),
@@ -273,11 +273,11 @@ async fn openais_own_api_at_bedrock_is_signed_too() {
         (respond, "/openai/v1/responses"),
     ] {
         gateway.send(&request).await.expect(200);
-        assert_eq!(simulator.last_request().await["path"], path);
+        assert_eq!(mock_provider.last_request().await["path"], path);
     }
     let embed = TestRequest::post("/v1/embeddings", json!({"model": GPT, "input": "x"}).to_string());
     let refused = gateway.send(&embed).await.expect(422);
     assert!(refused.text().contains("AWSOpenAI"), "{refused:?}");
     let row = gateway.ledger_row(GPT, 3).await;
-    assert_eq!(row["usage"]["output"], simulator.model(GPT).await["output_tokens"]);
+    assert_eq!(row["usage"]["output"], mock_provider.model(GPT).await["output_tokens"]);
 }

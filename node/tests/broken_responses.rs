@@ -4,19 +4,19 @@
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::client::Event;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse};
 
 struct Fixture {
-    simulator: Simulator,
+    mock_provider: MockProvider,
     gateway: Gateway,
 }
 
 async fn setup() -> Fixture {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let limits = "streamIdleTimeout: 500ms";
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
-        + &anthropic("anthropic", &simulator.address())
+        + &openai("openai", &mock_provider.address())
+        + &anthropic("anthropic", &mock_provider.address())
         + &route(
             "all",
             "",
@@ -25,7 +25,7 @@ async fn setup() -> Fixture {
                 + &rule("gpt-short", "{name: openai}", "timeouts: {request: 1s}")),
         );
     let gateway = Gateway::start(&manifest).await;
-    Fixture { simulator, gateway }
+    Fixture { mock_provider, gateway }
 }
 
 /// Checks that a stream ended with its protocol's error event and with nothing else that ends streams.
@@ -49,7 +49,7 @@ fn assert_failed(response: &TestResponse, what: &str) -> Vec<Event> {
 
 #[tokio::test]
 async fn streams_that_break_end_with_an_error_event() {
-    let Fixture { gateway, simulator: _running } = setup().await;
+    let Fixture { gateway, mock_provider: _running } = setup().await;
     for how in ["reset@3", "cut@3", "stall@3", "error@3"] {
         for model in ["gpt", "claude"] {
             let what = format!("{how} {model}");
@@ -80,7 +80,7 @@ async fn streams_that_break_end_with_an_error_event() {
 
 #[tokio::test]
 async fn broken_responses_api_streams_end_with_an_error_event() {
-    let Fixture { gateway, simulator: _running } = setup().await;
+    let Fixture { gateway, mock_provider: _running } = setup().await;
     let request = TestRequest::post("/v1/responses", r#"{"model": "gpt", "input": "x", "stream": true}"#);
     for how in ["reset@3", "cut@3", "stall@3", "error@3"] {
         let response = gateway.send(&request.clone().simulate(how)).await;
@@ -93,7 +93,7 @@ async fn broken_responses_api_streams_end_with_an_error_event() {
 
 #[tokio::test]
 async fn garbage_is_passed_on_as_it_is_and_never_translated() {
-    let Fixture { gateway, simulator: _running } = setup().await;
+    let Fixture { gateway, mock_provider: _running } = setup().await;
     for (request, own) in [
         (TestRequest::chat("gpt"), true),
         (TestRequest::chat("claude"), false),
@@ -112,9 +112,9 @@ async fn garbage_is_passed_on_as_it_is_and_never_translated() {
 /// A non-streaming response is buffered until it is complete, so the gateway can still return an error status.
 #[tokio::test]
 async fn a_broken_non_streaming_response_returns_502() {
-    let Fixture { gateway, simulator } = setup().await;
+    let Fixture { gateway, mock_provider } = setup().await;
     for how in ["reset@0", "cut@0"] {
-        simulator.play("").await;
+        mock_provider.play("").await;
         for request in [
             TestRequest::chat("gpt"),
             TestRequest::messages("claude"),
@@ -124,7 +124,7 @@ async fn a_broken_non_streaming_response_returns_502() {
             gateway.send(&request.simulate(how)).await.expect(502);
         }
         assert_eq!(
-            (simulator.request_count("gpt").await, simulator.request_count("claude").await),
+            (mock_provider.request_count("gpt").await, mock_provider.request_count("claude").await),
             (4, 4),
             "each twice"
         );
@@ -147,7 +147,7 @@ async fn a_broken_chunked_response_returns_502() {
 /// The rule's request timeout also applies to a stream that keeps producing output.
 #[tokio::test]
 async fn a_stream_that_takes_too_long() {
-    let Fixture { gateway, simulator: _running } = setup().await;
+    let Fixture { gateway, mock_provider: _running } = setup().await;
     for request in
         [TestRequest::chat("gpt-short"), TestRequest::messages("gpt-short").with("max_tokens", 500)]
     {

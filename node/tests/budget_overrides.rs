@@ -1,13 +1,13 @@
 //! A bucket with a limit of its own.
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const WINDOWS: [&str; 3] = ["{every: year}", "{lifetime: true}", "{rolling: 8760h}"];
 
 /// Each window has its own model and budget, named by its index.
-fn manifest(simulator: &Simulator, overrides: &str) -> String {
-    let mut text = GATEWAY.to_owned() + &openai("openai", &simulator.address());
+fn manifest(mock_provider: &MockProvider, overrides: &str) -> String {
+    let mut text = GATEWAY.to_owned() + &openai("openai", &mock_provider.address());
     for (index, window) in WINDOWS.iter().enumerate() {
         text += &route(&format!("m{index}"), "", &rule(&format!("m{index}"), "{name: openai}", ""));
         text += "---\nkind: Budget\n";
@@ -53,9 +53,9 @@ async fn wait_for_limit(gateway: &Gateway, team: &str, limit: u64) {
 
 #[tokio::test]
 async fn a_team_has_its_own_limit_and_keeps_its_spend() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let first = "{for: {team: big}, limit: 5}, {for: {team: small}, limit: 1}";
-    let gateway = Gateway::start(&manifest(&simulator, first)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, first)).await;
     let check = async |team: &str, more: u64, limit: u64| {
         for (index, window) in WINDOWS.iter().enumerate() {
             let mut served = 0;
@@ -77,7 +77,7 @@ async fn a_team_has_its_own_limit_and_keeps_its_spend() {
     }
 
     let second = "{for: {team: big}, limit: 6}, {for: {team: usual}, limit: 7}";
-    std::fs::write(gateway.file(), manifest(&simulator, second)).unwrap();
+    std::fs::write(gateway.file(), manifest(&mock_provider, second)).unwrap();
     for (team, more, limit) in [("big", 1, 6), ("small", 2, 3), ("usual", 4, 7)] {
         wait_for_limit(&gateway, team, limit).await;
         check(team, more, limit).await;

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
 use tollgate_harness::strict_upstream::StrictUpstream;
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 fn budget(name: &str, spec: &str) -> String {
     format!(
@@ -40,9 +40,9 @@ async fn spent(gateway: &Gateway) -> u64 {
 
 #[tokio::test]
 async fn requests_with_large_caps_share_a_budget() {
-    let simulator = Simulator::start(&["--latency", "500ms", "--tokens", "2000"]).await;
+    let mock_provider = MockProvider::start(&["--latency", "500ms", "--tokens", "2000"]).await;
     let shared = budget("all", "unit: totalTokens, limit: 1M, match: {models: [agent]}");
-    let gateway = setup(&simulator.address(), &(shared + &stoppable("agent"))).await;
+    let gateway = setup(&mock_provider.address(), &(shared + &stoppable("agent"))).await;
     for streamed in [false, true] {
         let mut tasks = JoinSet::new();
         for _ in 0..30 {
@@ -64,10 +64,10 @@ async fn requests_with_large_caps_share_a_budget() {
 /// Text has fewer tokens than bytes, and responses usually end well before their cap.
 #[tokio::test]
 async fn a_request_that_fits_is_served_despite_its_upper_bound() {
-    let simulator = Simulator::start(&["--tokens", "300"]).await;
+    let mock_provider = MockProvider::start(&["--tokens", "300"]).await;
     let prompt = json!([{"role": "user", "content": "word ".repeat(4_700)}]);
     let small = budget("small", "unit: totalTokens, limit: 10k, match: {models: [\"small*\"]}");
-    let gateway = setup(&simulator.address(), &small).await;
+    let gateway = setup(&mock_provider.address(), &small).await;
     for (request, why) in [
         (TestRequest::chat("small").with("messages", prompt.clone()), "half of the budget"),
         (TestRequest::chat("small").with("max_tokens", 64_000), "it may ask for more than there is"),
@@ -106,10 +106,10 @@ async fn fields_that_an_upstream_rejects_are_not_added_again() {
 
 #[tokio::test]
 async fn a_timed_out_request_is_charged_once() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let slow = route("a-first", "", &rule("slow", "{name: one}", "timeouts: {request: 500ms}"));
     let gateway = setup(
-        &simulator.address(),
+        &mock_provider.address(),
         &(slow + &budget("all", "unit: totalTokens, limit: 5000, match: {models: [slow, refused]}")),
     )
     .await;
@@ -126,19 +126,20 @@ async fn a_timed_out_request_is_charged_once() {
 
 #[tokio::test]
 async fn a_limit_on_requests_counts_those_that_the_provider_refuses() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let gateway =
-        setup(&simulator.address(), &budget("few", "unit: requests, limit: 3, match: {models: [gpt]}")).await;
+        setup(&mock_provider.address(), &budget("few", "unit: requests, limit: 3, match: {models: [gpt]}"))
+            .await;
     let mut got = Vec::new();
     for _ in 0..6 {
         got.push(gateway.send(&TestRequest::chat("gpt").simulate("400")).await.status);
     }
-    assert_eq!((got, simulator.request_count("gpt").await), (vec![400, 400, 400, 429, 429, 429], 3));
+    assert_eq!((got, mock_provider.request_count("gpt").await), (vec![400, 400, 400, 429, 429, 429], 3));
 }
 
 #[tokio::test]
 async fn a_free_model_is_served_under_a_zero_budget() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let prices = "---
 apiVersion: tollgate.dev/v1alpha1
 kind: PriceList
@@ -146,7 +147,7 @@ metadata: {name: house}
 spec: {prices: [{models: [free], perMillionTokens: {input: \"0\", output: \"0\"}}, {models: [dear], perMillionTokens: {input: \"1\", output: \"2\"}}]}
 ";
     let money = budget("money", "unit: cost, limit: \"0 USD\", match: {models: [free, dear]}");
-    let gateway = setup(&simulator.address(), &(money + prices)).await;
+    let gateway = setup(&mock_provider.address(), &(money + prices)).await;
     let response = gateway.send(&TestRequest::chat("free")).await.expect(200);
     assert_eq!(response.header("x-tollgate-cost-usd"), Some("0.00"));
     gateway.send(&TestRequest::chat("dear")).await.expect(429);
@@ -155,9 +156,9 @@ spec: {prices: [{models: [free], perMillionTokens: {input: \"0\", output: \"0\"}
 /// A stored conversation adds input that is not in the request body.
 #[tokio::test]
 async fn a_stored_conversation_counts_towards_the_reservation() {
-    let simulator = Simulator::start(&["--tokens", "200"]).await;
+    let mock_provider = MockProvider::start(&["--tokens", "200"]).await;
     let gateway = setup(
-        &simulator.address(),
+        &mock_provider.address(),
         &budget("day", "unit: totalTokens, limit: 20k, match: {models: [gpt-5]}"),
     )
     .await;
@@ -171,9 +172,9 @@ async fn a_stored_conversation_counts_towards_the_reservation() {
 
 #[tokio::test]
 async fn a_truncated_response_names_the_budget() {
-    let simulator = Simulator::start(&["--tokens", "2000"]).await;
+    let mock_provider = MockProvider::start(&["--tokens", "2000"]).await;
     let small = budget("small", "unit: outputTokens, limit: 1000, match: {models: [gpt]}");
-    let gateway = setup(&simulator.address(), &(small + &stoppable("gpt"))).await;
+    let gateway = setup(&mock_provider.address(), &(small + &stoppable("gpt"))).await;
     let is_truncated = |response: &TestResponse| {
         response.text().contains("\"length\"")
             && number(&response.json()["usage"]["completion_tokens"]) <= 1_000

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule, stoppable};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const WAIT: &str = "3000";
 
@@ -22,28 +22,28 @@ fn budget(name: &str, spec: &str) -> String {
 
 /// Models that begin with `claude` are served by Anthropic's dialect, `cheaper` by two backends in turn, all others by
 /// OpenAI's.
-fn models(simulator: &Simulator) -> String {
+fn models(mock_provider: &MockProvider) -> String {
     let by = |pattern: &str, backends: &str| {
         format!(
             "  - {{matches: [{{headers: [{{name: x-ai-eg-model, type: RegularExpression, value: \"{pattern}\"}}]}}], backendRefs: [{backends}]}}\n"
         )
     };
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
-        + &openai("cheap", &simulator.address())
-        + &anthropic("anthropic", &simulator.address())
+        + &openai("openai", &mock_provider.address())
+        + &openai("cheap", &mock_provider.address())
+        + &anthropic("anthropic", &mock_provider.address())
         + &route("claude", "", &by("claude.*", "{name: anthropic}"))
         + &route("cheaper", "", &rule("cheaper", "{name: openai}, {name: cheap, priority: 1}", ""))
         + &route("others", "", &by("[^c].*", "{name: openai}"))
 }
 
-async fn setup(budgets: &str) -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&[]).await;
-    let manifest = models(&simulator) + budgets;
+async fn setup(budgets: &str) -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&[]).await;
+    let manifest = models(&mock_provider) + budgets;
     // A long wait keeps the results independent of the machine's speed.
     let arguments = &["--admission-wait", WAIT];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
-    (gateway, simulator)
+    (gateway, mock_provider)
 }
 
 /// Retries while the gateway returns 503, which it does until the cluster has loaded the budgets.
@@ -85,7 +85,7 @@ async fn refusals_say_which_budget_and_what_to_do() {
         + &on("unpriced", "unit: cost, limit: \"1.00 USD\", window: {lifetime: true}")
         + &on("shadow", "unit: requests, limit: 1, window: {lifetime: true}, enforcement: shadow")
         + &on("minutely", "unit: requests, limit: 1, window: {every: minute}");
-    let (gateway, _simulator) = setup(&budgets).await;
+    let (gateway, _mock_provider) = setup(&budgets).await;
     send_when_ready(&gateway, &TestRequest::chat("spent")).await.expect(200);
     gateway.send(&TestRequest::messages("claude-spent").with("max_tokens", 20)).await.expect(200);
     #[rustfmt::skip]
@@ -118,7 +118,7 @@ async fn refusals_say_which_budget_and_what_to_do() {
 #[tokio::test]
 async fn an_exhausted_budget_leads_to_the_next_priority() {
     let spec = "match: {backends: [\"default/openai\"]}, unit: requests, limit: 1, window: {lifetime: true}, onExhausted: NextPriority";
-    let (gateway, _simulator) = setup(&budget("dear", spec)).await;
+    let (gateway, _mock_provider) = setup(&budget("dear", spec)).await;
     for (backend, why) in
         [("default/openai", "while it lasts"), ("default/cheap", "then"), ("default/cheap", "again")]
     {
@@ -139,7 +139,7 @@ spec: {prices: [{models: [priced], perMillionTokens: {input: \"1000\", output: \
 ";
     // 13 and 20 tokens are 0.053 USD; at most 35 and 20 are 0.075.
     let spec = "unit: cost, limit: \"0.13 USD\", window: {lifetime: true}";
-    let (gateway, _simulator) = setup(&(budget("money", spec) + prices)).await;
+    let (gateway, _mock_provider) = setup(&(budget("money", spec) + prices)).await;
     let request = TestRequest::chat("priced").with("max_tokens", 20);
     send_when_ready(&gateway, &request).await.expect(200);
     gateway.send(&request).await.expect(200);
@@ -161,7 +161,7 @@ async fn end_users_of_a_trusted_consumer_have_budgets_of_their_own() {
     };
     let each = budget("each", "per: [endUser], unit: requests, limit: 1, window: {lifetime: true}");
     let consumers = consumer("app", "trustedForEndUsers: true, ") + &consumer("other", "");
-    let (gateway, _simulator) = setup(&(each + &consumers)).await;
+    let (gateway, _mock_provider) = setup(&(each + &consumers)).await;
     let chat = |key: &str, user: &str| {
         TestRequest::chat("gpt").with("user", user).header("authorization", &format!("Bearer sk-{key}"))
     };
@@ -193,7 +193,7 @@ spec:
     serviceTiers: [{name: priority, factor: \"2\"}]
 ";
     let spec = "match: {models: [priced]}, unit: cost, limit: \"0.13 USD\", window: {lifetime: true}";
-    let (gateway, _simulator) = setup(&(budget("money", spec) + prices)).await;
+    let (gateway, _mock_provider) = setup(&(budget("money", spec) + prices)).await;
     let request =
         |model: &str, tier: &str| TestRequest::chat(model).with("max_tokens", 20).with("service_tier", tier);
     send_when_ready(&gateway, &request("priced", "default")).await.expect(200);
@@ -224,7 +224,7 @@ spec: {{user: {name}, apiKeys: [{{name: k, secretRef: {{name: {name}, key: k}}}}
     });
     let spec = "per: [user], unit: requests, limit: 2, window: {lifetime: true}";
     let tokens = "unit: totalTokens, limit: 1000000, window: {lifetime: true}";
-    let (gateway, _simulator) =
+    let (gateway, _mock_provider) =
         setup(&(consumers.concat() + &budget("each", spec) + &budget("all", tokens))).await;
     let request = |name: &str| TestRequest::chat("gpt").header("authorization", &format!("Bearer sk-{name}"));
     #[rustfmt::skip]
@@ -249,7 +249,7 @@ spec: {{user: {name}, apiKeys: [{{name: k, secretRef: {{name: {name}, key: k}}}}
 async fn remaining_tokens_are_never_overstated() {
     const LIMIT: u64 = 1_000;
     let spec = format!("unit: totalTokens, limit: {LIMIT}, window: {{lifetime: true}}");
-    let (gateway, _simulator) = setup(&budget("all", &spec)).await;
+    let (gateway, _mock_provider) = setup(&budget("all", &spec)).await;
     let mut spent = 0;
     for call in 0..12 {
         let response = send_when_ready(&gateway, &TestRequest::chat("gpt").with("max_tokens", 9)).await;
@@ -290,14 +290,14 @@ async fn a_response_that_exceeds_its_cap_is_truncated() {
 /// The provider reports no usage after a disconnect, so the input and the output until then are estimated.
 #[tokio::test]
 async fn a_client_that_disconnects_early_pays_for_estimated_usage() {
-    let (gateway, simulator) = setup(
+    let (gateway, mock_provider) = setup(
         &(stoppable("gpt") + &budget("all", "unit: outputTokens, limit: 10000, window: {lifetime: true}")),
     )
     .await;
     let request = TestRequest::chat("gpt").with("max_tokens", 9_000).simulate("latency=60s");
     let client = gateway.client;
     let waiting = tokio::spawn(async move { client.send(&request).await });
-    until("the provider to have it", async || (simulator.request_count("gpt").await == 1).then_some(()))
+    until("the provider to have it", async || (mock_provider.request_count("gpt").await == 1).then_some(()))
         .await;
     waiting.abort();
     let row = gateway.ledger_row("gpt", 1).await;
@@ -318,12 +318,12 @@ async fn a_recreated_budget_keeps_its_spending_and_accepts_grants() {
             ),
         )
     };
-    let (gateway, simulator) = setup(&of(1)).await;
+    let (gateway, mock_provider) = setup(&of(1)).await;
     let request = TestRequest::chat("daily");
     send_when_ready(&gateway, &request).await.expect(200);
     gateway.send(&request).await.expect(429);
     let in_force = async |budgets: &str, count: usize| {
-        std::fs::write(gateway.file(), models(&simulator) + budgets).unwrap();
+        std::fs::write(gateway.file(), models(&mock_provider) + budgets).unwrap();
         until("the manifest to be in force", async || {
             let known = gateway.admin_json("/v1/budgets").await["budgets"].take();
             (known.as_array().unwrap().len() == count).then_some(())
@@ -363,7 +363,7 @@ async fn an_invalid_budget_refuses_the_requests_it_matches() {
     let budgets = wrong("text", &format!("{of_day}, limit: 2 requests"))
         + &wrong("zone", "unit: requests, limit: 2, window: {every: day, timeZone: Europe/Bern}")
         + &wrong("seen", &format!("{of_day}, limit: 2 requests, enforcement: shadow"));
-    let (gateway, simulator) = setup(&budgets).await;
+    let (gateway, mock_provider) = setup(&budgets).await;
     for (model, status) in [("text", 500), ("zone", 500), ("seen", 200), ("other", 200)] {
         let response = gateway.send(&TestRequest::chat(model)).await;
         assert_eq!(response.status, status, "{model}: {response:?}");
@@ -373,18 +373,18 @@ async fn an_invalid_budget_refuses_the_requests_it_matches() {
             "{response:?}"
         );
     }
-    let repaired = models(&simulator) + &wrong("text", &format!("{of_day}, limit: 2"));
+    let repaired = models(&mock_provider) + &wrong("text", &format!("{of_day}, limit: 2"));
     std::fs::write(gateway.file(), repaired).unwrap();
     until("the limit to count", async || {
         (gateway.send(&TestRequest::chat("text")).await.status == 429).then_some(())
     })
     .await;
-    assert_eq!(simulator.request_count("text").await, 2);
+    assert_eq!(mock_provider.request_count("text").await, 2);
 
     // If the budget was valid before, its last valid version applies.
     std::fs::write(
         gateway.file(),
-        models(&simulator) + &wrong("text", &format!("{of_day}, limit: 2 requests")),
+        models(&mock_provider) + &wrong("text", &format!("{of_day}, limit: 2 requests")),
     )
     .unwrap();
     until("the problem to be reported", async || {
@@ -399,7 +399,7 @@ async fn an_invalid_budget_refuses_the_requests_it_matches() {
 
 #[tokio::test]
 async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
-    let (gateway, _simulator) =
+    let (gateway, _mock_provider) =
         setup(&budget("rate", "unit: requests, limit: 4, window: {rolling: 1s}")).await;
     send_when_ready(&gateway, &TestRequest::chat("gpt")).await.expect(200);
     let mut running = JoinSet::new();
@@ -416,7 +416,7 @@ async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
 async fn the_admin_api_sees_a_budget_change_at_once() {
     let limited =
         |name, limit| budget(name, &format!("unit: requests, limit: {limit}, window: {{every: day}}"));
-    let (gateway, _simulator) = setup(&limited("first", 1)).await;
+    let (gateway, _mock_provider) = setup(&limited("first", 1)).await;
     let limits = async || -> Vec<u64> {
         let list = gateway.admin_json("/v1/budgets").await;
         list["budgets"].as_array().unwrap().iter().map(|budget| number(&budget["limit"])).collect()

@@ -6,7 +6,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
 use tollgate_harness::stub::StubServer;
 use tollgate_harness::tokens::{key_pair, keys, token};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 const RESOURCES: &str = include_str!("callers.yaml");
 
@@ -14,18 +14,18 @@ struct Setup {
     gateway: Gateway,
     /// The tokens of the Consumer `tina`, of a subject without a Consumer, and a forged one.
     tokens: [String; 3],
-    _servers: (Simulator, StubServer),
+    _servers: (MockProvider, StubServer),
 }
 
 async fn start() -> Setup {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let pair = key_pair();
     let set = keys(&pair).to_string();
     let issuer = StubServer::start(move |_| (200, set.clone())).await;
     let plain = ["gpt", "other", "unpriced", "tokens", "listed", "dry", "tiny", "shadow"];
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
-        + &openai("cheap", &simulator.address())
+        + &openai("openai", &mock_provider.address())
+        + &openai("cheap", &mock_provider.address())
         + &plain.map(|name| route(name, "", &rule(name, "{name: openai}", ""))).concat()
         + &route("cheaper", "", &rule("cheaper", "{name: openai}, {name: cheap, priority: 1}", ""))
         + &route("weightless", "", &rule("weightless", "{name: openai, weight: 0}", ""))
@@ -42,7 +42,7 @@ async fn start() -> Setup {
         token(&pair, "1", &claims("x1")),
         token(&key_pair(), "1", &claims("t1")),
     ];
-    Setup { gateway, tokens, _servers: (simulator, issuer) }
+    Setup { gateway, tokens, _servers: (mock_provider, issuer) }
 }
 
 fn with_key(request: TestRequest, key: &str) -> TestRequest {
@@ -106,9 +106,9 @@ async fn callers_read_their_own_limits_and_spend() {
 
 #[tokio::test]
 async fn what_other_nodes_have_leased_is_left() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + "---\nkind: Budget\nmetadata: {name: all}\nspec: {unit: requests, limit: 100000, window: {lifetime: true}}\n";
     let cluster = tollgate_harness::cluster::Cluster::start(3, &manifest).await;

@@ -1,14 +1,14 @@
 //! Real clients drive a gateway in front of a simulated provider: the official `openai`, `anthropic`, `google-genai`
 //! and `cohere` Python packages (the first two in a current and an older version) and LangChain. The assertions are in
 //! `python/`. Scripts there also check the golden pairs of `api/testdata`, requests generated from OpenAI's OpenAPI
-//! document, and the simulator against the providers' published API definitions.
+//! document, and the mock provider against the providers' published API definitions.
 //!
 //! ```text
 //! python/openai_client.py, anthropic_client.py, … ─▶ tollgate run ─▶ tollgate simulate-provider
 //!              └── scripts failures, reads what arrived and what was counted ──▶┘
 //! ```
 //!
-//! Each test has a gateway, a simulator and a virtual environment of its own. Run one case alone with
+//! Each test has a gateway, a mock provider and a virtual environment of its own. Run one case alone with
 //! `TEST_CASES=word cargo test --test integration clients::`.
 
 use std::fs;
@@ -23,7 +23,7 @@ use tollgate_harness::skip::{PYTHON, report_skip, skip};
 
 /// The backends' API key. `python/testbed.py` has the same value.
 const BACKEND_KEY: &str = "backend-key-of-the-gateway";
-/// The key that the simulator always refuses.
+/// The key that the mock provider always refuses.
 const BAD_KEY: &str = "sk-bad";
 /// An unreachable address: nothing listens on TCP port 1.
 const NOWHERE: &str = "http://127.0.0.1:1";
@@ -60,7 +60,7 @@ fn langchain() {
     drive("langchain", "langchain_clients.py");
 }
 
-/// Amazon's SDK accepts the simulator's Bedrock API.
+/// Amazon's SDK accepts the mock provider's Bedrock API.
 #[test]
 fn amazon() {
     drive("published", "amazon_client.py");
@@ -102,10 +102,10 @@ fn drive_with(venv: &str, script: &str, variables: &[(&str, &str)]) {
     };
     let mut simulate = Command::new(env!("CARGO_BIN_EXE_tollgate"));
     simulate.args(["simulate-provider", "--listen", "127.0.0.1:0"]);
-    let simulator = Server::start(&mut simulate, &["listening on "]);
+    let mock_provider = Server::start(&mut simulate, &["listening on "]);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("clients.yaml");
-    fs::write(&file, manifest(simulator.url(0)).text() + &stoppable("*-sim"))
+    fs::write(&file, manifest(mock_provider.url(0)).text() + &stoppable("*-sim"))
         .expect("the folder is writable");
     let gateway = gateway(&file);
 
@@ -113,7 +113,7 @@ fn drive_with(venv: &str, script: &str, variables: &[(&str, &str)]) {
     let mut environment = vec![
         ("TEST_GATEWAY", gateway.url(0)),
         ("TEST_ADMIN", gateway.url(1)),
-        ("TEST_SIMULATOR", simulator.url(0)),
+        ("TEST_SIMULATOR", mock_provider.url(0)),
         ("TEST_CASES", cases.as_str()),
     ];
     environment.extend(variables);
@@ -125,18 +125,18 @@ fn drive_with(venv: &str, script: &str, variables: &[(&str, &str)]) {
 
 /// Models named after what they are for; `gpt-*` lead to a backend that speaks OpenAI's dialect, `claude-*` to one that
 /// speaks Anthropic's.
-fn manifest(simulator: &str) -> Manifest {
+fn manifest(mock_provider: &str) -> Manifest {
     let backend = |name, schema, url, key| Backend { name, schema, url, key };
     Manifest::new()
-        .backend(&backend("openai", "OpenAI", simulator, Key::Bearer(BACKEND_KEY)))
-        .backend(&backend("openai-spare", "OpenAI", simulator, Key::Bearer(BACKEND_KEY)))
-        .backend(&backend("openai-badkey", "OpenAI", simulator, Key::Bearer(BAD_KEY)))
-        .backend(&backend("anthropic", "Anthropic", simulator, Key::Anthropic(BACKEND_KEY)))
-        .backend(&backend("anthropic-bearer", "Anthropic", simulator, Key::Bearer(BACKEND_KEY)))
-        .backend(&backend("anthropic-badkey", "Anthropic", simulator, Key::Anthropic(BAD_KEY)))
-        .backend(&backend("gemini", "GCPVertexAI", simulator, Key::Bearer(BACKEND_KEY)))
-        .backend(&backend("cohere", "Cohere", simulator, Key::Bearer(BACKEND_KEY)))
-        .backend(&backend("bedrock", "AWSBedrock", simulator, Key::Amazon(BACKEND_KEY)))
+        .backend(&backend("openai", "OpenAI", mock_provider, Key::Bearer(BACKEND_KEY)))
+        .backend(&backend("openai-spare", "OpenAI", mock_provider, Key::Bearer(BACKEND_KEY)))
+        .backend(&backend("openai-badkey", "OpenAI", mock_provider, Key::Bearer(BAD_KEY)))
+        .backend(&backend("anthropic", "Anthropic", mock_provider, Key::Anthropic(BACKEND_KEY)))
+        .backend(&backend("anthropic-bearer", "Anthropic", mock_provider, Key::Bearer(BACKEND_KEY)))
+        .backend(&backend("anthropic-badkey", "Anthropic", mock_provider, Key::Anthropic(BAD_KEY)))
+        .backend(&backend("gemini", "GCPVertexAI", mock_provider, Key::Bearer(BACKEND_KEY)))
+        .backend(&backend("cohere", "Cohere", mock_provider, Key::Bearer(BACKEND_KEY)))
+        .backend(&backend("bedrock", "AWSBedrock", mock_provider, Key::Amazon(BACKEND_KEY)))
         .backend(&backend("nowhere", "OpenAI", NOWHERE, Key::Bearer(BACKEND_KEY)))
         .ledger_marker("openai")
         .rule("gpt-sim", &["openai"], "")

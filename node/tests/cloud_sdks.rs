@@ -4,17 +4,18 @@ use serde_json::{Value, json};
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, anthropic, backend, openai, route, rule};
 use tollgate_harness::request::form;
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 const VERTEX: &str = "/v1/projects/p/locations/global/publishers/anthropic/models";
 
-async fn start() -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&[]).await;
-    let backends = openai("openai", &simulator.address()) + &anthropic("anthropic", &simulator.address());
+async fn start() -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&[]).await;
+    let backends =
+        openai("openai", &mock_provider.address()) + &anthropic("anthropic", &mock_provider.address());
     let rules = ["gpt", "titan-embed", "whisper"].map(|model| rule(model, "{name: openai}", "")).concat();
     let routes = route("all", "", &(rules + &rule("claude", "{name: anthropic}", "")));
     let gateway = Gateway::start(&[GATEWAY, &backends, &routes].concat()).await;
-    (simulator, gateway)
+    (mock_provider, gateway)
 }
 
 fn post(path: &str, body: &Value) -> TestRequest {
@@ -23,7 +24,7 @@ fn post(path: &str, body: &Value) -> TestRequest {
 
 #[tokio::test]
 async fn each_sdk_gets_its_own_format_and_is_metered() {
-    let (simulator, gateway) = start().await;
+    let (mock_provider, gateway) = start().await;
     let messages = json!([{"role": "user", "content": "Hi"}]);
     let claude = json!({"anthropic_version": "any", "max_tokens": 64, "messages": messages});
     let converse = json!({"messages": [{"role": "user", "content": [{"text": "Hi"}]}]});
@@ -51,7 +52,7 @@ async fn each_sdk_gets_its_own_format_and_is_metered() {
     }
     for (model, requests) in [("gpt", 5), ("claude", 5)] {
         let row = gateway.ledger_row(model, requests).await;
-        let billed = simulator.model(model).await;
+        let billed = mock_provider.model(model).await;
         assert_eq!(
             (&row["usage"]["input"], &row["usage"]["output"]),
             (&billed["input_tokens"], &billed["output_tokens"])
@@ -61,17 +62,17 @@ async fn each_sdk_gets_its_own_format_and_is_metered() {
 
 #[tokio::test]
 async fn a_deployment_names_the_model_of_a_form() {
-    let (simulator, gateway) = start().await;
+    let (mock_provider, gateway) = start().await;
     gateway
         .send(&form("/openai/deployments/whisper/audio/transcriptions", &[], ("file", b"sound")))
         .await
         .expect(200);
-    assert_eq!(simulator.request_count("whisper").await, 1);
+    assert_eq!(mock_provider.request_count("whisper").await, 1);
 }
 
 #[tokio::test]
 async fn errors_have_the_sdks_format() {
-    let (_simulator, gateway) = start().await;
+    let (_mock_provider, gateway) = start().await;
     let converse = json!({"messages": [{"role": "user", "content": [{"text": "Hi"}]}]});
     let rows = [
         (post("/model/nope/converse", &converse), 404, "ResourceNotFoundException"),

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 type Words<'a> = &'a [&'a str];
 type Variables<'a> = &'a [(&'a str, &'a str)];
@@ -20,18 +20,18 @@ type Environment<'a> = Vec<(&'a str, &'a str)>;
 type Expected<'a> = (&'a str, Option<&'a str>, &'a str);
 
 /// One model named `model`, whose upstream name is `called`.
-fn manifest(simulator: &Simulator, called: &str) -> String {
+fn manifest(mock_provider: &MockProvider, called: &str) -> String {
     let backends = format!("{{name: one, modelNameOverride: \"{called}\"}}");
     GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rule("model", &backends, ""))
 }
 
 /// Waits until requests for `model` arrive as `called`.
-async fn arrives_as(gateway: &Gateway, simulator: &Simulator, called: &str) {
+async fn arrives_as(gateway: &Gateway, mock_provider: &MockProvider, called: &str) {
     until(called, async || {
         gateway.send(&TestRequest::chat("model")).await.expect(200);
-        let body = simulator.last_request().await["body"].take();
+        let body = mock_provider.last_request().await["body"].take();
         let body: Value = serde_json::from_str(body.as_str().unwrap()).unwrap();
         (body["model"] == called).then_some(())
     })
@@ -226,8 +226,8 @@ async fn the_admin_api_lists_its_endpoints() {
 /// Requests all the time, while the file is edited again and again: none fails.
 #[tokio::test]
 async fn edits_take_effect_while_requests_go_on() {
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&manifest(&simulator, "first")).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, "first")).await;
     let going_on = Arc::new(AtomicBool::new(true));
     let served = Arc::new(AtomicU64::new(0));
     let clients = [false, true].map(|streamed| {
@@ -243,14 +243,14 @@ async fn edits_take_effect_while_requests_go_on() {
         })
     });
     for called in ["second", "third", "fourth"] {
-        fs::write(gateway.file(), manifest(&simulator, called)).unwrap();
-        until(called, async || (simulator.request_count(called).await > 16).then_some(())).await;
+        fs::write(gateway.file(), manifest(&mock_provider, called)).unwrap();
+        until(called, async || (mock_provider.request_count(called).await > 16).then_some(())).await;
     }
     // As editors save: a new file in the place of the old.
     let aside = gateway.directory.path().join("manifest.yaml.new");
-    fs::write(&aside, manifest(&simulator, "renamed")).unwrap();
+    fs::write(&aside, manifest(&mock_provider, "renamed")).unwrap();
     fs::rename(&aside, gateway.file()).unwrap();
-    until("renamed", async || (simulator.request_count("renamed").await > 0).then_some(())).await;
+    until("renamed", async || (mock_provider.request_count("renamed").await > 0).then_some(())).await;
     until("50 responses", async || (served.load(Ordering::Relaxed) > 50).then_some(())).await;
     going_on.store(false, Ordering::Relaxed);
     for client in clients {
@@ -297,13 +297,13 @@ async fn a_half_written_file_is_not_loaded() {
 /// The configuration survives when its directory is moved away. Watching resumes when a directory has that name again.
 #[tokio::test]
 async fn a_watched_directory_may_be_moved_and_replaced() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let above = tempfile::tempdir().unwrap();
     let directory = above.path().join("conf");
     let aside = above.path().join("aside");
     let fill = |directory: &Path, model: &str| {
         fs::create_dir(directory).unwrap();
-        fs::write(directory.join("a.yaml"), GATEWAY.to_owned() + &openai("one", &simulator.address()))
+        fs::write(directory.join("a.yaml"), GATEWAY.to_owned() + &openai("one", &mock_provider.address()))
             .unwrap();
         fs::write(directory.join("b.yaml"), route("b", "", &rule(model, "{name: one}", ""))).unwrap();
     };
@@ -347,8 +347,8 @@ async fn a_watched_directory_may_be_moved_and_replaced() {
 /// A request keeps the configuration that it began with.
 #[tokio::test]
 async fn an_edit_does_not_affect_in_flight_responses() {
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&manifest(&simulator, "before")).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, "before")).await;
     let slow = TestRequest::chat("model").streamed().simulate("tokens=200,slow=10ms");
     let mut stream = gateway.client.open(&slow).await;
     stream.next_chunk().await.unwrap().unwrap();
@@ -357,10 +357,10 @@ async fn an_edit_does_not_affect_in_flight_responses() {
         (gateway.send(&TestRequest::chat("model")).await.status == 404).then_some(())
     })
     .await;
-    assert_eq!(simulator.model("before").await["open_streams"], 1, "it still runs");
+    assert_eq!(mock_provider.model("before").await["open_streams"], 1, "it still runs");
     let response = stream.rest().await;
     assert!(!response.truncated && response.text().ends_with("data: [DONE]\n\n"), "{response:?}");
-    let produced = simulator.model("before").await;
+    let produced = mock_provider.model("before").await;
     let row = gateway.ledger_row("model", produced["requests"].as_u64().unwrap()).await;
     assert_eq!(row["usage"]["output"], produced["output_tokens"], "{row}");
     assert_eq!(row["estimated_requests"], 0, "{row}");
@@ -368,8 +368,8 @@ async fn an_edit_does_not_affect_in_flight_responses() {
 
 #[tokio::test]
 async fn an_invalid_edit_keeps_the_last_good_version() {
-    let simulator = Simulator::start(&[]).await;
-    let good = |called: &str| manifest(&simulator, called);
+    let mock_provider = MockProvider::start(&[]).await;
+    let good = |called: &str| manifest(&mock_provider, called);
     let gateway = Gateway::start(&good("good-0")).await;
     assert_eq!(problems(&gateway).await, Vec::<Value>::new());
     #[rustfmt::skip]
@@ -400,7 +400,7 @@ async fn an_invalid_edit_keeps_the_last_good_version() {
         problems_counted(&gateway, |count| count > 0).await;
         for _ in 0..5 {
             gateway.send(&TestRequest::chat("model")).await.expect(200);
-            let body = simulator.last_request().await["body"].take();
+            let body = mock_provider.last_request().await["body"].take();
             let context = format!("{why}: {body}");
             if why == "an unknown schema" || why == "a missing Secret" {
                 continue; // The route itself is good, and new.
@@ -408,7 +408,7 @@ async fn an_invalid_edit_keeps_the_last_good_version() {
             assert!(body.as_str().unwrap().contains(&now), "{context}");
         }
         fs::write(gateway.file(), good(&format!("good-{}", index + 1))).unwrap();
-        arrives_as(&gateway, &simulator, &format!("good-{}", index + 1)).await;
+        arrives_as(&gateway, &mock_provider, &format!("good-{}", index + 1)).await;
         until(why, async || problems(&gateway).await.is_empty().then_some(())).await;
         problems_counted(&gateway, |count| count == 0).await;
     }
@@ -416,10 +416,10 @@ async fn an_invalid_edit_keeps_the_last_good_version() {
 
 #[tokio::test]
 async fn files_come_and_go_in_a_watched_directory() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
-    write("a.yaml", &(GATEWAY.to_owned() + &openai("one", &simulator.address())));
+    write("a.yaml", &(GATEWAY.to_owned() + &openai("one", &mock_provider.address())));
     write("b.yaml", &route("b", "", &rule("model-b", "{name: one}", "")));
     write("broken.yaml", "kind: [");
     write("notes.txt", "kind: [");
@@ -446,23 +446,23 @@ async fn files_come_and_go_in_a_watched_directory() {
 
 #[tokio::test]
 async fn variables_come_from_the_environment() {
-    let simulator = Simulator::start(&[]).await;
-    let text = manifest(&simulator, "${CALLED:-by-default}").replace("key-of-the-backend", "${KEY}");
+    let mock_provider = MockProvider::start(&[]).await;
+    let text = manifest(&mock_provider, "${CALLED:-by-default}").replace("key-of-the-backend", "${KEY}");
     for (variables, called) in
         [(vec![("KEY", "k-1")], "by-default"), (vec![("KEY", "k-2"), ("CALLED", "as-told")], "as-told")]
     {
         let gateway =
             Gateway::with(Settings { manifest: &text, variables: &variables, ..Settings::default() }).await;
-        arrives_as(&gateway, &simulator, called).await;
-        let authorization = simulator.last_request().await["headers"]["authorization"].take();
+        arrives_as(&gateway, &mock_provider, called).await;
+        let authorization = mock_provider.last_request().await["headers"]["authorization"].take();
         assert_eq!(authorization, format!("Bearer {}", variables[0].1));
     }
 }
 
 #[tokio::test]
 async fn keys_in_the_environment_make_routes() {
-    let simulator = Simulator::start(&[]).await;
-    let base = format!("http://{}", simulator.address());
+    let mock_provider = MockProvider::start(&[]).await;
+    let base = format!("http://{}", mock_provider.address());
     let with_version = format!("{base}/v1");
     let openai = [
         ("OPENAI_API_KEY", "k-openai"),
@@ -494,7 +494,7 @@ async fn keys_in_the_environment_make_routes() {
             gateway.send(&TestRequest::chat(model)).await.expect(200);
             gateway.send(&TestRequest::messages(model).streamed()).await.expect(200);
             let Some(path) = path else { continue };
-            let request = simulator.last_request().await;
+            let request = mock_provider.last_request().await;
             assert_eq!(request["path"], path, "{variables:?}");
             assert!(request["headers"].to_string().contains(key), "{request}");
             let organisation = if key == "k-openai" { "org-1".into() } else { Value::Null };

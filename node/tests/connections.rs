@@ -15,23 +15,23 @@ use tokio::task::JoinHandle;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, WAIT_TIMEOUT, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, WAIT_TIMEOUT, until};
 
 /// A gateway with this client timeout, in seconds.
-async fn setup(client_timeout: &str) -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&[]).await;
+async fn setup(client_timeout: &str) -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
-        + &anthropic("two", &simulator.address())
+        + &openai("one", &mock_provider.address())
+        + &anthropic("two", &mock_provider.address())
         + &route("all", "", &(rule("gpt", "{name: one}", "") + &rule("claude", "{name: two}", "")));
     let arguments = &["--client-timeout", client_timeout];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
-    (gateway, simulator)
+    (gateway, mock_provider)
 }
 
 #[tokio::test]
 async fn idle_connections_are_closed() {
-    let (gateway, _simulator) = setup("1").await;
+    let (gateway, _mock_provider) = setup("1").await;
     let answered = "GET /v1/models HTTP/1.1\r\nhost: gateway.test\r\n\r\n";
     #[rustfmt::skip]
     let cases = [
@@ -53,7 +53,7 @@ async fn idle_connections_are_closed() {
 /// An in-flight request keeps the connection open, unless the peer stops responding to pings.
 #[tokio::test]
 async fn vanished_http_2_clients_are_noticed() {
-    let (gateway, simulator) = setup("3").await;
+    let (gateway, mock_provider) = setup("3").await;
     let (near, mut far) = tokio::io::duplex(64 * 1024);
     let mut socket = TcpStream::connect(gateway.client.address).await.unwrap();
     let (freeze, frozen) = oneshot::channel::<()>();
@@ -74,10 +74,10 @@ async fn vanished_http_2_clients_are_noticed() {
     // Longer than the client timeout, with only pings.
     let closed = tokio::time::timeout(Duration::from_secs(4), &mut connection).await;
     assert!(closed.is_err(), "closed although it answers pings");
-    assert_eq!(simulator.model("gpt").await["open_streams"], 1);
+    assert_eq!(mock_provider.model("gpt").await["open_streams"], 1);
     freeze.send(()).unwrap();
     until("the upstream call to be cancelled", async || {
-        (simulator.model("gpt").await["open_streams"] == 0).then_some(())
+        (mock_provider.model("gpt").await["open_streams"] == 0).then_some(())
     })
     .await;
     relay.abort();
@@ -86,7 +86,7 @@ async fn vanished_http_2_clients_are_noticed() {
 /// Many clients read their socket only when they want more data, and do not respond to pings until then.
 #[tokio::test]
 async fn paused_http_2_clients_keep_their_response() {
-    let (gateway, _simulator) = setup("20").await;
+    let (gateway, _mock_provider) = setup("20").await;
     let (near, mut far) = tokio::io::duplex(64 * 1024);
     let mut socket = TcpStream::connect(gateway.client.address).await.unwrap();
     let (pause, paused) = oneshot::channel::<()>();
@@ -141,12 +141,12 @@ async fn slow_readers_keep_their_response() {
 
 #[tokio::test]
 async fn clients_that_never_read_are_disconnected() {
-    let (gateway, simulator) = setup("1").await;
+    let (gateway, mock_provider) = setup("1").await;
     for model in ["gpt", "claude"] {
         let request = TestRequest::chat(model).with("max_completion_tokens", 90_000);
         let unread = gateway.client.open(&request.streamed().simulate("tokens=90000")).await;
         until("the upstream call to be cancelled", async || {
-            (simulator.model(model).await["cancelled"] == 1).then_some(())
+            (mock_provider.model(model).await["cancelled"] == 1).then_some(())
         })
         .await;
         let line = gateway.logged_where(|line| line["original_model"] == model).await;

@@ -12,7 +12,7 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::tokens::{key_pair, keys, token};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, TestResponse, until};
 
 /// Three consumers: one with keys in a Secret, one with the hash of `abc`, and one with an expired key.
 const CONSUMERS: &str = "---
@@ -67,9 +67,9 @@ metadata: {name: clients}
 stringData: {carol: sk-carol}
 ";
 
-fn models(simulator: &Simulator) -> String {
+fn models(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("open", "", &(rule("gpt", "{name: openai}", "") + &rule("other", "{name: openai}", "")))
         + &route("guarded", "", &rule("guarded", "{name: openai}", ""))
 }
@@ -81,7 +81,7 @@ fn code(response: &TestResponse) -> Value {
 
 #[tokio::test]
 async fn an_invalid_consumer_still_requires_authentication() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let consumer = |spec: &str| {
         format!(
             "---\napiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {{name: a}}\nspec: {spec}\n"
@@ -97,7 +97,7 @@ async fn an_invalid_consumer_still_requires_authentication() {
         (consumer("{}").replace("v1alpha1", "v1"),                                  401, "no such version"),
     ];
     for (consumer, status, why) in rows {
-        let gateway = Gateway::start(&(models(&simulator) + &consumer)).await;
+        let gateway = Gateway::start(&(models(&mock_provider) + &consumer)).await;
         assert_eq!(gateway.send(&TestRequest::chat("gpt")).await.status, status, "{why}");
     }
 }
@@ -123,8 +123,8 @@ async fn consumers_protect_routes_from_the_environment() {
 
 #[tokio::test]
 async fn deleting_the_last_consumer_keeps_authentication_on() {
-    let simulator = Simulator::start(&[]).await;
-    let open = models(&simulator);
+    let mock_provider = MockProvider::start(&[]).await;
+    let open = models(&mock_provider);
     let consumer = "---\napiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a}\nspec: {}\n";
     let gateway = Gateway::start(&(open.clone() + consumer)).await;
     fs::write(gateway.file(), open.clone()).unwrap();
@@ -143,8 +143,8 @@ async fn deleting_the_last_consumer_keeps_authentication_on() {
 
 #[tokio::test]
 async fn api_keys_authenticate_consumers() {
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&(models(&simulator) + CONSUMERS)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&(models(&mock_provider) + CONSUMERS)).await;
     let chat = |name: &str, value: &str| TestRequest::chat("gpt").header(name, value);
     #[rustfmt::skip]
     let cases = [
@@ -168,7 +168,7 @@ async fn api_keys_authenticate_consumers() {
             Ok(name) => {
                 let response = response.expect(200);
                 assert_eq!(gateway.logged(&response).await["consumer"], name, "{why}");
-                let seen = simulator.last_request().await.to_string();
+                let seen = mock_provider.last_request().await.to_string();
                 assert!(seen.contains("key-of-the-backend"), "{why}: {seen}");
                 assert!(!seen.contains("sk-alice") && !seen.contains("\"abc\""), "{why}: {seen}");
             }
@@ -195,8 +195,8 @@ async fn api_keys_authenticate_consumers() {
 
 #[tokio::test]
 async fn a_policy_has_clients_of_its_own() {
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&(models(&simulator) + CONSUMERS + POLICY)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&(models(&mock_provider) + CONSUMERS + POLICY)).await;
     let guarded = || TestRequest::chat("guarded");
     let by_query = TestRequest { path: "/v1/chat/completions?a=b&key=sk%2Dcarol".to_owned(), ..guarded() };
     #[rustfmt::skip]
@@ -214,7 +214,7 @@ async fn a_policy_has_clients_of_its_own() {
         assert_eq!(response.status, status, "{why}: {response:?}");
         if status == 200 {
             assert_eq!(gateway.logged(&response).await["consumer"], "default/keys/carol", "{why}");
-            let seen = simulator.last_request().await.to_string();
+            let seen = mock_provider.last_request().await.to_string();
             assert!(seen.contains("\"carol\"") && !seen.contains("eve"), "its name goes on: {why}: {seen}");
             assert!(!seen.contains("sk-carol"), "its key does not: {why}: {seen}");
         }
@@ -223,8 +223,8 @@ async fn a_policy_has_clients_of_its_own() {
 
 #[tokio::test]
 async fn a_removed_key_is_refused() {
-    let simulator = Simulator::start(&[]).await;
-    let manifest = models(&simulator) + CONSUMERS;
+    let mock_provider = MockProvider::start(&[]).await;
+    let manifest = models(&mock_provider) + CONSUMERS;
     let gateway = Gateway::start(&manifest).await;
     let request = TestRequest::chat("gpt").header("authorization", "Bearer sk-alice-1");
     gateway.send(&request).await.expect(200);
@@ -241,7 +241,7 @@ async fn tokens_of_an_issuer_are_verified() {
     let set = keys(&pair).to_string();
     let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", set.len());
     let issuer = Canned::start((head + &set).leak(), Then::Close).await;
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let policy = format!(
         "---
 apiVersion: gateway.envoyproxy.io/v1alpha1
@@ -264,7 +264,7 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
 ",
         issuer.address
     );
-    let gateway = Gateway::start(&(models(&simulator) + &policy)).await;
+    let gateway = Gateway::start(&(models(&mock_provider) + &policy)).await;
     let claims = |subject: &str| json!({"iss": "https://id.test", "aud": "gateway", "sub": subject, "exp": 4_000_000_000_u64, "org": {"team": "search"}});
     let mut for_others = claims("a1");
     for_others["aud"] = json!("others");
@@ -292,7 +292,7 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
             Ok(name) => {
                 let response = response.expect(200);
                 assert_eq!(gateway.logged(&response).await["consumer"], name, "{why}");
-                let seen = simulator.last_request().await.to_string();
+                let seen = mock_provider.last_request().await.to_string();
                 assert!(!seen.contains(&token), "it goes no further: {why}: {seen}");
                 assert_eq!(seen.contains("\"search\""), model == "guarded", "its claim does: {why}: {seen}");
             }
@@ -311,8 +311,8 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
 /// and the access log identify each key.
 #[tokio::test]
 async fn keys_are_created_replaced_and_deleted_on_all_nodes() {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(3, &models(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(3, &models(&mock_provider)).await;
     let nodes: Vec<_> = cluster.running().collect();
     let key = async |words: &[&str], code: i32| {
         let admin = nodes[1].admin.address.to_string();
@@ -361,14 +361,14 @@ async fn keys_are_created_replaced_and_deleted_on_all_nodes() {
 
 #[tokio::test]
 async fn limited_to_restricts_consumers_and_keys() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let consumer = |name: &str, spec: &str, of_key: &str| {
         format!(
             "---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{{spec}apiKeys: [{{name: k, key: sk-{name}{of_key}}}]}}\n"
         )
     };
     let slow = "limitedTo: {requestsAtOnce: 2}, ";
-    let manifest = models(&simulator)
+    let manifest = models(&mock_provider)
         + &consumer("free", "", "")
         + &consumer("one", "limitedTo: {models: [\"gp*\"]}, ", "")
         + &consumer("both", "limitedTo: {models: [gpt, other]}, ", ", limitedTo: {models: [other, guarded]}")

@@ -7,7 +7,7 @@ use tollgate_harness::schemas::{TestBed, bed};
 use tollgate_harness::{TestRequest, TestResponse};
 
 const QUESTION: &str = "How much is the fish?";
-/// The question's own tokens, by the simulator's count and, as it happens, by OpenAI's.
+/// The question's own tokens, by the mock provider's count and, as it happens, by OpenAI's.
 const TOKENS: u64 = 6;
 /// An upper bound for the formatting tokens around one message.
 const MAX_OVERHEAD: u64 = 16;
@@ -56,7 +56,7 @@ async fn every_client_can_count_at_every_backend() {
     ];
     let served: Vec<_> = models.iter().map(|(model, backend, _)| (*model, *backend)).collect();
     let all = bed(&served, "").await;
-    let TestBed { simulator, gateway, .. } = &all;
+    let TestBed { mock_provider, gateway, .. } = &all;
     for (model, backend, path) in &models {
         for (field, request) in clients(model) {
             let response = gateway.send(&request).await.expect(200);
@@ -73,7 +73,12 @@ async fn every_client_can_count_at_every_backend() {
                 *backend == "openai" && ["/tokenize", "/v1/responses/input_tokens"].contains(&&*request.path);
             if !path.is_empty() {
                 let path = if passes { &request.path } else { path };
-                assert_eq!(simulator.last_request().await["path"], path.as_str(), "{model} {}", request.path);
+                assert_eq!(
+                    mock_provider.last_request().await["path"],
+                    path.as_str(),
+                    "{model} {}",
+                    request.path
+                );
             }
         }
     }

@@ -9,7 +9,7 @@ use tollgate_harness::schemas::{TestBed, bed};
 use tollgate_harness::{TestRequest, TestResponse};
 
 const TEXTS: [&str; 2] = ["How much is the fish?", "Six"];
-/// By the simulator's count.
+/// By the mock provider's count.
 const TOKENS: [u64; 2] = [6, 1];
 
 fn embed(model: &str, input: impl Into<Value>) -> TestRequest {
@@ -49,11 +49,11 @@ async fn every_provider_returns_embeddings() {
     ];
     let served: Vec<_> = models.iter().map(|(model, backend, _)| (*model, *backend)).collect();
     let all = bed(&served, "").await;
-    let TestBed { simulator, gateway, .. } = &all;
+    let TestBed { mock_provider, gateway, .. } = &all;
     for (model, _, path) in models {
         let request = embed(model, TEXTS[0]).with("dimensions", 256);
         let plain = gateway.send(&request).await.expect(200);
-        assert_eq!(simulator.last_request().await["path"], path);
+        assert_eq!(mock_provider.last_request().await["path"], path);
         let packed = gateway.send(&request.with("encoding_format", "base64")).await.expect(200);
         let plain_vectors = vectors(&plain);
         let packed_vectors = vectors(&packed);
@@ -83,7 +83,7 @@ async fn errors_use_the_openai_format() {
         ("claude", "anthropic"),
     ];
     let all = bed(&served, "").await;
-    let TestBed { simulator, gateway, .. } = &all;
+    let TestBed { mock_provider, gateway, .. } = &all;
     for (model, _) in &served[..3] {
         for (script, status, code) in [("429", 429, json!("rate_limit_exceeded")), ("400", 400, Value::Null)]
         {
@@ -95,9 +95,9 @@ async fn errors_use_the_openai_format() {
         let refused = gateway.send(&embed(model, json!([[1, 2], [3]]))).await.expect(422);
         assert_eq!(refused.json()["error"]["param"], "input[0]", "{model}");
     }
-    let before = simulator.total().await["requests"].clone();
+    let before = mock_provider.total().await["requests"].clone();
     gateway.send(&embed("claude", TEXTS[0])).await.expect(422);
-    assert_eq!(simulator.total().await["requests"], before, "nobody was asked");
+    assert_eq!(mock_provider.total().await["requests"], before, "nobody was asked");
 }
 
 const TITAN: &str = "amazon.titan-embed-text-v2:0";
@@ -121,12 +121,12 @@ async fn a_batch_is_split_to_the_provider_limit() {
     ];
     let served: Vec<_> = models.iter().map(|(model, backend, ..)| (*model, *backend)).collect();
     let all = bed(&served, "").await;
-    let TestBed { simulator, gateway, .. } = &all;
+    let TestBed { mock_provider, gateway, .. } = &all;
     for (model, _, count, calls) in models {
         let texts = many(count);
         let request = embed(model, texts.clone()).with("dimensions", 256).with("encoding_format", "base64");
         let response = gateway.send(&request).await.expect(200);
-        assert_eq!(simulator.request_count(model).await, calls, "{model}");
+        assert_eq!(mock_provider.request_count(model).await, calls, "{model}");
         let together = vectors(&response);
         assert_eq!(
             (together.len(), &response.json()["usage"]["total_tokens"]),
@@ -138,7 +138,7 @@ async fn a_batch_is_split_to_the_provider_limit() {
             assert_eq!(vectors(&alone)[0], together[index], "{model}: text {index} of {count}");
         }
         let row = gateway.ledger_row(model, 4).await;
-        let counted = simulator.model(model).await;
+        let counted = mock_provider.model(model).await;
         assert_eq!(row["requests"], 4, "however many calls it took: {row}");
         assert_eq!(row["usage"]["input"], counted["input_tokens"], "{model}: {row}");
     }
@@ -147,12 +147,12 @@ async fn a_batch_is_split_to_the_provider_limit() {
 #[tokio::test]
 async fn a_partly_failed_batch_fails_over_and_records_all_usage() {
     let all = bed(&[(TITAN, "bedrock vertex"), ("alone", "vertex")], "").await;
-    let TestBed { simulator, gateway, .. } = &all;
-    simulator.play("ok*9,503,ok").await;
+    let TestBed { mock_provider, gateway, .. } = &all;
+    mock_provider.play("ok*9,503,ok").await;
     let response = gateway.send(&embed(TITAN, many(30))).await.expect(200);
     assert_eq!(vectors(&response).len(), 30);
-    assert!(simulator.last_request().await["path"].as_str().unwrap().ends_with(":predict"));
-    let counted = simulator.model(TITAN).await["input_tokens"].as_u64();
+    assert!(mock_provider.last_request().await["path"].as_str().unwrap().ends_with(":predict"));
+    let counted = mock_provider.model(TITAN).await["input_tokens"].as_u64();
     assert!(counted > Some(30), "the first backend was asked, too");
     tollgate_harness::until("both backends' rows", async || {
         let rows = gateway.admin_json("/v1/ledger").await["rows"].take();
@@ -167,15 +167,15 @@ async fn a_strict_budget_covers_the_whole_batch() {
     let budget = "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: small}\n\
                   spec: {unit: totalTokens, limit: 1000, window: {lifetime: true}}\n";
     let all = bed(&[(TITAN, "bedrock")], budget).await;
-    let TestBed { simulator, gateway, .. } = &all;
+    let TestBed { mock_provider, gateway, .. } = &all;
     let small = embed(TITAN, many(10));
     tollgate_harness::until("the budget to be enforced", async || {
         (gateway.send(&small).await.status == 200).then_some(())
     })
     .await;
-    let before = simulator.request_count(TITAN).await;
+    let before = mock_provider.request_count(TITAN).await;
     let large = embed(TITAN, many(400));
     let decided = async || Some(gateway.send(&large).await).filter(|response| response.status != 503);
     tollgate_harness::until("the cluster's decision", decided).await.expect(429);
-    assert_eq!(simulator.request_count(TITAN).await, before, "not one part was sent");
+    assert_eq!(mock_provider.request_count(TITAN).await, before, "not one part was sent");
 }

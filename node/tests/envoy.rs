@@ -9,7 +9,7 @@ use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::stub::{self, StubServer};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 const CONSUMER: &str =
     "---\nkind: Consumer\nmetadata: {name: ann}\nspec: {team: search, apiKeys: [{key: key-of-ann}]}\n";
@@ -31,7 +31,7 @@ fn every_difference_from_envoy_ai_gateway_is_on_the_migration_page() {
 
 #[tokio::test]
 async fn a_retry_policy_decides_how_often_and_what_is_retried() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     #[rustfmt::skip]
     let rows = [
         ("count",   "{numRetries: 8}",                                     "500*8,ok", 200, 9),
@@ -50,13 +50,14 @@ async fn a_retry_policy_decides_how_often_and_what_is_retried() {
                 "  targetRefs: [{{group: gateway.networking.k8s.io, kind: HTTPRoute, name: {name}}}]\n"
             )
     });
-    let gateway =
-        Gateway::start(&(GATEWAY.to_owned() + &openai("one", &simulator.address()) + &resources.concat()))
-            .await;
+    let gateway = Gateway::start(
+        &(GATEWAY.to_owned() + &openai("one", &mock_provider.address()) + &resources.concat()),
+    )
+    .await;
     for (name, _, faults, status, attempts) in rows {
-        simulator.play(faults).await;
+        mock_provider.play(faults).await;
         let response = gateway.send(&TestRequest::chat(name)).await;
-        assert_eq!((response.status, simulator.request_count(name).await), (status, attempts), "{name}");
+        assert_eq!((response.status, mock_provider.request_count(name).await), (status, attempts), "{name}");
     }
 }
 
@@ -101,7 +102,7 @@ async fn a_backend_without_a_credential_gets_only_a_key_that_the_gateway_has_not
 
 #[tokio::test]
 async fn a_local_rule_without_selectors_counts_what_no_other_rule_matches() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let policy = "---
 kind: BackendTrafficPolicy
 metadata: {name: p}
@@ -115,7 +116,7 @@ spec:
 ";
     let manifest = [
         GATEWAY,
-        &openai("one", &simulator.address()),
+        &openai("one", &mock_provider.address()),
         &route("all", "", &rule("m", "{name: one}", "")),
         policy,
     ];
@@ -140,9 +141,9 @@ async fn either_set_of_metric_names_can_be_turned_off() {
 
 #[tokio::test]
 async fn extra_labels_are_bounded_and_leave_room_for_other_consumers() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = &([GATEWAY, CONSUMER, &CONSUMER.replace("ann", "bob")].concat()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rule("m", "{name: one}", "")));
     let variables = &[("OTEL_AIGW_REQUEST_HEADER_ATTRIBUTES", "x-tenant:tenant.id,x-tenant-2:le,x-s:status")];
     let gateway =

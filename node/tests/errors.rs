@@ -11,17 +11,17 @@ use tokio::net::TcpStream;
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, TestResponse, until};
 
 const MAX_BODY: usize = 4_096;
 
 struct Fixture {
-    simulator: Simulator,
+    mock_provider: MockProvider,
     gateway: Gateway,
 }
 
 async fn setup(arguments: &[&str]) -> Fixture {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let rules = [
         rule("gpt", "{name: openai}", ""),
         rule("claude", "{name: anthropic}", ""),
@@ -30,12 +30,12 @@ async fn setup(arguments: &[&str]) -> Fixture {
         rule("gpt-nowhere", "{name: nowhere}", ""),
     ];
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
-        + &anthropic("anthropic", &simulator.address())
+        + &openai("openai", &mock_provider.address())
+        + &anthropic("anthropic", &mock_provider.address())
         + &openai("nowhere", "127.0.0.1:1")
         + &route("all", "", &rules.concat());
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
-    Fixture { simulator, gateway }
+    Fixture { mock_provider, gateway }
 }
 
 /// Checks that a response is a refusal in the client's dialect, and returns its message.
@@ -63,7 +63,7 @@ fn refusal(response: &TestResponse, anthropic: bool) -> String {
 /// Many clients send the whole body before they read, and must still receive the error.
 #[tokio::test]
 async fn an_unread_upload_still_gets_its_error() {
-    let Fixture { gateway, simulator: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
+    let Fixture { gateway, mock_provider: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
     let body = vec![b' '; 8 << 20]; // More than the kernel's buffers hold.
     let length = format!("content-length: {}", body.len());
     let coded = format!("{length}\r\ncontent-encoding: zstd");
@@ -90,7 +90,7 @@ async fn an_unread_upload_still_gets_its_error() {
 
 #[tokio::test]
 async fn invalid_requests_are_refused() {
-    let Fixture { gateway, simulator: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
+    let Fixture { gateway, mock_provider: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
     let large = " ".repeat(MAX_BODY + 1);
     let chat = |body: &str| TestRequest::post("/v1/chat/completions", body.to_owned());
     let message = |body: &str| {
@@ -145,7 +145,7 @@ async fn invalid_requests_are_refused() {
 
 #[tokio::test]
 async fn fields_at_fault_are_named() {
-    let Fixture { gateway, simulator: _running } = setup(&[]).await;
+    let Fixture { gateway, mock_provider: _running } = setup(&[]).await;
     #[rustfmt::skip]
     let cases = [
         (TestRequest::chat("unheard-of"),                  "model",    Value::from("model_not_found")),
@@ -172,7 +172,7 @@ async fn fields_at_fault_are_named() {
 /// The limit also applies to a body without a `Content-Length`.
 #[tokio::test]
 async fn a_chunked_body_over_the_limit() {
-    let Fixture { gateway, simulator: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
+    let Fixture { gateway, mock_provider: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
     let mut bytes =
         b"POST /v1/chat/completions HTTP/1.1\r\nhost: gateway.test\r\ntransfer-encoding: chunked\r\n\r\n"
             .to_vec();
@@ -187,7 +187,7 @@ async fn a_chunked_body_over_the_limit() {
 /// A provider's error keeps its status and is translated into the client's dialect.
 #[tokio::test]
 async fn upstream_errors_keep_their_status() {
-    let Fixture { gateway, simulator } = setup(&[]).await;
+    let Fixture { gateway, mock_provider } = setup(&[]).await;
     for anthropic in [false, true] {
         let request = if anthropic { TestRequest::messages } else { TestRequest::chat };
         for model in ["gpt", "claude"] {
@@ -197,7 +197,7 @@ async fn upstream_errors_keep_their_status() {
                 let message = refusal(&response, anthropic);
                 assert!(message.starts_with("simulated failure: "), "{message}");
             }
-            let before = simulator.request_count(model).await;
+            let before = mock_provider.request_count(model).await;
             assert_eq!(before % 5, 0, "none of these is tried twice");
 
             // An intermediate proxy's HTML error page is not in any dialect.
@@ -205,15 +205,15 @@ async fn upstream_errors_keep_their_status() {
             assert_eq!(response.status, 502, "{response:?}");
             let message = refusal(&response, anthropic);
             assert!(message.contains("502"), "{message}");
-            assert_eq!(simulator.request_count(model).await, before + 2, "a 502 is retried");
-            simulator.play("").await;
+            assert_eq!(mock_provider.request_count(model).await, before + 2, "a 502 is retried");
+            mock_provider.play("").await;
         }
     }
 }
 
 #[tokio::test]
 async fn unreachable_upstreams() {
-    let Fixture { gateway, simulator: _running } = setup(&[]).await;
+    let Fixture { gateway, mock_provider: _running } = setup(&[]).await;
     for (request, anthropic) in [
         (TestRequest::chat("gpt-nowhere"), false),
         (TestRequest::messages("gpt-nowhere"), true),
@@ -250,7 +250,7 @@ async fn redirects_are_not_forwarded() {
 
 #[tokio::test]
 async fn upstreams_that_never_answer() {
-    let Fixture { gateway, simulator } = setup(&[]).await;
+    let Fixture { gateway, mock_provider } = setup(&[]).await;
     for (request, anthropic) in [
         (TestRequest::chat("gpt-hurried"), false),
         (TestRequest::chat("claude-hurried"), false),
@@ -265,18 +265,18 @@ async fn upstreams_that_never_answer() {
         assert!(took >= Duration::from_millis(990), "{took:?}");
     }
     for model in ["gpt-hurried", "claude-hurried"] {
-        assert_eq!(simulator.request_count(model).await, 2, "their time was up: no second try");
+        assert_eq!(mock_provider.request_count(model).await, 2, "their time was up: no second try");
     }
-    until("the calls to be given up", async || (simulator.total().await["cancelled"] == 4).then_some(()))
+    until("the calls to be given up", async || (mock_provider.total().await["cancelled"] == 4).then_some(()))
         .await;
 }
 
 #[tokio::test]
 async fn requests_beyond_max_running_get_503() {
-    let Fixture { gateway, simulator } = setup(&["--max-running", "1"]).await;
+    let Fixture { gateway, mock_provider } = setup(&["--max-running", "1"]).await;
     let address = gateway.client;
     let hanging = tokio::spawn(async move { address.send(&TestRequest::chat("gpt").simulate("hang")).await });
-    until("the first to hang", async || (simulator.request_count("gpt").await == 1).then_some(())).await;
+    until("the first to hang", async || (mock_provider.request_count("gpt").await == 1).then_some(())).await;
     for (request, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
         let response = gateway.send(&request).await;
         assert_eq!(response.status, 503, "{response:?}");
@@ -301,7 +301,7 @@ async fn requests_beyond_max_running_get_503() {
 /// A ClientTrafficPolicy says how large a request may be, for all of a Gateway or one listener.
 #[tokio::test]
 async fn a_policy_says_how_large_a_body_may_be() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let listeners = "listeners: [{name: http, protocol: HTTP, port: 1975}, \
                      {name: small, protocol: HTTP, port: 1975, hostname: small.test}]";
     let target = "{group: gateway.networking.k8s.io, kind: Gateway, name: tollgate";
@@ -312,7 +312,7 @@ async fn a_policy_says_how_large_a_body_may_be() {
         )
     };
     let manifest = GATEWAY.replace("listeners: [{name: http, protocol: HTTP, port: 1975}]", listeners)
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + &policy("all", "", "8Ki")
         + &policy("one", ", sectionName: small", "2048");
@@ -339,12 +339,12 @@ async fn a_policy_says_how_large_a_body_may_be() {
 #[tokio::test]
 async fn bodies_beyond_the_memory_limit_get_503() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];
-    let Fixture { gateway, simulator } = setup(&arguments).await;
+    let Fixture { gateway, mock_provider } = setup(&arguments).await;
     let large = |request: TestRequest| request.with("user", "x".repeat(3_000));
     let address = gateway.client;
     let hang = large(TestRequest::chat("gpt")).simulate("hang");
     let hanging = tokio::spawn(async move { address.send(&hang).await });
-    until("the first to hang", async || (simulator.request_count("gpt").await == 1).then_some(())).await;
+    until("the first to hang", async || (mock_provider.request_count("gpt").await == 1).then_some(())).await;
     for (request, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
         let response = gateway.send(&large(request.clone())).await;
         assert_eq!(response.status, 503, "{response:?}");
@@ -371,7 +371,7 @@ async fn bodies_beyond_the_memory_limit_get_503() {
 #[tokio::test]
 async fn a_partial_body_counts_towards_the_memory_limit() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];
-    let Fixture { gateway, simulator: _running } = setup(&arguments).await;
+    let Fixture { gateway, mock_provider: _running } = setup(&arguments).await;
     let mut half = TcpStream::connect(gateway.client.address).await.unwrap();
     let head = "POST /v1/chat/completions HTTP/1.1\r\nhost: gateway.test\r\ncontent-length: 4000\r\n\r\n";
     half.write_all(head.as_bytes()).await.unwrap();

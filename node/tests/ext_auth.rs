@@ -8,12 +8,12 @@ use tokio::sync::SetOnce;
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::mock::{Framing, Mock, Script, Step};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 const PATHS: [&str; 3] = ["/v1/chat/completions", "/files/a", "/mcp"];
 
 /// One route of each kind, protected by the given `extAuth`. `AUTH` stands for the reference to the service.
-fn manifest(simulator: &Simulator, service: &Mock, ext_auth: &str) -> String {
+fn manifest(mock_provider: &MockProvider, service: &Mock, ext_auth: &str) -> String {
     let reference =
         |name| format!("backendRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}]");
     let backend = |name, address: String| {
@@ -50,9 +50,9 @@ spec:
 "
     );
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
-        + &backend("upstream", simulator.address())
+        + &backend("upstream", mock_provider.address())
         + &backend("auth", service.address.to_string())
         + &rest
 }
@@ -76,10 +76,10 @@ fn http_service(request: &Request<Bytes>) -> Script {
 
 #[tokio::test]
 async fn an_http_service_decides_for_every_kind_of_request() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
     let settings = "http: {AUTH, path: /check, headersToBackend: [x-user]}";
-    let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, &service, settings)).await;
     for path in PATHS {
         let denied = gateway.send(&request(path, "bad")).await.expect(401);
         assert_eq!(denied.header("www-authenticate"), Some("Bearer realm=x"), "{path}");
@@ -91,10 +91,10 @@ async fn an_http_service_decides_for_every_kind_of_request() {
         service.take_requests();
     }
     gateway.send(&TestRequest::get("/v1/models")).await.expect(401);
-    assert_eq!(simulator.request_count("gpt").await, 0);
+    assert_eq!(mock_provider.request_count("gpt").await, 0);
 
     gateway.send(&request(PATHS[0], "good")).await.expect(200);
-    let headers = simulator.last_request().await["headers"].take();
+    let headers = mock_provider.last_request().await["headers"].take();
     assert_eq!((headers["x-user"].as_str(), headers.get("x-other")), (Some("ann"), None));
     drop(service);
     let refused = gateway.send(&request(PATHS[0], "good")).await.expect(403);
@@ -103,24 +103,24 @@ async fn an_http_service_decides_for_every_kind_of_request() {
 
 #[tokio::test]
 async fn a_failure_allows_a_request_only_with_fail_open() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
-    let start = async |settings| Gateway::start(&manifest(&simulator, &service, settings)).await;
+    let start = async |settings| Gateway::start(&manifest(&mock_provider, &service, settings)).await;
     let closed = start("http: {AUTH}, timeout: 100ms, statusOnError: 503").await;
     closed.send(&request(PATHS[0], "slow")).await.expect(503);
 
     let open = start("http: {AUTH, headersToBackend: [x-user]}, failOpen: true").await;
     open.send(&request(PATHS[0], "bad")).await.expect(401);
     open.send(&request(PATHS[0], "broken")).await.expect(200);
-    assert_eq!(simulator.last_request().await["headers"].get("x-user"), None, "the client cannot set it");
+    assert_eq!(mock_provider.last_request().await["headers"].get("x-user"), None, "the client cannot set it");
 }
 
 #[tokio::test]
 async fn the_body_is_sent_up_to_its_limit() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
     let settings = "http: {AUTH}, bodyToExtAuth: {maxRequestBytes: 200}";
-    let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, &service, settings)).await;
     gateway.send(&request(PATHS[0], "good")).await.expect(200);
     assert!(service.take_requests()[0].body().starts_with(br#"{"model": "gpt""#));
     gateway.send(&request(PATHS[0], "good").with("user", "x".repeat(200))).await.expect(413);
@@ -155,10 +155,10 @@ fn grpc_service(request: &Request<Bytes>) -> Script {
 
 #[tokio::test]
 async fn a_grpc_service_decides_for_every_kind_of_request() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(grpc_service).await;
     let settings = "grpc: {AUTH}, contextExtensions: [{name: tier, type: Value, value: gold}]";
-    let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, &service, settings)).await;
     for path in PATHS {
         assert_eq!(gateway.send(&request(path, "bad")).await.expect(402).text(), "pay");
         let check = service.take_requests().remove(0);
@@ -171,15 +171,15 @@ async fn a_grpc_service_decides_for_every_kind_of_request() {
         service.take_requests();
     }
     gateway.send(&request(PATHS[0], "good")).await.expect(200);
-    assert_eq!(simulator.last_request().await["headers"]["x-user"], "ann");
+    assert_eq!(mock_provider.last_request().await["headers"]["x-user"], "ann");
 }
 
 #[tokio::test]
 async fn a_grpc_service_gets_a_binary_body_unchanged() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(grpc_service).await;
     let settings = "grpc: {AUTH}, bodyToExtAuth: {maxRequestBytes: 200}";
-    let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, &service, settings)).await;
     for (body, number) in [(&b"text"[..], 11), (b"\x89PNG\xff", 12)] {
         gateway.send(&TestRequest::post(PATHS[1], body).header("authorization", "bad")).await.expect(402);
         assert!(contains(&service.take_requests()[0], &field(number, body)), "field {number}");
@@ -197,9 +197,9 @@ fn policy(kind: &str, target: &str, settings: &str) -> String {
 
 #[tokio::test]
 async fn a_route_policy_keeps_the_gateways_check_only_with_merge_type() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
-    let base = manifest(&simulator, &service, "http: {AUTH}");
+    let base = manifest(&mock_provider, &service, "http: {AUTH}");
     let mcp_policy = base.lines().find_map(|line| line.split_once("securityPolicy: ")).unwrap().1;
     for merge_type in ["mergeType: StrategicMerge,", "mergeType: JSONMerge,", ""] {
         let own = format!(
@@ -225,19 +225,19 @@ async fn a_route_policy_keeps_the_gateways_check_only_with_merge_type() {
 
 #[tokio::test]
 async fn a_policy_that_cannot_protect_an_mcp_route_closes_only_that_route() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
     let deny = policy("SecurityPolicy", "MCPRoute tools", "authorization: {defaultAction: Deny}");
-    let gateway = Gateway::start(&(manifest(&simulator, &service, "http: {AUTH}") + &deny)).await;
+    let gateway = Gateway::start(&(manifest(&mock_provider, &service, "http: {AUTH}") + &deny)).await;
     gateway.send(&request("/mcp", "good")).await.expect(404);
     gateway.send(&request(PATHS[0], "good")).await.expect(200);
 }
 
 #[tokio::test]
 async fn csrf_refuses_only_requests_from_other_sites() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
-    let base = manifest(&simulator, &service, "http: {AUTH}");
+    let base = manifest(&mock_provider, &service, "http: {AUTH}");
     let from = |path, origin| request(path, "good").header("host", "own.test:81").header("origin", origin);
     let gateway =
         Gateway::start(&format!("{base}  csrf: {{additionalOrigins: ['https://*.app.test']}}\n")).await;
@@ -257,9 +257,9 @@ async fn csrf_refuses_only_requests_from_other_sites() {
 
 #[tokio::test]
 async fn early_header_changes_keep_a_forged_header_from_the_service() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
-    let base = manifest(&simulator, &service, "http: {AUTH}, headersToExtAuth: [x-user]");
+    let base = manifest(&mock_provider, &service, "http: {AUTH}, headersToExtAuth: [x-user]");
     #[rustfmt::skip]
     let rows = [
         ("remove: [X-User]",                              None),
@@ -285,9 +285,9 @@ async fn early_header_changes_keep_a_forged_header_from_the_service() {
 
 #[tokio::test]
 async fn a_misspelled_client_validation_serves_no_client_without_a_certificate() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let service = Mock::start(http_service).await;
-    let base = manifest(&simulator, &service, "http: {AUTH}");
+    let base = manifest(&mock_provider, &service, "http: {AUTH}");
     #[rustfmt::skip]
     let rows = [
         ("tls: {clientValidaton: {caCertificateRefs: [{name: ca}]}}", false),

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, price_list, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 /// Each rule's name and its fallback. The first rule is the control.
 const RULES: [(&str, &str); 8] = [
@@ -24,7 +24,7 @@ spec: {unit: cost, limit: 100 USD, window: {lifetime: true}}
 
 /// Sends one request per expected status to each rule, whose primary plays `script`.
 async fn check(script: &str, expected: &[u16]) {
-    let healthy = Simulator::start(&[]).await;
+    let healthy = MockProvider::start(&[]).await;
     let mut manifest =
         [GATEWAY, BUDGET, &openai("healthy", &healthy.address()), &anthropic("claude", &healthy.address())]
             .concat();
@@ -33,18 +33,18 @@ async fn check(script: &str, expected: &[u16]) {
         "costly",
         "{models: [costly], perRequest: '1000', perMillionTokens: {input: '1', output: '1'}}",
     );
-    let mut simulators = Vec::new();
+    let mut mock_providers = Vec::new();
     for status in ["500", "401", "400"] {
-        let fallback = Simulator::start(&["--fail", status]).await;
+        let fallback = MockProvider::start(&["--fail", status]).await;
         manifest += &openai(&format!("fails-{status}"), &fallback.address());
-        simulators.push(fallback);
+        mock_providers.push(fallback);
     }
     for (name, fallback) in RULES {
-        let primary = Simulator::start(&["--fail", script]).await;
+        let primary = MockProvider::start(&["--fail", script]).await;
         manifest += &openai(name, &primary.address());
         manifest +=
             &route(name, "", &rule(&format!("m-{name}"), &format!("{{name: {name}}}, {fallback}"), ""));
-        simulators.push(primary);
+        mock_providers.push(primary);
     }
     let gateway = Gateway::start(&manifest).await;
 
@@ -80,13 +80,13 @@ async fn a_primary_with_an_open_breaker_is_the_last_resort() {
 
 #[tokio::test]
 async fn a_fallback_without_a_price_does_not_hide_the_primarys_exhausted_budget() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let backends = "{name: primary}, {name: fallback, priority: 1, modelNameOverride: unpriced}";
     let manifest = [
         GATEWAY,
         BUDGET,
-        &openai("primary", &simulator.address()),
-        &openai("fallback", &simulator.address()),
+        &openai("primary", &mock_provider.address()),
+        &openai("fallback", &mock_provider.address()),
         &route("all", "", &rule("gpt-4.1", backends, "")),
         "---\nkind: Budget\nmetadata: {name: once}\nspec: {match: {backends: [primary]}, unit: requests, limit: 1, \
          window: {lifetime: true}, onExhausted: NextPriority}\n",

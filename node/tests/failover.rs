@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key_with, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// A gateway in front of two providers.
 struct Fixture {
-    primary: Simulator,
-    secondary: Simulator,
+    primary: MockProvider,
+    secondary: MockProvider,
     gateway: Gateway,
 }
 
@@ -28,8 +28,8 @@ impl Fixture {
 
 /// Creates one pair of backends per kind of failure, because each backend has its own circuit breaker.
 async fn setup(pairs: &[&str]) -> Fixture {
-    let primary = Simulator::start(&[]).await;
-    let secondary = Simulator::start(&[]).await;
+    let primary = MockProvider::start(&[]).await;
+    let secondary = MockProvider::start(&[]).await;
     let mut manifest = GATEWAY.to_owned();
     for (index, pair) in pairs.iter().enumerate() {
         let first = format!("first-{index}");
@@ -99,7 +99,7 @@ async fn a_stream_fails_over_until_its_first_valid_event() {
         ("openai-closed", "OpenAI",    HEAD,            Then::Close),   // a head, and then the end
         ("claude-closed", "Anthropic", HEAD,            Then::Close),
     ];
-    let second = Simulator::start(&[]).await;
+    let second = MockProvider::start(&[]).await;
     let mut firsts = Vec::new();
     let mut manifest = GATEWAY.to_owned() + &openai("second", &second.address());
     for (name, schema, response, then) in cases {
@@ -161,9 +161,9 @@ async fn failover_is_not_limited_by_the_retry_budget() {
 /// A retry budget protects a single failing backend: a fifth of the requests, plus 50 initially.
 #[tokio::test]
 async fn retries_are_limited_to_a_share_of_the_requests() {
-    let simulator = Simulator::start(&["--fail", "503"]).await;
+    let mock_provider = MockProvider::start(&["--fail", "503"]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
     let clients: Vec<_> = (0..20)
@@ -179,7 +179,7 @@ async fn retries_are_limited_to_a_share_of_the_requests() {
     for client in clients {
         client.await.unwrap();
     }
-    let attempts = simulator.request_count("gpt").await;
+    let attempts = mock_provider.request_count("gpt").await;
     assert!((240..=290).contains(&attempts), "{attempts} for 200 requests");
 }
 
@@ -239,8 +239,8 @@ async fn the_breaker_opens_probes_and_closes() {
 
 #[tokio::test]
 async fn weights_share_a_priority() {
-    let simulator = Simulator::start(&[]).await;
-    let backend = openai("one", &simulator.address());
+    let mock_provider = MockProvider::start(&[]).await;
+    let backend = openai("one", &mock_provider.address());
     let backends = "{name: one, weight: 3, modelNameOverride: three}, {name: one, weight: 1, modelNameOverride: single}, \
                     {name: one, weight: 0, modelNameOverride: none}";
     let manifest = GATEWAY.to_owned() + &backend + &route("all", "", &rule("shared", backends, ""));
@@ -248,17 +248,17 @@ async fn weights_share_a_priority() {
     for _ in 0..400 {
         gateway.send(&TestRequest::chat("shared")).await.expect(200);
     }
-    let three = simulator.request_count("three").await;
-    assert_eq!(three + simulator.request_count("single").await, 400);
-    assert_eq!(simulator.request_count("none").await, 0, "weight 0 is nothing");
+    let three = mock_provider.request_count("three").await;
+    assert_eq!(three + mock_provider.request_count("single").await, 400);
+    assert_eq!(mock_provider.request_count("none").await, 0, "weight 0 is nothing");
     // 300 expected; four standard deviations are 35.
     assert!((260..=340).contains(&three), "{three} of 400");
 }
 
 #[tokio::test]
 async fn each_candidate_gets_its_own_translation_and_model() {
-    let first = Simulator::start(&["--fail", "503"]).await;
-    let second = Simulator::start(&[]).await;
+    let first = MockProvider::start(&["--fail", "503"]).await;
+    let second = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &first.address())
         + &anthropic("anthropic", &second.address())
@@ -317,7 +317,7 @@ async fn each_candidate_gets_its_own_translation_and_model() {
 /// A key that a client sends for one backend never reaches another, in any failover order.
 #[tokio::test]
 async fn a_clients_own_key_reaches_its_backend_only() {
-    let [first, second] = [Simulator::start(&[]).await, Simulator::start(&[]).await];
+    let [first, second] = [MockProvider::start(&[]).await, MockProvider::start(&[]).await];
     let own = |name: &str| {
         format!(
             "  credentialOverride: {{fromRequestHeaders: {{header: x-own-{name}, fallbackToConfigured: true}}}}\n"
@@ -369,11 +369,11 @@ async fn nothing_is_retried_after_the_first_byte() {
 
 #[tokio::test]
 async fn the_own_region_comes_first_until_it_fails() {
-    let near = Simulator::start(&[]).await;
-    let far = Simulator::start(&[]).await;
-    let of = |region: &str, simulator: &Simulator| {
+    let near = MockProvider::start(&[]).await;
+    let far = MockProvider::start(&[]).await;
+    let of = |region: &str, mock_provider: &MockProvider| {
         let labelled = format!("name: {region}, labels: {{topology.kubernetes.io/region: {region}}}");
-        openai(region, &simulator.address()).replacen(&format!("name: {region}"), &labelled, 1)
+        openai(region, &mock_provider.address()).replacen(&format!("name: {region}"), &labelled, 1)
     };
     let both = rule("sim", "{name: us, weight: 9}, {name: eu}", "");
     let manifest = GATEWAY.to_owned() + &of("eu", &near) + &of("us", &far) + &route("all", "", &both);

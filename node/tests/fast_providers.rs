@@ -5,14 +5,14 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// It has no hidden reasoning and stops on disconnect, so its reservations grow.
 const MODEL: &str = "gpt-4.1";
 
-fn manifest(simulator: &Simulator, unit: &str, limit: u64) -> String {
+fn manifest(mock_provider: &MockProvider, unit: &str, limit: u64) -> String {
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule(MODEL, "{name: openai}", ""))
         + &format!(
             "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: all}}\nspec: \
@@ -34,14 +34,14 @@ async fn the_limit_is_never_exceeded() {
     ];
     let mut exceeded = Vec::new();
     for (rate, streamed, max_written, why) in rows {
-        let simulator = Simulator::start(&["--rate", rate, "--tokens", "20000"]).await;
-        let gateway = Gateway::start(&manifest(&simulator, "outputTokens", LIMIT)).await;
+        let mock_provider = MockProvider::start(&["--rate", rate, "--tokens", "20000"]).await;
+        let gateway = Gateway::start(&manifest(&mock_provider, "outputTokens", LIMIT)).await;
         let request = TestRequest::chat(MODEL).with("stream", streamed);
         until("the budget to be used up", async || {
             (gateway.send(&request).await.status == 429).then_some(())
         })
         .await;
-        let written = simulator.total().await["output_tokens"].as_u64().unwrap();
+        let written = mock_provider.total().await["output_tokens"].as_u64().unwrap();
         let recorded = gateway.ledger_row(MODEL, 1).await["usage"]["output"].as_u64().unwrap();
         if max_written.is_some_and(|max| written > max) || recorded > LIMIT {
             exceeded.push(format!("{why}: {written} written, {recorded} booked"));
@@ -54,9 +54,9 @@ async fn the_limit_is_never_exceeded() {
 /// rarely polls in between, so this repeats with many buckets.
 #[tokio::test]
 async fn no_response_is_truncated_while_the_last_grant_is_in_transit() {
-    let simulator = Simulator::start(&["--rate", "0", "--tokens", "20000"]).await;
+    let mock_provider = MockProvider::start(&["--rate", "0", "--tokens", "20000"]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", "  - {backendRefs: [{name: openai}]}\n")
         + &stoppable("*")
         + "---\nkind: Budget\nmetadata: {name: each}\n\
@@ -74,8 +74,9 @@ async fn no_response_is_truncated_while_the_last_grant_is_in_transit() {
 async fn no_response_is_truncated_during_lease_renewal() {
     // Together they take less than a third of the budget.
     const REQUESTS: usize = 30;
-    let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "600"]).await;
-    let cluster = Cluster::start(3, &manifest(&simulator, "totalTokens", 60_000)).await;
+    let mock_provider =
+        MockProvider::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "600"]).await;
+    let cluster = Cluster::start(3, &manifest(&mock_provider, "totalTokens", 60_000)).await;
     let clients: Vec<_> = cluster.running().map(|node| node.client).collect();
     for client in &clients {
         let models = TestRequest::get("/v1/models");

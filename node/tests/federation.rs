@@ -8,7 +8,7 @@ use serde_json::json;
 use tollgate_harness::clouds::CloudMocks;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -67,9 +67,9 @@ async fn gateway(manifest: &str, clouds: &CloudMocks, more: &[(&str, &str)]) -> 
 
 #[tokio::test]
 async fn every_cloud_accepts_an_oidc_token() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let clouds = CloudMocks::start(HOUR).await;
-    let gateway = gateway(&manifest(&clouds, &simulator.address()), &clouds, &[]).await;
+    let gateway = gateway(&manifest(&clouds, &mock_provider.address()), &clouds, &[]).await;
     #[rustfmt::skip]
     let cases = [
         // model    what the provider sees
@@ -80,7 +80,7 @@ async fn every_cloud_accepts_an_oidc_token() {
     ];
     for (model, shown) in cases {
         gateway.send(&TestRequest::chat(model)).await.expect(200);
-        let headers = simulator.last_request().await["headers"].take();
+        let headers = mock_provider.last_request().await["headers"].take();
         assert!(headers["authorization"].as_str().unwrap().starts_with(shown), "{model}: {headers}");
     }
     assert_eq!(clouds.issued(), 9, "one OIDC token per backend, plus the exchanged tokens");
@@ -89,7 +89,7 @@ async fn every_cloud_accepts_an_oidc_token() {
 
 #[tokio::test]
 async fn openai_accepts_an_oidc_token() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let clouds = CloudMocks::start(HOUR).await;
     let credentials = format!(
         "organization: org-1, project: proj-1, workloadIdentityFederationConfig: {{identityProviderID: idp, \
@@ -97,14 +97,14 @@ async fn openai_accepts_an_oidc_token() {
         clouds.server.url(),
         clouds.exchange()
     );
-    let manifest = manifest(&clouds, &simulator.address())
-        + &backend("openai", "{name: OpenAI}", &simulator.address())
+    let manifest = manifest(&clouds, &mock_provider.address())
+        + &backend("openai", "{name: OpenAI}", &mock_provider.address())
         + &policy("openai", "OpenAICredentials", &credentials)
             .replace("openaiCredentials", "openAICredentials")
         + &route("openai", "", &rule("gpt", "{name: openai}", ""));
     let gateway = gateway(&manifest, &clouds, &[]).await;
     gateway.send(&TestRequest::chat("gpt").header("openai-project", "other")).await.expect(200);
-    let headers = simulator.last_request().await["headers"].take();
+    let headers = mock_provider.last_request().await["headers"].take();
     assert!(headers["authorization"].as_str().unwrap().starts_with("Bearer openai-"), "{headers}");
     assert_eq!([&headers["openai-organization"], &headers["openai-project"]], ["org-1", "proj-1"]);
 }
@@ -173,7 +173,7 @@ async fn invalid_token_responses_are_logged_and_expired_tokens_are_not_used() {
 /// The credential files that Google's libraries accept, other than service account keys.
 #[tokio::test]
 async fn google_default_credentials_support_users_and_external_accounts() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let clouds = CloudMocks::start(HOUR).await;
     let directory = tempfile::tempdir().unwrap();
     let url = clouds.server.url();
@@ -203,7 +203,7 @@ async fn google_default_credentials_support_users_and_external_accounts() {
     acting["service_account_impersonation_url"] = json!(account);
     let impersonated = json!({"type": "impersonated_service_account", "service_account_impersonation_url": account, "source_credentials": user});
     let manifest = GATEWAY.to_owned()
-        + &backend("gemini", "{name: GCPVertexAI}", &simulator.address())
+        + &backend("gemini", "{name: GCPVertexAI}", &mock_provider.address())
         + &policy("gemini", "GCPCredentials", "projectName: a-project, region: global")
         + &route("all", "", &rule("gemini", "{name: gemini}", ""));
     #[rustfmt::skip]
@@ -226,7 +226,7 @@ async fn google_default_credentials_support_users_and_external_accounts() {
         ];
         let gateway = gateway(&manifest, &clouds, &more).await;
         gateway.send(&TestRequest::chat("gemini")).await.expect(200);
-        let headers = simulator.last_request().await["headers"].take();
+        let headers = mock_provider.last_request().await["headers"].take();
         assert!(headers["authorization"].as_str().unwrap().contains(token), "{content}: {headers}");
         assert_eq!(headers["x-goog-user-project"].as_str(), payer, "{content}");
     }

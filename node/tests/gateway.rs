@@ -6,11 +6,11 @@ use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{
     GATEWAY, KeyKind, anthropic, backend, backend_with, key, key_with, openai, route, rule,
 };
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse};
 
 #[tokio::test]
 async fn rules_match_models_and_headers() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let rules = "
   - {matches: [{headers: [{name: x-ai-eg-model, value: exact}, {name: x-tier, value: gold}]}], backendRefs: [{name: one, modelNameOverride: gold}]}
   - {matches: [{headers: [{name: x-ai-eg-model, value: exact}]}, {headers: [{name: x-ai-eg-model, value: other}]}], backendRefs: [{name: one, modelNameOverride: plain}]}
@@ -19,7 +19,7 @@ async fn rules_match_models_and_headers() {
   - {matches: [{headers: [{name: x-ai-eg-model, value: bare}]}], backendRefs: [{name: one}]}
   - {backendRefs: [{name: one, modelNameOverride: default}]}
 ";
-    let manifest = GATEWAY.to_owned() + &openai("one", &simulator.address()) + &route("all", "", rules);
+    let manifest = GATEWAY.to_owned() + &openai("one", &mock_provider.address()) + &route("all", "", rules);
     let gateway = Gateway::start(&manifest).await;
     #[rustfmt::skip]
     let cases = [
@@ -42,7 +42,7 @@ async fn rules_match_models_and_headers() {
             request_to_send = request_to_send.header(name, value);
         }
         gateway.send(&request_to_send).await.expect(200);
-        let request = simulator.last_request().await;
+        let request = mock_provider.last_request().await;
         assert_eq!(body(&request)["model"], expected, "{why}");
         assert_eq!(request["headers"]["x-ai-eg-model"], expected, "{why}");
     }
@@ -50,9 +50,9 @@ async fn rules_match_models_and_headers() {
 
 #[tokio::test]
 async fn routes_and_lists_are_scoped_by_host() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("exact", "  hostnames: [api.example.com]\n", &rule("exact", "{name: one}", ""))
         + &route("wild", "  hostnames: [\"*.example.org\"]\n", &rule("wild", "{name: one}", ""))
         + &route("open", "", &rule("open", "{name: one}", ""));
@@ -83,7 +83,7 @@ async fn routes_and_lists_are_scoped_by_host() {
 
 #[tokio::test]
 async fn header_and_body_mutations_are_applied() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let of_backend = "  \
   headerMutation: {set: [{name: x-team, value: backend}, {name: x-kept, value: backend}], remove: [x-private]}
   bodyMutation: {set: [{path: temperature, value: \"1\"}, {path: seed, value: \"7\"}], remove: [logit_bias]}
@@ -91,7 +91,7 @@ async fn header_and_body_mutations_are_applied() {
     let of_route = "{name: one, headerMutation: {set: [{name: x-team, value: route}], remove: [x-secret]}, \
                     bodyMutation: {set: [{path: temperature, value: \"0.5\"}, {path: user, value: '\"u-1\"'}], remove: [metadata]}}";
     let manifest = GATEWAY.to_owned()
-        + &backend_with("one", "{name: OpenAI}", &simulator.address(), of_backend)
+        + &backend_with("one", "{name: OpenAI}", &mock_provider.address(), of_backend)
         + &key("one", KeyKind::OpenAi, "k")
         + &route("all", "", &(rule("both", of_route, "") + &rule("backend", "{name: one}", "")));
     let gateway = Gateway::start(&manifest).await;
@@ -120,7 +120,7 @@ async fn header_and_body_mutations_are_applied() {
     ];
     for (model, header, value, field, expected) in cases {
         gateway.send(&request_to_send(model)).await.expect(200);
-        let request = simulator.last_request().await;
+        let request = mock_provider.last_request().await;
         assert_eq!(request["headers"][header], value, "{model} {header}");
         assert_eq!(body(&request)[field], expected, "{model} {field}");
     }
@@ -128,8 +128,8 @@ async fn header_and_body_mutations_are_applied() {
 
 #[tokio::test]
 async fn every_backend_gets_its_own_key_and_no_other() {
-    let simulator = Simulator::start(&[]).await;
-    let address = simulator.address();
+    let mock_provider = MockProvider::start(&[]).await;
+    let address = mock_provider.address();
     let manifest = GATEWAY.to_owned()
         + &backend("openai", "{name: OpenAI}", &address)
         + &key("openai", KeyKind::OpenAi, "k-openai")
@@ -171,7 +171,7 @@ async fn every_backend_gets_its_own_key_and_no_other() {
                 .iter()
                 .fold(request_to_send, |request_to_send, (name, value)| request_to_send.header(name, value));
             gateway.send(&request_to_send).await.expect(200);
-            let request = simulator.last_request().await;
+            let request = mock_provider.last_request().await;
             assert_eq!(request["path"], path);
             assert_eq!(request["headers"][header], value);
             assert!(!request.to_string().contains("of-the-client"), "{request}");
@@ -184,8 +184,8 @@ async fn every_backend_gets_its_own_key_and_no_other() {
 
 #[tokio::test]
 async fn a_client_may_bring_its_own_key_where_allowed() {
-    let simulator = Simulator::start(&[]).await;
-    let address = simulator.address();
+    let mock_provider = MockProvider::start(&[]).await;
+    let address = mock_provider.address();
     let from = |fall_back| {
         format!(
             "  credentialOverride: {{fromRequestHeaders: {{header: x-own-key, fallbackToConfigured: {fall_back}}}}}\n"
@@ -206,14 +206,14 @@ async fn a_client_may_bring_its_own_key_where_allowed() {
     let own =
         TestRequest::chat("strict").header("x-own-key", "mine").header("openai-organization", "org-mine");
     gateway.send(&own).await.expect(200);
-    let request = simulator.last_request().await;
+    let request = mock_provider.last_request().await;
     assert_eq!(request["headers"]["openai-organization"], "org-mine", "the account goes with its key");
     assert_eq!(request["headers"]["authorization"], "Bearer mine");
     assert_eq!(request["headers"]["x-own-key"], Value::Null);
 
     let refused = gateway.send(&TestRequest::chat("strict")).await.expect(401);
     assert!(refused.text().contains("x-own-key"), "{refused:?}");
-    assert_eq!(simulator.request_count("strict").await, 1, "nothing goes out without a key");
+    assert_eq!(mock_provider.request_count("strict").await, 1, "nothing goes out without a key");
 
     for (sent, expected) in [(Some("mine"), "mine"), (None, "k-lenient")] {
         let mut request_to_send = TestRequest::messages("lenient");
@@ -221,15 +221,15 @@ async fn a_client_may_bring_its_own_key_where_allowed() {
             request_to_send = request_to_send.header("x-own-key", own);
         }
         gateway.send(&request_to_send).await.expect(200);
-        let request = simulator.last_request().await;
+        let request = mock_provider.last_request().await;
         assert_eq!(request["headers"]["x-api-key"], expected);
     }
 }
 
 #[tokio::test]
 async fn request_headers_are_filtered() {
-    let simulator = Simulator::start(&[]).await;
-    let address = simulator.address();
+    let mock_provider = MockProvider::start(&[]).await;
+    let address = mock_provider.address();
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
         + &anthropic("anthropic", &address)
@@ -261,7 +261,7 @@ async fn request_headers_are_filtered() {
     ];
     for (request_to_send, header, value, why) in cases {
         gateway.send(&request_to_send).await.expect(200);
-        let headers = simulator.last_request().await["headers"].take();
+        let headers = mock_provider.last_request().await["headers"].take();
         assert_eq!(headers[header], value, "{why}: {header}");
         for name in ["te", "keep-alive", "proxy-connection", "x-named", "transfer-encoding"] {
             assert_eq!(headers[name], Value::Null, "{name} must not be forwarded");
@@ -305,8 +305,8 @@ async fn response_headers_are_filtered() {
 
 #[tokio::test]
 async fn base_urls_work_with_and_without_a_version() {
-    let simulator = Simulator::start(&[]).await;
-    let address = simulator.address();
+    let mock_provider = MockProvider::start(&[]).await;
+    let address = mock_provider.address();
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
         + &anthropic("anthropic", &address)
@@ -322,7 +322,7 @@ async fn base_urls_work_with_and_without_a_version() {
         let request_to_send =
             if path.contains("chat") { TestRequest::chat("gpt") } else { TestRequest::messages("claude") };
         gateway.send(&TestRequest { path: path.to_owned(), ..request_to_send }).await.expect(200);
-        let arrived = simulator.last_request().await["path"].take();
+        let arrived = mock_provider.last_request().await["path"].take();
         let expected = if path.contains("chat") { "/v1/chat/completions" } else { "/v1/messages" };
         assert_eq!(arrived, expected, "{path}");
     }
@@ -378,10 +378,10 @@ async fn models_are_listed_in_either_dialect() {
 /// Where both sides speak one dialect the gateway adds nothing and takes nothing away.
 #[tokio::test]
 async fn same_dialect_responses_pass_byte_for_byte() {
-    // Responses are numbered, so two simulators return the same bytes for the same sequence of requests.
-    let simulator = Simulator::start(&["--chunk-tokens", "3"]).await;
-    let twin = Simulator::start(&["--chunk-tokens", "3"]).await;
-    let address = simulator.address();
+    // Responses are numbered, so two mock providers return the same bytes for the same sequence of requests.
+    let mock_provider = MockProvider::start(&["--chunk-tokens", "3"]).await;
+    let twin = MockProvider::start(&["--chunk-tokens", "3"]).await;
+    let address = mock_provider.address();
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
         + &anthropic("anthropic", &address)
@@ -423,9 +423,9 @@ async fn same_dialect_responses_pass_byte_for_byte() {
 
 #[tokio::test]
 async fn connections_speak_http_1_and_2() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""));
     let gateway = Gateway::start(&manifest).await;
     let reply = gateway.client.send_h2(&TestRequest::chat("gpt")).await.expect(200);
@@ -445,7 +445,7 @@ async fn connections_speak_http_1_and_2() {
     let both = request("first") + &request("second");
     let read = gateway.client.raw(both.as_bytes(), |read| read.matches("\"usage\"").count() == 2).await;
     assert_eq!(read.matches("HTTP/1.1 200 OK").count(), 2, "{read}");
-    assert_eq!(body(&simulator.last_request().await)["user"], "second");
+    assert_eq!(body(&mock_provider.last_request().await)["user"], "second");
 }
 
 fn body(request: &Value) -> Value {
@@ -471,9 +471,9 @@ fn undated(reply: &TestResponse) -> String {
 }
 
 /// Starts backends with endpoints other than chat.
-async fn non_chat_setup() -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&[]).await;
-    let address = simulator.address();
+async fn non_chat_setup() -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&[]).await;
+    let address = mock_provider.address();
     let rules = ["image", "image-azure", "count", "count-azure", "claude", "rerank"].map(|model| {
         let backend = match model {
             "claude" => "{name: anthropic}",
@@ -492,13 +492,13 @@ async fn non_chat_setup() -> (Simulator, Gateway) {
         + &key("cohere", KeyKind::OpenAi, "k")
         + &route("all", "", &rules.concat());
     let gateway = Gateway::start(&manifest).await;
-    (simulator, gateway)
+    (mock_provider, gateway)
 }
 
 /// Image generation is recorded as usage. Token counting is forwarded and is free.
 #[tokio::test]
 async fn non_chat_endpoints_reach_backends_that_support_them() {
-    let (simulator, gateway) = non_chat_setup().await;
+    let (mock_provider, gateway) = non_chat_setup().await;
     let messages = json!([{"role": "user", "content": "How much is the fish?"}]);
     let image = json!({"prompt": "a fish", "n": 2});
     let asked = json!({"input": "How much is the fish?"});
@@ -520,13 +520,13 @@ async fn non_chat_endpoints_reach_backends_that_support_them() {
         let request_to_send = TestRequest::post(path, body.to_string()).with("model", model);
         let reply = gateway.send(&request_to_send).await.expect(200).json();
         assert!(reply.pointer(pointer).is_some_and(|value| !value.is_null()), "{path} {model}: {reply}");
-        assert_eq!(simulator.last_request().await["path"], at_provider, "{path} {model}");
+        assert_eq!(mock_provider.last_request().await["path"], at_provider, "{path} {model}");
     }
     for (model, requests) in
         [("image", 1), ("image-azure", 1), ("count", 2), ("count-azure", 1), ("claude", 2), ("rerank", 1)]
     {
         let row = gateway.ledger_row(model, requests).await;
-        let produced = simulator.model(model).await;
+        let produced = mock_provider.model(model).await;
         for (ours, theirs) in [("input", "input_tokens"), ("output", "output_tokens")] {
             assert_eq!(row["usage"][ours], produced[theirs], "{model}: {row} {produced}");
         }

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::google::{TokenEndpoint, backends};
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const GEMINI: &str = "gemini-3-pro-preview";
 const CLAUDE: &str = "claude-sonnet-4-5@20250929";
@@ -18,16 +18,16 @@ const HOUR: u64 = 3_600;
 const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 struct Fixture {
-    simulator: Simulator,
+    mock_provider: MockProvider,
     tokens: TokenEndpoint,
     gateway: Gateway,
 }
 
 /// `fields` extends the policy and `rules` extends the route.
 async fn setup(expires_in: u64, fields: &str, rules: &str) -> Fixture {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let tokens = TokenEndpoint::start(expires_in).await;
-    let address = simulator.address();
+    let address = mock_provider.address();
     let of_google = rule(GEMINI, "{name: gemini}", "") + &rule(CLAUDE, "{name: claude}", "");
     let of_others = rule("gpt", "{name: openai}", "") + &rule("sonnet", "{name: anthropic}", "");
     let manifest = GATEWAY.to_owned()
@@ -37,7 +37,7 @@ async fn setup(expires_in: u64, fields: &str, rules: &str) -> Fixture {
         + &anthropic("anthropic", &address)
         + &route("all", "", &(of_google + &of_others + rules));
     let gateway = Gateway::start(&manifest).await;
-    Fixture { simulator, tokens, gateway }
+    Fixture { mock_provider, tokens, gateway }
 }
 
 /// A Gemini client's request.
@@ -82,7 +82,7 @@ fn read(response: &TestResponse) -> (String, u64) {
 
 #[tokio::test]
 async fn every_client_is_served_by_every_backend() {
-    let Fixture { simulator, tokens, gateway } = setup(HOUR, "", "").await;
+    let Fixture { mock_provider, tokens, gateway } = setup(HOUR, "", "").await;
     let google = "/v1/projects/a-project/locations/us-central1/publishers";
     #[rustfmt::skip]
     let models = [
@@ -109,7 +109,7 @@ async fn every_client_is_served_by_every_backend() {
                     "{model} {}: {output} of {text}",
                     client_request.path
                 );
-                let request = simulator.last_request().await;
+                let request = mock_provider.last_request().await;
                 assert_eq!(
                     request["path"],
                     if stream { &*streamed } else { &*unary },
@@ -123,7 +123,7 @@ async fn every_client_is_served_by_every_backend() {
             }
         }
         let row = gateway.ledger_row(model, sent).await;
-        let counted = simulator.model(model).await;
+        let counted = mock_provider.model(model).await;
         assert_eq!(row["requests"], counted["requests"], "{model}: {row} {counted}");
         assert_eq!(row["usage"]["output"], counted["output_tokens"], "{model}: {row} {counted}");
         assert_eq!(row["usage"]["input"], counted["input_tokens"], "{model}: {row} {counted}");
@@ -134,14 +134,14 @@ async fn every_client_is_served_by_every_backend() {
     );
     let response = gateway.send(&count.with("model", CLAUDE)).await.expect(200).json();
     assert!(response["input_tokens"].as_u64() > Some(0), "{response}");
-    let request = simulator.last_request().await;
+    let request = mock_provider.last_request().await;
     assert_eq!(request["path"], format!("{google}/anthropic/models/count-tokens:rawPredict"));
     assert_eq!(tokens.issued(), 1);
 }
 
 #[tokio::test]
 async fn tool_calls_work_with_and_without_thought_signatures() {
-    let Fixture { simulator: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
+    let Fixture { mock_provider: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
     let schema = json!({"type": "object", "required": ["fish"], "properties": {"fish": {"type": "string"}}});
     let tool = json!({"type": "function", "function": {"name": "price", "parameters": schema}});
     for stream in [false, true] {
@@ -154,7 +154,7 @@ async fn tool_calls_work_with_and_without_thought_signatures() {
         assert!(message["thinking_blocks"][0]["signature"].as_str().unwrap().starts_with("google:"));
         let mut unsigned = message.clone();
         unsigned.as_object_mut().unwrap().remove("thinking_blocks");
-        // The simulator refuses calls that come back with another's signature, or none.
+        // The mock provider refuses calls that come back with another's signature, or none.
         for assistant_message in [message, unsigned] {
             let id = assistant_message["tool_calls"][0]["id"].clone();
             let messages = json!([
@@ -192,7 +192,7 @@ fn joined(response: &TestResponse) -> Value {
 
 #[tokio::test]
 async fn gemini_clients_get_errors_in_google_format() {
-    let Fixture { simulator: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
+    let Fixture { mock_provider: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
     let broken = TestRequest::post(&format!("/v1beta/models/{GEMINI}:generateContent"), "{");
     let untranslatable = generate("gpt", false).with("cachedContent", "c");
     #[rustfmt::skip]
@@ -227,7 +227,7 @@ async fn gemini_clients_get_errors_in_google_format() {
 /// Without `alt=sse` a stream is one long list, whatever the upstream speaks.
 #[tokio::test]
 async fn gemini_clients_may_have_their_stream_as_a_list() {
-    let Fixture { simulator: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
+    let Fixture { mock_provider: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
     for model in [GEMINI, "gpt", "sonnet"] {
         let path = format!("/v1beta/models/{model}:streamGenerateContent");
         let listed =
@@ -246,7 +246,7 @@ async fn gemini_clients_may_have_their_stream_as_a_list() {
 
 #[tokio::test]
 async fn tokens_are_renewed_in_the_background_one_at_a_time() {
-    let Fixture { simulator, tokens, gateway } = setup(2, "", "").await;
+    let Fixture { mock_provider, tokens, gateway } = setup(2, "", "").await;
     // Renewal needs no requests.
     until("a third token", async || (tokens.issued() >= 3).then_some(())).await;
     tokens.hold(true);
@@ -263,7 +263,7 @@ async fn tokens_are_renewed_in_the_background_one_at_a_time() {
     assert_eq!((tokens.waiting(), tokens.issued()), (1, before));
     tokens.hold(false);
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
-    let used = simulator.last_request().await["headers"]["authorization"].clone();
+    let used = mock_provider.last_request().await["headers"]["authorization"].clone();
     let number: u64 = used.as_str().unwrap().strip_prefix("Bearer token-").unwrap().parse().unwrap();
     assert!(number > before, "{used}");
 }
@@ -271,7 +271,7 @@ async fn tokens_are_renewed_in_the_background_one_at_a_time() {
 #[tokio::test]
 async fn an_expired_token_is_never_used() {
     let elsewhere = rule("anywhere", "{name: gemini, priority: 0}, {name: openai, priority: 1}", "");
-    let Fixture { simulator, tokens, gateway } = setup(2, "", &elsewhere).await;
+    let Fixture { mock_provider, tokens, gateway } = setup(2, "", &elsewhere).await;
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     tokens.deny(true);
     let refused = until("a request without a valid token", async || {
@@ -280,11 +280,11 @@ async fn an_expired_token_is_never_used() {
     })
     .await;
     assert!(refused.status == 502 && refused.text().contains("access token"), "{refused:?}");
-    let requests_before = simulator.request_count(GEMINI).await;
+    let requests_before = mock_provider.request_count(GEMINI).await;
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(502);
-    assert_eq!(simulator.request_count(GEMINI).await, requests_before, "nothing was sent");
+    assert_eq!(mock_provider.request_count(GEMINI).await, requests_before, "nothing was sent");
     gateway.send(&TestRequest::chat("anywhere")).await.expect(200);
-    assert_eq!(simulator.last_request().await["path"], "/v1/chat/completions", "another backend took it");
+    assert_eq!(mock_provider.last_request().await["path"], "/v1/chat/completions", "another backend took it");
     assert!(gateway.process.output().contains("Invalid JWT Signature"), "the log says why");
     tokens.deny(false);
     until("a new token", async || {
@@ -296,14 +296,14 @@ async fn an_expired_token_is_never_used() {
 #[tokio::test]
 async fn callers_may_bring_their_own_token() {
     let fields = "  credentialOverride: {fromRequestHeaders: {}}\n";
-    let Fixture { simulator, tokens: _given, gateway } = setup(HOUR, fields, "").await;
+    let Fixture { mock_provider, tokens: _given, gateway } = setup(HOUR, fields, "").await;
     for model in [GEMINI, CLAUDE] {
         gateway.send(&TestRequest::chat(model).header("x-aigw-gcp-access-token", "theirs")).await.expect(200);
-        let headers = simulator.last_request().await["headers"].take();
+        let headers = mock_provider.last_request().await["headers"].take();
         assert_eq!(headers["authorization"], "Bearer theirs");
         assert_eq!(headers.get("x-aigw-gcp-access-token"), None);
         gateway.send(&TestRequest::chat(model)).await.expect(200);
-        assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer token-1");
+        assert_eq!(mock_provider.last_request().await["headers"]["authorization"], "Bearer token-1");
     }
 }
 
@@ -333,9 +333,9 @@ async fn metadata() -> String {
 
 #[tokio::test]
 async fn default_credentials_come_from_a_key_file_or_the_metadata_server() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &backends(&simulator.address())
+        + &backends(&mock_provider.address())
         + "---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {name: google}\nspec:\n  \
            type: GCPCredentials\n  gcpCredentials: {projectName: a-project, region: us-central1}\n  \
            targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: gemini}]\n"
@@ -345,7 +345,7 @@ async fn default_credentials_come_from_a_key_file_or_the_metadata_server() {
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
-    assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer of-the-machine");
+    assert_eq!(mock_provider.last_request().await["headers"]["authorization"], "Bearer of-the-machine");
 
     // A key file takes precedence.
     let tokens = TokenEndpoint::start(HOUR).await;
@@ -357,5 +357,5 @@ async fn default_credentials_come_from_a_key_file_or_the_metadata_server() {
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
-    assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer token-1");
+    assert_eq!(mock_provider.last_request().await["headers"]["authorization"], "Bearer token-1");
 }

@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
 use tollgate_harness::stub::StubServer;
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 /// An HTTPRoute to an address. `spec` is the inside of its one rule in YAML's flow style.
 fn http_route(name: &str, host: &str, (port, spec): (u16, &str)) -> String {
@@ -31,19 +31,19 @@ spec:
 
 #[tokio::test]
 async fn non_model_requests_are_forwarded_unchanged() {
-    let simulator = Simulator::start(&["--no-auth"]).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
     let filters = ", matches: [{path: {value: /inner}}], filters: [
         {type: URLRewrite, urlRewrite: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /simulate}}},
         {type: ResponseHeaderModifier, responseHeaderModifier: {set: [{name: x-by, value: us}]}}]";
     let elsewhere =
         ", filters: [{type: RequestRedirect, requestRedirect: {scheme: https, hostname: new.test}}]";
     let manifest = GATEWAY.to_owned()
-        + &backend("models", "{name: OpenAI}", &simulator.address())
+        + &backend("models", "{name: OpenAI}", &mock_provider.address())
         + &route("models", "  hostnames: [\"*.test\"]\n", &rule("m", "{name: models}", ""))
-        + &http_route("app", "\"*.test\"", (simulator.port(), ""))
-        + &http_route("near", "near.test", (simulator.port(), ""))
-        + &http_route("inner", "inner.test", (simulator.port(), filters))
-        + &http_route("old", "old.test", (simulator.port(), elsewhere));
+        + &http_route("app", "\"*.test\"", (mock_provider.port(), ""))
+        + &http_route("near", "near.test", (mock_provider.port(), ""))
+        + &http_route("inner", "inner.test", (mock_provider.port(), filters))
+        + &http_route("old", "old.test", (mock_provider.port(), elsewhere));
     let gateway = Gateway::start(&manifest).await;
     let to = |host: &str, request: TestRequest| request.header("host", host);
 
@@ -100,8 +100,8 @@ spec: {match: {organization: acme}, unit: cost, limit: \"1.00 USD\", window: {li
 
 #[tokio::test]
 async fn requests_are_authenticated_and_count_towards_budgets() {
-    let simulator = Simulator::start(&["--no-auth"]).await;
-    let manifest = GATEWAY.to_owned() + &http_route("app", "app.test", (simulator.port(), "")) + CONSUMER;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
+    let manifest = GATEWAY.to_owned() + &http_route("app", "app.test", (mock_provider.port(), "")) + CONSUMER;
     let gateway = Gateway::start(&manifest).await;
     let request = TestRequest::get("/simulate/requests").header("host", "app.test");
     // Some clients send the key in every supported header.
@@ -133,11 +133,11 @@ stringData: {one: key-of-one}
 /// Most upstreams read all of these as `/simulate/stats`.
 #[tokio::test]
 async fn alternative_path_spellings_do_not_bypass_authentication() {
-    let simulator = Simulator::start(&["--no-auth"]).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
     let guarded = ", matches: [{path: {value: /simulate}}]";
     let manifest = GATEWAY.to_owned()
-        + &http_route("app", "app.test", (simulator.port(), ""))
-        + &http_route("admin", "app.test", (simulator.port(), guarded))
+        + &http_route("app", "app.test", (mock_provider.port(), ""))
+        + &http_route("admin", "app.test", (mock_provider.port(), guarded))
         + GUARD;
     let gateway = Gateway::start(&manifest).await;
     let to = |path: &str| TestRequest::get(path).header("host", "app.test");

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 const LIMIT: u64 = 20_000_000;
 /// How often a node is killed.
@@ -18,9 +18,9 @@ const KILLS: u64 = 6;
 const RESPONSES_PER_KILL: u64 = 60;
 const CLIENTS: u64 = 16;
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("provider", &simulator.address())
+        + &openai("provider", &mock_provider.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
         + &format!(
             "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: all}}\nspec: {{unit: totalTokens, limit: \
@@ -70,8 +70,8 @@ async fn client(
 
 #[tokio::test]
 async fn repeatedly_killed_nodes_report_all_usage() {
-    let simulator = Simulator::start(&["--rate", "2000"]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&["--rate", "2000"]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     for node in cluster.running() {
         until("the budget", async || {
             (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(())
@@ -98,7 +98,7 @@ async fn repeatedly_killed_nodes_report_all_usage() {
     nodes.lock().expect("nobody panics with it").clear();
     clients.join_all().await;
 
-    let produced = simulator.total().await;
+    let produced = mock_provider.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     let answered = received.tokens.load(Ordering::Relaxed);
     let any = cluster.running().next().expect("all run");
@@ -120,9 +120,9 @@ async fn repeatedly_killed_nodes_report_all_usage() {
 #[tokio::test]
 async fn a_crash_charges_the_cost_of_an_extended_reservation() {
     const OUTPUT_NANO_USD: u64 = 8_000;
-    let simulator = Simulator::start(&["--rate", "100", "--tokens", "20000"]).await;
+    let mock_provider = MockProvider::start(&["--rate", "100", "--tokens", "20000"]).await;
     let model = "{models: [sim], perMillionTokens: {input: '0', output: '8'}, hiddenReasoning: false, onDisconnect: Stops}";
-    let manifest = manifest(&simulator).replace(&LIMIT.to_string(), "20000") + &price_list("own", model);
+    let manifest = manifest(&mock_provider).replace(&LIMIT.to_string(), "20000") + &price_list("own", model);
     let data = tempfile::tempdir().unwrap();
     let arguments = ["--data", data.path().to_str().unwrap()];
     let settings = Settings { manifest: &manifest, arguments: &arguments, ..Settings::default() };
@@ -148,8 +148,8 @@ async fn ready(node: &Gateway) -> (u16, String) {
 
 #[tokio::test]
 async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     for node in cluster.running() {
         until("the budget", async || {
             (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(())
@@ -186,7 +186,7 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
     let node = cluster.nodes[full].as_ref().expect("it runs");
     until("it to be ready", async || (ready(node).await.0 == 200).then_some(())).await;
     node.send(&TestRequest::chat("sim")).await.expect(200);
-    let produced = simulator.total().await;
+    let produced = mock_provider.total().await;
     let requests = number(&produced["requests"]);
     let row = node.ledger_row("sim", requests).await;
     let tokens = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
 use tollgate_harness::stub::{StubServer, chat};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// A provider that tells its callers apart by their keys.
 struct Provider {
@@ -48,7 +48,7 @@ impl Provider {
 }
 
 /// A backend with these keys in its Secret, and a fallback backend.
-fn manifest(provider: &Provider, simulator: &Simulator, keys: &str) -> String {
+fn manifest(provider: &Provider, mock_provider: &MockProvider, keys: &str) -> String {
     GATEWAY.to_owned()
         + &backend("many", "{name: OpenAI}", &provider.server.address.to_string())
         + &format!(
@@ -57,7 +57,7 @@ fn manifest(provider: &Provider, simulator: &Simulator, keys: &str) -> String {
              type: APIKey\n  apiKey: {{secretRef: {{name: many}}}}\n  credentialOverride: {{fromRequestHeaders: {{}}}}\n  \
              targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: many}}]\n"
         )
-        + &openai("other", &simulator.address())
+        + &openai("other", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: many}, {name: other, priority: 1}", ""))
 }
 
@@ -71,9 +71,9 @@ async fn key_statuses(gateway: &Gateway) -> Vec<Value> {
 #[tokio::test]
 async fn keys_rotate_and_cool_down_when_rejected() {
     let provider = Provider::open().await;
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let three = "apiKey: k1, apiKey-2: k2, apiKey-3: k3";
-    let gateway = Gateway::start(&manifest(&provider, &simulator, three)).await;
+    let gateway = Gateway::start(&manifest(&provider, &mock_provider, three)).await;
     let request = TestRequest::chat("gpt");
     for _ in 0..6 {
         gateway.send(&request).await.expect(200);
@@ -98,7 +98,7 @@ async fn keys_rotate_and_cool_down_when_rejected() {
     provider.set_statuses(&[("k1", 429), ("k2", 401), ("k3", 429)]);
     gateway.send(&request).await.expect(200);
     assert!(provider.used().contains(&"k3".to_owned()));
-    assert_eq!(simulator.request_count("gpt").await, 1);
+    assert_eq!(mock_provider.request_count("gpt").await, 1);
 
     provider.set_statuses(&[]);
     until("a key that is back", async || {
@@ -113,8 +113,8 @@ async fn keys_rotate_and_cool_down_when_rejected() {
 #[tokio::test]
 async fn a_rejected_client_key_does_not_affect_the_gateway_keys() {
     let provider = Provider::open().await;
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&manifest(&provider, &simulator, "apiKey: k1, apiKey-2: k2")).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&manifest(&provider, &mock_provider, "apiKey: k1, apiKey-2: k2")).await;
     provider.set_statuses(&[("theirs", 401)]);
     let theirs = TestRequest::chat("gpt").header("x-aigw-api-key", "theirs");
     gateway.send(&theirs).await.expect(401);

@@ -25,7 +25,7 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::{Kubernetes, NEEDS, create};
 use tollgate_harness::manifest::{GATEWAY, backend, openai, rule};
-use tollgate_harness::{Client, Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Client, Gateway, MockProvider, TestRequest, until};
 
 /// Starts an API server, or reports the test as skipped and returns `None`.
 async fn started() -> Option<Kubernetes> {
@@ -52,9 +52,9 @@ fn route(name: &str, (gateway, model, backend): (&str, &str, &str)) -> String {
 }
 
 /// A configuration for one model.
-fn base_manifest(simulator: &Simulator) -> String {
+fn base_manifest(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("provider", &simulator.address())
+        + &openai("provider", &mock_provider.address())
         + &route("all", ("tollgate", "sim", "provider"))
 }
 
@@ -115,9 +115,9 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     let Some(kubernetes) = started().await else {
         return;
     };
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let gateway = gateway(&kubernetes).await;
-    kubernetes.apply(&base_manifest(&simulator));
+    kubernetes.apply(&base_manifest(&mock_provider));
     let theirs = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClass\nmetadata: {name: other}\n\
                   spec: {controllerName: example.com/other}\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: theirs}\n\
                   stringData: {apiKey: secret}\n---\napiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\n\
@@ -190,9 +190,9 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
     let Some(kubernetes) = started().await else {
         return;
     };
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let gateway = gateway(&kubernetes).await;
-    kubernetes.apply(&base_manifest(&simulator));
+    kubernetes.apply(&base_manifest(&mock_provider));
     wait_for_status(&gateway.client, "sim", 200).await;
 
     let stop = Arc::new(AtomicBool::new(false));
@@ -216,7 +216,7 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
         ));
         let before = served.load(Ordering::Relaxed);
         until(&key, async || {
-            let request = simulator.last_request().await.to_string();
+            let request = mock_provider.last_request().await.to_string();
             (request.contains(&key) && served.load(Ordering::Relaxed) > before).then_some(())
         })
         .await;
@@ -231,10 +231,10 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
 #[tokio::test]
 async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_good() {
     let Some(mut kubernetes) = started().await else { return };
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let gateway = gateway(&kubernetes).await;
     let second = route("second", ("tollgate", "second", "provider"));
-    kubernetes.apply(&(base_manifest(&simulator) + &second));
+    kubernetes.apply(&(base_manifest(&mock_provider) + &second));
     wait_for_status(&gateway.client, "sim", 200).await;
     wait_for_status(&gateway.client, "second", 200).await;
 
@@ -260,8 +260,8 @@ async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_
 #[tokio::test]
 async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
     let Some(kubernetes) = started().await else { return };
-    let simulator = Simulator::start(&[]).await;
-    kubernetes.apply(&(base_manifest(&simulator) + &route("second", ("tollgate", "second", "provider"))));
+    let mock_provider = MockProvider::start(&[]).await;
+    kubernetes.apply(&(base_manifest(&mock_provider) + &route("second", ("tollgate", "second", "provider"))));
     let mut cluster = Cluster::with_kubernetes([(); 3].map(|()| ("", kubernetes.kubeconfig()))).await;
     for node in cluster.running() {
         wait_for_status(&node.client, "sim", 200).await;
@@ -291,8 +291,8 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
 async fn two_thousand_routes_are_served() {
     const AT_ONCE: usize = 2_000;
     let Some(kubernetes) = started().await else { return };
-    let simulator = Simulator::start(&[]).await;
-    kubernetes.apply(&base_manifest(&simulator));
+    let mock_provider = MockProvider::start(&[]).await;
+    kubernetes.apply(&base_manifest(&mock_provider));
     let cluster = Cluster::with_kubernetes([(); 3].map(|()| ("", kubernetes.kubeconfig()))).await;
     for node in cluster.running() {
         wait_for_status(&node.client, "sim", 200).await;
@@ -347,10 +347,10 @@ async fn two_thousand_routes_are_served() {
 #[tokio::test]
 async fn what_must_not_be_seen_does_not_stop_the_rest() {
     let Some(kubernetes) = started().await else { return };
-    let simulator = Simulator::start(&["--no-auth"]).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
     let gateway = gateway_with(&kubernetes.kubeconfig_without_secrets()).await;
-    let open = backend("open", "{name: OpenAI}", &simulator.address());
-    kubernetes.apply(&(base_manifest(&simulator) + &open + &route("open", ("tollgate", "open", "open"))));
+    let open = backend("open", "{name: OpenAI}", &mock_provider.address());
+    kubernetes.apply(&(base_manifest(&mock_provider) + &open + &route("open", ("tollgate", "open", "open"))));
     wait_for_status(&gateway.client, "open", 200).await;
     let reported =
         kubernetes.condition(("backendsecuritypolicy", "provider"), ("NotAccepted", "False")).await;

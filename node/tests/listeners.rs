@@ -10,7 +10,7 @@ use tollgate_harness::client::open_over;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{openai, rule};
 use tollgate_harness::tls::{Authority, Identity, indented};
-use tollgate_harness::{Client, Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Client, Gateway, MockProvider, TestRequest, until};
 
 const CLASS: &str = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClass\nmetadata: {name: tollgate}\n\
                      spec: {controllerName: tollgate.dev/gateway}\n";
@@ -75,7 +75,7 @@ fn model_or_status(response: &tollgate_harness::TestResponse) -> String {
 /// `--listen` address leads to one of them.
 #[tokio::test]
 async fn listeners_on_different_ports_are_isolated() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let closed_port = free_port();
     let open_port = free_port();
     let listener = |port: u16| format!("{{name: http, protocol: HTTP, port: {port}}}");
@@ -84,8 +84,8 @@ async fn listeners_on_different_ports_are_isolated() {
             + &gateway("closed", &listener(closed_port))
             + open
             + &api_key_policy("closed")
-            + &openai("secret", &simulator.address())
-            + &openai("public", &simulator.address())
+            + &openai("secret", &mock_provider.address())
+            + &openai("public", &mock_provider.address())
             + &route("a", &["closed"], "secret")
             + &route("b", &["open"], "public")
     };
@@ -123,16 +123,16 @@ async fn listeners_on_different_ports_are_isolated() {
 /// Two Gateways share a port by hostname. A third with a conflicting hostname is reported and gets no traffic.
 #[tokio::test]
 async fn hostnames_on_one_port_are_isolated() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let listener = |host: &str| format!("{{name: http, protocol: HTTP, port: 1975, hostname: {host}}}");
     let manifest = CLASS.to_owned()
         + &gateway("closed", &listener("closed.test"))
         + &gateway("open", &listener("\"*.open.test\""))
         + &gateway("thief", &listener("closed.test"))
         + &api_key_policy("closed")
-        + &openai("secret", &simulator.address())
-        + &openai("public", &simulator.address())
-        + &openai("stolen", &simulator.address())
+        + &openai("secret", &mock_provider.address())
+        + &openai("public", &mock_provider.address())
+        + &openai("stolen", &mock_provider.address())
         + &route("z", &["closed"], "secret")
         + &route("b", &["open"], "public")
         + &route("a", &["thief"], "stolen");
@@ -155,7 +155,7 @@ async fn hostnames_on_one_port_are_isolated() {
 /// A route on an HTTPS listener is unreachable in plaintext, or over a connection with another host's SNI.
 #[tokio::test]
 async fn https_routes_require_tls_with_a_matching_server_name() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let authority = Authority::new();
     let https = |name: &str, host: &str| {
         format!(
@@ -167,9 +167,9 @@ async fn https_routes_require_tls_with_a_matching_server_name() {
         + &gateway("one", &https("one", "one.test"))
         + &gateway("two", &https("two", "two.test"))
         + &secret(&authority.sign(&["one.test", "two.test"]))
-        + &openai("plain", &simulator.address())
-        + &openai("first", &simulator.address())
-        + &openai("second", &simulator.address())
+        + &openai("plain", &mock_provider.address())
+        + &openai("first", &mock_provider.address())
+        + &openai("second", &mock_provider.address())
         + &route("a", &["one"], "first")
         + &route("b", &["two"], "second")
         + &route("c", &["clear"], "plain");

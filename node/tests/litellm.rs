@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest};
 
 const CONFIG: &str = r#"
 model_list:
@@ -55,13 +55,13 @@ fn export() -> Value {
 
 #[tokio::test]
 async fn imported_models_keys_and_budgets_work_at_the_first_try() {
-    let simulator = Simulator::start(&["--no-auth"]).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
     let directory = tempfile::tempdir().unwrap();
     let [config, database, output] = ["config.yaml", "export.json", "out.yaml"]
         .map(|name| directory.path().join(name).to_str().unwrap().to_owned());
     std::fs::write(&config, CONFIG).unwrap();
     std::fs::write(&database, export().to_string()).unwrap();
-    let base = format!("http://{}", simulator.address());
+    let base = format!("http://{}", mock_provider.address());
     let v1 = format!("{base}/v1");
     let variables = &[
         ("BASE", &*base),
@@ -97,8 +97,8 @@ async fn imported_models_keys_and_budgets_work_at_the_first_try() {
     for (key, request, status) in rows {
         gateway.send(&request.header("authorization", &format!("Bearer {key}"))).await.expect(status);
     }
-    assert_eq!(simulator.last_request().await["headers"]["x-title"], "demo");
-    assert_eq!(simulator.request_count("claude-haiku-4-5").await, 1);
+    assert_eq!(mock_provider.last_request().await["headers"]["x-title"], "demo");
+    assert_eq!(mock_provider.request_count("claude-haiku-4-5").await, 1);
 }
 
 #[test]

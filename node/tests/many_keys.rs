@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::json;
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 /// More than the 10,000 budgets of data format 7.
 const KEYS: usize = 10_500;
@@ -28,9 +28,9 @@ fn keys(count: usize, padding: usize) -> String {
     })
 }
 
-fn routes(simulator: &Simulator) -> String {
+fn routes(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt-4.1", "{name: openai}", ""))
 }
 
@@ -49,8 +49,8 @@ async fn assert_has_its_budget(node: &Gateway, key: &str) {
 
 #[tokio::test]
 async fn each_of_many_keys_in_a_file_has_its_budget_and_can_be_revoked() {
-    let simulator = Simulator::start(&[]).await;
-    let node = Gateway::start(&(routes(&simulator) + &keys(KEYS, 0))).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let node = Gateway::start(&(routes(&mock_provider) + &keys(KEYS, 0))).await;
     for number in [KEYS - 1, 0] {
         assert_has_its_budget(&node, &format!("sk-{number}")).await;
     }
@@ -74,10 +74,10 @@ async fn each_of_many_keys_in_a_file_has_its_budget_and_can_be_revoked() {
 
 #[tokio::test]
 async fn a_change_that_cannot_be_atomic_needs_in_parts() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let node = Gateway::start("").await;
     let file = node.directory.path().join("keys.yaml");
-    fs::write(&file, routes(&simulator) + &keys(700, 10_000)).unwrap();
+    fs::write(&file, routes(&mock_provider) + &keys(700, 10_000)).unwrap();
     let apply = ["apply", "-f", file.to_str().unwrap()];
 
     let (code, output) = tollgate(&node, &apply).await;

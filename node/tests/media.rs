@@ -6,15 +6,15 @@ use tollgate_harness::manifest::{
     GATEWAY, KeyKind, anthropic, backend, backend_with, key, openai, route, rule,
 };
 use tollgate_harness::request::form;
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n and whatever follows";
 /// One second of compressed speech.
 const AUDIO: [u8; 4_000] = [7; 4_000];
 
-async fn setup(budget: &str) -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&[]).await;
-    let address = simulator.address();
+async fn setup(budget: &str) -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&[]).await;
+    let address = mock_provider.address();
     let mutation = "  bodyMutation: {set: [{path: language, value: '\"de\"'}], remove: [user]}\n";
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
@@ -39,12 +39,12 @@ async fn setup(budget: &str) -> (Simulator, Gateway) {
             .concat(),
         )
         + budget;
-    (simulator, Gateway::start(&manifest).await)
+    (mock_provider, Gateway::start(&manifest).await)
 }
 
 #[tokio::test]
 async fn forms_are_forwarded_with_only_the_required_changes() {
-    let (simulator, gateway) = setup("").await;
+    let (mock_provider, gateway) = setup("").await;
     let transcribe =
         |model| form("/v1/audio/transcriptions", &[("model", model), ("user", "u")], ("file", &AUDIO));
     let edit = |model| form("/v1/images/edits", &[("model", model), ("prompt", "red")], ("image", PNG));
@@ -62,7 +62,7 @@ async fn forms_are_forwarded_with_only_the_required_changes() {
     ];
     for (client_request, path, has, lacks) in cases {
         gateway.send(&client_request).await.expect(200);
-        let request = simulator.last_request().await;
+        let request = mock_provider.last_request().await;
         let body = request["body"].as_str().unwrap();
         assert_eq!(request["path"].as_str().unwrap(), path);
         assert!(body.contains(has) && !body.contains(lacks), "{path}: {}", body.replace('\u{7}', ""));
@@ -79,7 +79,7 @@ async fn forms_are_forwarded_with_only_the_required_changes() {
 
 #[tokio::test]
 async fn invalid_forms_are_refused() {
-    let (simulator, gateway) = setup("").await;
+    let (mock_provider, gateway) = setup("").await;
     let path = "/v1/audio/transcriptions";
     let complete = form(path, &[("model", "media")], ("file", &AUDIO));
     let truncated = TestRequest { body: complete.body.slice(..complete.body.len() - 20), ..complete.clone() };
@@ -101,13 +101,13 @@ async fn invalid_forms_are_refused() {
         assert!(error["message"].as_str().unwrap().contains(word), "{word}: {error}");
         assert_eq!(error["param"].as_str(), param, "{error}");
     }
-    assert_eq!(simulator.total().await["requests"], 0, "none went upstream");
+    assert_eq!(mock_provider.total().await["requests"], 0, "none went upstream");
 }
 
 /// Covers streamed images and questions for TypeSafe models.
 #[tokio::test]
 async fn reported_usage_is_recorded_exactly() {
-    let (simulator, gateway) = setup("").await;
+    let (mock_provider, gateway) = setup("").await;
     let images = TestRequest::post(
         "/v1/images/generations",
         json!({"model": "media", "prompt": "red", "n": 2}).to_string(),
@@ -120,10 +120,10 @@ async fn reported_usage_is_recorded_exactly() {
     let client_request = TestRequest::post("/typesafe/v1/systemone", questions.to_string());
     let response = gateway.send(&client_request).await.expect(200).json();
     assert!(response["answers"]["what"]["choice"].is_string(), "{response}");
-    assert_eq!(simulator.last_request().await["path"], "/v1/systemone");
+    assert_eq!(mock_provider.last_request().await["path"], "/v1/systemone");
     for model in ["media", "jev"] {
         let row = gateway.ledger_row(model, 1).await;
-        let produced = simulator.model(model).await;
+        let produced = mock_provider.model(model).await;
         for (ours, theirs) in [("input", "input_tokens"), ("output", "output_tokens")] {
             assert_eq!(row["usage"][ours], produced[theirs], "{model}: {row} {produced}");
         }
@@ -142,13 +142,13 @@ kind: Budget
 metadata: {name: tokens}
 spec: {unit: totalTokens, limit: 30k, window: {every: day}, enforcement: strict}
 ";
-    let (simulator, gateway) = setup(budget).await;
+    let (mock_provider, gateway) = setup(budget).await;
     let audio = vec![7; 1_000_000]; // Four minutes, or sixteen at the lowest bit rate.
     let transcribe = form("/v1/audio/transcriptions", &[("model", "media")], ("file", &audio));
     gateway.send(&transcribe).await.expect(200);
     let spent = |row: &Value| row["usage"]["total"].as_u64().unwrap();
     let total = spent(&gateway.ledger_row("media", 1).await);
-    let produced = simulator.model("media").await;
+    let produced = mock_provider.model("media").await;
     assert_eq!(
         total,
         produced["input_tokens"].as_u64().unwrap() + produced["output_tokens"].as_u64().unwrap()

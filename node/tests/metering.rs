@@ -7,24 +7,24 @@ use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::client::Event;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule, stoppable};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 /// Routes `gpt-…` to an OpenAI backend and `claude-…` to an Anthropic backend.
-async fn setup() -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&[]).await;
+async fn setup() -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&[]).await;
     let rules = ["gpt", "claude"].map(|family| {
         let backend = if family == "gpt" { "openai" } else { "anthropic" };
         format!("  - {{matches: [{{headers: [{{name: x-ai-eg-model, type: RegularExpression, value: \"{family}-.*\"}}]}}], backendRefs: [{{name: {backend}}}]}}\n")
     });
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
-        + &anthropic("anthropic", &simulator.address())
+        + &openai("openai", &mock_provider.address())
+        + &anthropic("anthropic", &mock_provider.address())
         + &stoppable("*-left*")
         + &route("all", "", &rules.concat());
-    (Gateway::start(&manifest).await, simulator)
+    (Gateway::start(&manifest).await, mock_provider)
 }
 
-/// Checks a ledger row against what the simulator counted for the same model.
+/// Checks a ledger row against what the mock provider counted for the same model.
 #[track_caller]
 fn assert_usage_matches(row: &Value, produced: &Value, what: &str) {
     let pairs = [
@@ -45,7 +45,7 @@ fn assert_usage_matches(row: &Value, produced: &Value, what: &str) {
 
 #[tokio::test]
 async fn the_ledger_can_be_grouped_by_hour() {
-    let (gateway, _simulator) = setup().await;
+    let (gateway, _mock_provider) = setup().await;
     let before = jiff::Timestamp::now();
     gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
     gateway.ledger_row("gpt-5", 1).await;
@@ -68,7 +68,7 @@ async fn the_ledger_can_be_grouped_by_hour() {
 
 #[tokio::test]
 async fn unpriced_requests_are_distinguished_from_free_ones() {
-    let (gateway, _simulator) = setup().await;
+    let (gateway, _mock_provider) = setup().await;
     for (model, unpriced) in [("gpt-nobody-knows", 1), ("gpt-5", 0)] {
         gateway.send(&TestRequest::chat(model)).await.expect(200);
         let row = gateway.ledger_row(model, 1).await;
@@ -112,7 +112,7 @@ async fn stored_prompts_and_background_responses_are_recorded() {
 
 #[tokio::test]
 async fn the_ledger_agrees_with_the_provider_to_the_token() {
-    let (gateway, simulator) = setup().await;
+    let (gateway, mock_provider) = setup().await;
     let long = "All work and no play makes a dull gateway. ".repeat(20);
     let cached = json!([{"role": "user", "content": [
         {"type": "text", "text": long, "cache_control": {"type": "ephemeral"}}, {"type": "text", "text": "Why?"},
@@ -142,7 +142,7 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
             gateway.send(&request.clone().with("stream", streamed)).await.expect(200);
         }
         let row = gateway.ledger_row(model, 4).await;
-        let produced = simulator.model(model).await;
+        let produced = mock_provider.model(model).await;
         assert_usage_matches(&row, &produced, model);
         assert_ne!(produced[kind], 0, "{model}: {produced}");
     }
@@ -150,7 +150,7 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
     gateway.send(&embedding).await.expect(200);
     assert_usage_matches(
         &gateway.ledger_row("gpt-embeds", 1).await,
-        &simulator.model("gpt-embeds").await,
+        &mock_provider.model("gpt-embeds").await,
         "embeddings",
     );
 }
@@ -158,7 +158,7 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
 /// The gateway always requests usage from the provider, but forwards it only to clients that requested it.
 #[tokio::test]
 async fn streams_include_usage_only_on_request() {
-    let (gateway, _simulator) = setup().await;
+    let (gateway, _mock_provider) = setup().await;
     let with_usage = |response: &TestResponse| {
         let events = response.events();
         let chunks = events[..events.len() - 1].iter().map(Event::json);
@@ -176,7 +176,7 @@ async fn streams_include_usage_only_on_request() {
 
 #[tokio::test]
 async fn a_disconnected_client_is_charged_for_partial_output() {
-    let (gateway, simulator) = setup().await;
+    let (gateway, mock_provider) = setup().await;
     for (request, model) in [
         (TestRequest::chat("gpt-left"), "gpt-left"),
         (TestRequest::messages("claude-left").with("max_tokens", 1_000), "claude-left"),
@@ -191,7 +191,7 @@ async fn a_disconnected_client_is_charged_for_partial_output() {
         }
         drop(stream);
         let produced = until("the upstream call to be cancelled", async || {
-            let counts = simulator.model(model).await;
+            let counts = mock_provider.model(model).await;
             (counts["cancelled"] == 1).then_some(counts)
         })
         .await;
@@ -210,7 +210,7 @@ async fn a_disconnected_client_is_charged_for_partial_output() {
 
 #[tokio::test]
 async fn every_request_has_one_line_in_the_access_log() {
-    let (gateway, simulator) = setup().await;
+    let (gateway, mock_provider) = setup().await;
     let completed =
         gateway.send(&TestRequest::chat("gpt-x").header("x-stainless-retry-count", "2")).await.expect(200);
     let streamed = gateway.send(&TestRequest::messages("claude-x").streamed()).await.expect(200);
@@ -221,7 +221,7 @@ async fn every_request_has_one_line_in_the_access_log() {
     let client = gateway.client;
     let left =
         tokio::spawn(async move { client.send(&TestRequest::chat("gpt-gone").simulate("hang")).await });
-    until("the last to arrive", async || (simulator.request_count("gpt-gone").await == 1).then_some(()))
+    until("the last to arrive", async || (mock_provider.request_count("gpt-gone").await == 1).then_some(()))
         .await;
     left.abort();
     gateway.logged_where(|line| line["original_model"] == "gpt-gone").await;
@@ -269,7 +269,7 @@ async fn an_empty_response_is_logged_as_complete() {
 
 #[tokio::test]
 async fn costs_are_in_the_access_log() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let costs = "  llmRequestCosts:
   - {metadataKey: in, type: InputToken}
   - {metadataKey: out, type: OutputToken}
@@ -278,7 +278,7 @@ async fn costs_are_in_the_access_log() {
   - {metadataKey: trap, type: CEL, cel: \"input_tokens / (output_tokens - 20u)\"}
 ";
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", costs, &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
     for streamed in [false, true] {
@@ -299,7 +299,7 @@ async fn costs_are_in_the_access_log() {
 
 #[tokio::test]
 async fn metrics_have_the_names_that_dashboards_look_for() {
-    let (gateway, _simulator) = setup().await;
+    let (gateway, _mock_provider) = setup().await;
     gateway.send(&TestRequest::chat("gpt-m").streamed()).await.expect(200);
     gateway.send(&TestRequest::messages("claude-m")).await.expect(200);
     gateway.send(&TestRequest::chat("gpt-bad").simulate("400")).await.expect(400);
@@ -343,13 +343,13 @@ async fn metrics_have_the_names_that_dashboards_look_for() {
 
 #[tokio::test]
 async fn secrets_never_appear_in_output() {
-    let simulator = Simulator::start(&["--fail", "ok,401,500,drop,ok"]).await;
+    let mock_provider = MockProvider::start(&["--fail", "ok,401,500,drop,ok"]).await;
     let manifest = GATEWAY.to_owned()
-        + &backend("one", "{name: OpenAI}", &simulator.address())
+        + &backend("one", "{name: OpenAI}", &mock_provider.address())
         + &key("one", KeyKind::OpenAi, "${ONE_KEY}")
-        + &backend("two", "{name: Anthropic}", &simulator.address())
+        + &backend("two", "{name: Anthropic}", &mock_provider.address())
         + &key("two", KeyKind::Anthropic, "hush-two")
-        + &backend("broken", "{name: OpenAI}", &simulator.address())
+        + &backend("broken", "{name: OpenAI}", &mock_provider.address())
         + &key("broken", KeyKind::OpenAi, "hush\\nbroken")
         + &route(
             "all",
@@ -387,9 +387,9 @@ async fn secrets_never_appear_in_output() {
 /// Otherwise any client with a key could use up the label values and displace real models.
 #[tokio::test]
 async fn unknown_models_do_not_exhaust_metric_labels() {
-    let simulator = Simulator::start(&["--model", "gpt-5"]).await;
+    let mock_provider = MockProvider::start(&["--model", "gpt-5"]).await;
     let any = "  - {matches: [{headers: [{name: x-ai-eg-model, type: RegularExpression, value: \"gpt-.*\"}]}], backendRefs: [{name: openai}]}\n";
-    let manifest = GATEWAY.to_owned() + &openai("openai", &simulator.address()) + &route("all", "", any);
+    let manifest = GATEWAY.to_owned() + &openai("openai", &mock_provider.address()) + &route("all", "", any);
     let gateway = Gateway::start(&manifest).await;
     for number in 0..120 {
         gateway.send(&TestRequest::chat(&format!("gpt-none-{number}"))).await.expect(404);

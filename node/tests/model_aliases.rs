@@ -1,7 +1,7 @@
 //! A Consumer's `modelAliases` apply wherever a request names a model, and only to that consumer.
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 const CONSUMERS: &str = "---
 kind: Consumer
@@ -18,10 +18,10 @@ spec: {apiKeys: [{key: key-of-bob}]}
 
 #[tokio::test]
 async fn an_alias_stands_for_its_model() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let rules = ["small", "large", "other"].map(|model| rule(model, "{name: one}", "")).concat();
     let manifest =
-        GATEWAY.to_owned() + &openai("one", &simulator.address()) + &route("all", "", &rules) + CONSUMERS;
+        GATEWAY.to_owned() + &openai("one", &mock_provider.address()) + &route("all", "", &rules) + CONSUMERS;
     let gateway = Gateway::start(&manifest).await;
     let send = async |name: &str, request: TestRequest| {
         gateway.send(&request.header("authorization", &format!("Bearer key-of-{name}"))).await
@@ -40,7 +40,7 @@ async fn an_alias_stands_for_its_model() {
     for (name, request, expected) in rows {
         send(name, request).await.expect(expected.err().unwrap_or(200));
         if let Ok(model) = expected {
-            let body = simulator.last_request().await["body"].take();
+            let body = mock_provider.last_request().await["body"].take();
             assert!(body.as_str().unwrap().contains(&format!(r#""model":"{model}""#)), "{body}");
         }
     }

@@ -7,11 +7,11 @@ use tokio::time::sleep;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("provider", &simulator.address())
+        + &openai("provider", &mock_provider.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
         // Otherwise one request reserves the whole budget, and a node that is killed keeps the lease.
         + &price_list("short", "{models: [sim], maxOutputTokens: 100}")
@@ -72,8 +72,8 @@ async fn every_survivor_reports_a_lost_quorum() {
 
 #[tokio::test]
 async fn metrics_report_cluster_state() {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     let leader = cluster.leader().await;
     for (index, node) in cluster.nodes.iter().flatten().enumerate() {
         wait_until_serving(node).await;
@@ -111,8 +111,8 @@ async fn metrics_report_cluster_state() {
 /// The outsiders know the cluster's address and name, but not its key.
 #[tokio::test]
 async fn unauthenticated_peers_cannot_change_the_cluster() {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     let node = cluster.nodes[0].as_ref().expect("it runs");
     let before = node.admin_json("/v1/nodes").await;
     let ids = |nodes: &serde_json::Value| {
@@ -183,8 +183,8 @@ fn text(path: &std::path::Path) -> &str {
 /// Nodes share backend failures, so each node does not have to detect them itself.
 #[tokio::test]
 async fn a_backend_that_fails_on_one_node_is_skipped_on_others() {
-    let good = Simulator::start(&[]).await;
-    let bad = Simulator::start(&[]).await;
+    let good = MockProvider::start(&[]).await;
+    let bad = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("good", &good.address())
         + &openai("bad", &bad.address())
@@ -222,8 +222,8 @@ async fn a_backend_that_fails_on_one_node_is_skipped_on_others() {
 
 #[tokio::test]
 async fn a_node_that_is_promoted_votes() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(4, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(4, &manifest(&mock_provider)).await;
     let any = cluster.nodes[0].as_ref().expect("it runs");
     let voters = cluster.voter_ids().await;
     let mut learner = None;
@@ -272,8 +272,8 @@ async fn a_node_that_is_promoted_votes() {
 
 #[tokio::test]
 async fn a_node_that_stays_a_learner_never_votes() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(1, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(1, &manifest(&mock_provider)).await;
     cluster.add_learner().await;
     cluster.add().await;
     let learner = cluster.nodes[1].as_ref().expect("it runs");
@@ -299,8 +299,8 @@ async fn a_node_that_stays_a_learner_never_votes() {
 
 #[tokio::test]
 async fn cluster_secrets_rotate_without_a_restart() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     let directory = cluster.data(0).to_owned();
     let stored_token = || std::fs::read_to_string(directory.join("join-token")).unwrap_or_default();
     let first = stored_token();
@@ -345,8 +345,8 @@ async fn cluster_secrets_rotate_without_a_restart() {
 
 #[tokio::test]
 async fn five_voters_survive_two_failures() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::with_voters(5, 5, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::with_voters(5, 5, &manifest(&mock_provider)).await;
     for node in cluster.running() {
         wait_until_serving(node).await;
     }
@@ -379,14 +379,14 @@ async fn five_voters_survive_two_failures() {
     }
     // The lost node's leases count as spent, and nothing else is missing.
     let row = any.ledger_row("sim", 1).await;
-    let produced = simulator.model("sim").await;
+    let produced = mock_provider.model("sim").await;
     assert!(row["requests"].as_u64() <= produced["requests"].as_u64(), "{row}, {produced}");
 }
 
 #[tokio::test]
 async fn a_node_is_unready_while_it_has_no_majority() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     cluster.kill(1);
     cluster.kill(2);
     let survivor = cluster.nodes[0].as_ref().expect("it runs");
@@ -412,8 +412,8 @@ async fn a_node_is_unready_while_it_has_no_majority() {
 
 #[tokio::test]
 async fn a_copy_of_a_running_node_does_not_start() {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(2, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(2, &manifest(&mock_provider)).await;
     let node = cluster.nodes[1].as_ref().expect("it runs");
     wait_until_serving(node).await;
     let copies = tempfile::tempdir().expect("a directory");
@@ -442,11 +442,11 @@ fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
 
 #[tokio::test]
 async fn a_request_waits_through_an_election_but_not_for_a_lost_quorum() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let budget = "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: each}\n\
                   spec: {unit: requests, limit: 100, window: {lifetime: true}, per: ['header:x-user']}\n";
     let manifest = GATEWAY.to_owned()
-        + &openai("provider", &simulator.address())
+        + &openai("provider", &mock_provider.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
         + budget;
     let mut cluster = Cluster::start(3, &manifest).await;

@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, stoppable};
-use tollgate_harness::{Simulator, TestRequest, until};
+use tollgate_harness::{MockProvider, TestRequest, until};
 
-/// Input plus output tokens of one `TestRequest::chat` at the simulator.
+/// Input plus output tokens of one `TestRequest::chat` at the mock provider.
 const TOKENS_PER_REQUEST: u64 = 13 + 20;
 const LIMIT: u64 = 20 * TOKENS_PER_REQUEST;
 
@@ -33,7 +33,7 @@ const CASES: [Case; 10] = [
     ("long-slow",       Some(1_000), true,  "slow=5ms"),
 ];
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     let rule = "  - {matches: [{headers: [{name: x-ai-eg-model, type: RegularExpression, value: \".*\"}]}], backendRefs: [{name: openai}]}\n";
     let budget = |(model, ..): &Case| {
         format!(
@@ -43,7 +43,7 @@ fn manifest(simulator: &Simulator) -> String {
     };
     let budgets: String = CASES.iter().map(budget).collect();
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", rule)
         + &budgets
         + &stoppable("*")
@@ -60,14 +60,14 @@ async fn on_three_nodes() {
 }
 
 async fn bursts(nodes: usize) {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(nodes, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(nodes, &manifest(&mock_provider)).await;
     for case in CASES {
-        burst(&cluster, &simulator, case).await;
+        burst(&cluster, &mock_provider, case).await;
     }
 }
 
-async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
+async fn burst(cluster: &Cluster, mock_provider: &MockProvider, case: Case) {
     let (model, max_tokens, streamed, delay) = case;
     let nodes: Vec<_> = cluster.running().collect();
     // This input exceeds the budget, so once the budget has propagated it is refused at no cost.
@@ -99,7 +99,7 @@ async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
         }
     }
     let served = statuses.get(&200).copied().unwrap_or(0);
-    let produced = simulator.model(model).await;
+    let produced = mock_provider.model(model).await;
     let spent = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     assert!(spent <= LIMIT, "{case:?}: {spent} of {LIMIT}");
     assert!(served >= 19, "{case:?}: {served} served for {spent} of {LIMIT}: {statuses:?}, {refused:#?}");

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 /// Builds a policy that targets `Kind name` or `label=value`. Each line of `spec` is indented by two spaces.
 fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {
@@ -29,7 +29,7 @@ fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {
 /// As in Envoy AI Gateway's `examples/token_ratelimit`, a request may exceed the limit, and the next one is refused.
 #[tokio::test]
 async fn header_rate_limits_are_charged_after_the_response() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let limit = |requests: u32, key: &str| {
         format!(
             "{{clientSelectors: [{{headers: [{{name: x-tenant-id, type: Distinct}}]}}], limit: {{requests: {requests}, unit: Hour}}, \
@@ -41,7 +41,7 @@ async fn header_rate_limits_are_charged_after_the_response() {
     let costs =
         "  llmRequestCosts: [{metadataKey: in, type: InputToken}, {metadataKey: out, type: OutputToken}]\n";
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", costs, &rule("gpt", "{name: openai}", ""))
         + &policy("BackendTrafficPolicy", "tenants", "Gateway tollgate", &limits);
     let gateway = Gateway::start(&manifest).await;
@@ -53,19 +53,22 @@ async fn header_rate_limits_are_charged_after_the_response() {
         })
         .await;
     }
-    assert!(simulator.request_count("gpt").await <= 4, "late counting admits at most one extra request each");
+    assert!(
+        mock_provider.request_count("gpt").await <= 4,
+        "late counting admits at most one extra request each"
+    );
     gateway.send(&TestRequest::chat("gpt")).await.expect(200); // No tenant header, so no limit.
 }
 
 #[tokio::test]
 async fn a_response_that_exceeds_a_limit_also_uses_up_the_leases_of_other_nodes() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let cost = "{request: {from: Number, number: 0}, response: {from: Metadata, metadata: {namespace: io.envoy.ai_gateway, key: out}}}";
     let limits = format!(
         "  rateLimit: {{type: Global, global: {{rules: [{{limit: {{requests: 1000, unit: Year}}, cost: {cost}}}]}}}}\n"
     );
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route(
             "all",
             "  llmRequestCosts: [{metadataKey: out, type: OutputToken}]\n",
@@ -90,8 +93,8 @@ async fn a_response_that_exceeds_a_limit_also_uses_up_the_leases_of_other_nodes(
 
 #[tokio::test]
 async fn policies_control_retries_timeouts_and_circuit_breaking() {
-    let first = Simulator::start(&[]).await;
-    let second = Simulator::start(&[]).await;
+    let first = MockProvider::start(&[]).await;
+    let second = MockProvider::start(&[]).await;
     let backends = "{name: first}, {name: second, priority: 1}";
     let route_of = |name: &str| route(name, "", &rule(name, backends, ""));
     let of =
@@ -139,11 +142,11 @@ async fn policies_control_retries_timeouts_and_circuit_breaking() {
 
 #[tokio::test]
 async fn cross_origin_requests_follow_the_cors_policy() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let cors = "  cors: {allowOrigins: [\"https://*.example.com\"], allowMethods: [POST, GET], allowHeaders: [authorization, \
                 content-type], exposeHeaders: [x-request-id], maxAge: 10m, allowCredentials: true}\n";
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + &policy("SecurityPolicy", "pages", "Gateway tollgate", cors);
     let gateway = Gateway::start(&manifest).await;
@@ -172,9 +175,9 @@ async fn cross_origin_requests_follow_the_cors_policy() {
 
 #[tokio::test]
 async fn routes_that_require_an_unsupported_extension_are_not_served() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let open = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("plain", "", &rule("gpt", "{name: openai}", ""))
         + &route("guarded", "", &rule("checked", "{name: openai}", ""))
             .replace("{name: guarded}", "{name: guarded, labels: {guard: \"yes\"}}");

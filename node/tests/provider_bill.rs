@@ -11,7 +11,7 @@ mod usage;
 use serde_json::Value;
 
 use tollgate_harness::client::StreamingResponse;
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const AMPLE: &str = "unit: totalTokens, limit: 1G";
 const FULL: &str = "unit: totalTokens, limit: 1G, reservation: Full";
@@ -53,10 +53,10 @@ async fn send(gateway: &Gateway, consumer: &str, request: &TestRequest) -> TestR
     open(gateway, consumer, request).await.rest().await
 }
 
-/// The tokens that the simulator has billed since its last reset, once all of its streams have ended.
-async fn bill(simulator: &Simulator) -> u64 {
+/// The tokens that the mock provider has billed since its last reset, once all of its streams have ended.
+async fn bill(mock_provider: &MockProvider) -> u64 {
     until("the provider's streams to end", async || {
-        let total = simulator.total().await;
+        let total = mock_provider.total().await;
         (total["open_streams"] == 0).then(|| number(&total["input_tokens"]) + number(&total["output_tokens"]))
     })
     .await

@@ -8,7 +8,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
 use tollgate_harness::proxy::Proxy;
 use tollgate_harness::tls::{Authority, TlsTerminator};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// Builds a Gateway that uses `proxy`. `annotation` is added to its GatewayConfig.
 fn gateway_with_proxy(proxy: &Proxy, annotation: &str) -> String {
@@ -31,22 +31,22 @@ fn login(name: &str, password: &str) -> String {
 
 #[tokio::test]
 async fn requests_are_tunnelled_through_a_forward_proxy() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let proxy = Proxy::start(None).await;
-    let direct = openai("beside", &simulator.address()).replacen(
+    let direct = openai("beside", &mock_provider.address()).replacen(
         "metadata: {name: beside}",
         "metadata: {name: beside, annotations: {tollgate.dev/forward-proxy: none}}",
         1,
     );
     let rules = ["one", "forbidden", "beside"].map(|name| rule(name, &format!("{{name: {name}}}"), ""));
     let manifest = gateway_with_proxy(&proxy, "")
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &openai("forbidden", "127.0.0.1:1")
         + &direct
         + &route("all", "", &rules.concat());
     let gateway = Gateway::start(&manifest).await;
     gateway.send(&TestRequest::chat("one").streamed()).await.expect(200);
-    assert_eq!(proxy.take_targets(), [simulator.address()]);
+    assert_eq!(proxy.take_targets(), [mock_provider.address()]);
     gateway.send(&TestRequest::chat("forbidden")).await.expect(502);
     assert_eq!(proxy.take_targets(), ["127.0.0.1:1", "127.0.0.1:1"], "two tries");
     gateway.send(&TestRequest::chat("beside")).await.expect(200);
@@ -55,9 +55,9 @@ async fn requests_are_tunnelled_through_a_forward_proxy() {
 
 #[tokio::test]
 async fn proxy_authentication_is_supported() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let proxy = Proxy::start(Some("gateway:s&cret")).await;
-    let rest = openai("one", &simulator.address()) + &route("all", "", &rule("gpt", "{name: one}", ""));
+    let rest = openai("one", &mock_provider.address()) + &route("all", "", &rule("gpt", "{name: one}", ""));
     let named = gateway_with_proxy(&proxy, "tollgate.dev/forward-proxy-secret: login");
     #[rustfmt::skip]
     let cases = [
@@ -80,11 +80,11 @@ async fn proxy_authentication_is_supported() {
 /// `HTTPS_PROXY` and `NO_PROXY` have their conventional meaning.
 #[tokio::test]
 async fn routes_from_the_environment_use_https_proxy() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let proxy = Proxy::start(Some("gateway:s@cret")).await;
     let authority = Authority::new();
     let front =
-        TlsTerminator::start(&authority.sign(&["up.test", "localhost"]), &simulator, &["h2", "http/1.1"])
+        TlsTerminator::start(&authority.sign(&["up.test", "localhost"]), &mock_provider, &["h2", "http/1.1"])
             .await;
     let directory = tempfile::tempdir().unwrap();
     let roots = directory.path().join("ca.pem");
@@ -111,13 +111,13 @@ async fn routes_from_the_environment_use_https_proxy() {
 /// The token endpoints are also behind the proxy.
 #[tokio::test]
 async fn token_requests_use_the_proxy_of_their_backend() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let proxy = Proxy::start(None).await;
     let clouds = CloudMocks::start(Duration::from_hours(1)).await;
     let credentials =
         format!("{{clientID: an-app, tenantID: a-tenant, oidcExchangeToken: {{{}}}}}", clouds.exchange());
     let manifest = gateway_with_proxy(&proxy, "")
-        + &backend("azure", "{name: AzureOpenAI, version: v1}", &simulator.address())
+        + &backend("azure", "{name: AzureOpenAI, version: v1}", &mock_provider.address())
         + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: client}\nstringData: {client-secret: \"s&cret\"}\n"
         + &format!(
             "---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {{name: azure}}\nspec:\n  \
@@ -132,5 +132,5 @@ async fn token_requests_use_the_proxy_of_their_backend() {
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     let tokens = clouds.server.address.to_string();
     // OIDC discovery, the OIDC token, the Entra token and the request itself.
-    assert_eq!(proxy.take_targets(), [tokens.clone(), tokens.clone(), tokens, simulator.address()]);
+    assert_eq!(proxy.take_targets(), [tokens.clone(), tokens.clone(), tokens, mock_provider.address()]);
 }

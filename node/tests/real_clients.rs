@@ -15,7 +15,7 @@ use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, open
 use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 const PAGE: &str = include_str!("../../deploy/docs/clients.md");
 const MODELS: [&str; 3] = ["gpt-5", "claude-sonnet-5-5", "gemini-3.5-flash"];
@@ -64,12 +64,12 @@ struct Client<'a> {
 
 struct Fixture {
     gateway: Gateway,
-    _provider: Simulator,
+    _provider: MockProvider,
 }
 
 impl Fixture {
     async fn start() -> Self {
-        let provider = Simulator::start(&["--strict", "--no-auth"]).await;
+        let provider = MockProvider::start(&["--strict", "--no-auth"]).await;
         let address = provider.address();
         let manifest = GATEWAY.to_owned()
             + &openai("chat", &address)

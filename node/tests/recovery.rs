@@ -4,11 +4,11 @@ use std::path::Path;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("sim", "{name: openai}", ""))
         + "---\nkind: Budget\nmetadata: {name: all}\nspec: {unit: requests, limit: 1000, window: {lifetime: true}}\n"
 }
@@ -30,8 +30,8 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test]
 async fn survivors_recover_without_a_majority_after_confirmation() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     cluster.add_learner().await;
     for node in cluster.running() {
         wait_until_serving(node).await;
@@ -61,8 +61,8 @@ async fn survivors_recover_without_a_majority_after_confirmation() {
 
 #[tokio::test]
 async fn a_node_started_without_a_majority_is_unready_and_recoverable() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;
     let (mut admin, mut client) = cluster.nodes[1].as_ref().map(|node| (node.admin, node.client)).unwrap();
     (0..3).for_each(|index| cluster.kill(index));
@@ -87,8 +87,8 @@ async fn a_node_started_without_a_majority_is_unready_and_recoverable() {
 
 #[tokio::test]
 async fn a_node_with_a_truncated_log_reports_it_and_catches_up() {
-    let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::start(1, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let mut cluster = Cluster::start(1, &manifest(&mock_provider)).await;
     cluster.add().await;
     wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;
     cluster.stop(1).await;

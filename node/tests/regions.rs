@@ -9,7 +9,7 @@ use serde_json::Value;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::skip::skip;
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 use crate::releases::faketime;
 
@@ -17,21 +17,21 @@ const LIMIT: u64 = 24;
 /// Half of the limit, divided between two regions.
 const ADVANCE: u64 = 6;
 
-async fn start(regions: &[&'static str], more: &str) -> (Simulator, Cluster) {
+async fn start(regions: &[&'static str], more: &str) -> (MockProvider, Cluster) {
     start_with(regions, &format!("window: {{lifetime: true}}{more}")).await
 }
 
-async fn start_with(regions: &[&'static str], fields: &str) -> (Simulator, Cluster) {
-    let simulator = Simulator::start(&[]).await;
+async fn start_with(regions: &[&'static str], fields: &str) -> (MockProvider, Cluster) {
+    let mock_provider = MockProvider::start(&[]).await;
     let spec = format!("{{unit: requests, limit: {LIMIT}, per: ['header:x-user'], {fields}}}");
     let budget = format!("---\nkind: Budget\nmetadata: {{name: each}}\nspec: {spec}\n");
     let routes = route("all", "", &rule("sim", "{name: openai}", ""));
     let cluster = Cluster::in_regions(
         regions,
-        &[GATEWAY, &openai("openai", &simulator.address()), &routes, &budget].concat(),
+        &[GATEWAY, &openai("openai", &mock_provider.address()), &routes, &budget].concat(),
     )
     .await;
-    (simulator, cluster)
+    (mock_provider, cluster)
 }
 
 fn node(cluster: &Cluster, index: usize) -> &Gateway {
@@ -106,7 +106,7 @@ async fn command(cluster: &Cluster, index: usize, arguments: &[&str]) -> (i32, S
 
 #[tokio::test]
 async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     spend(&cluster, &[1, 0, 2, 3], "alice", LIMIT).await;
     assert_refused(&cluster, 2, "alice", 429).await;
@@ -142,7 +142,7 @@ async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() 
 
 #[tokio::test]
 async fn a_regional_group_replaces_a_voter_and_its_nodes_survive_its_loss() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     let first = wait_for_us_region(&cluster, |region| region["quota"] == "open").await["quota_voters"].take();
     cluster.regions.push("us");
     cluster.add().await;
@@ -176,7 +176,7 @@ async fn a_regional_group_replaces_a_voter_and_its_nodes_survive_its_loss() {
 
 #[tokio::test]
 async fn a_regional_reserve_needs_no_raft_group() {
-    let (_simulator, cluster) = start(&["eu", "us"], ", reserved: {us: 10}").await;
+    let (_mock_provider, cluster) = start(&["eu", "us"], ", reserved: {us: 10}").await;
     spend(&cluster, &[0], "alice", LIMIT - 10).await;
     assert_refused(&cluster, 0, "alice", 429).await;
     spend(&cluster, &[1], "alice", 10).await;
@@ -191,7 +191,7 @@ async fn a_regional_reserve_needs_no_raft_group() {
 
 #[tokio::test]
 async fn a_region_that_stops_cleanly_returns_its_advance_and_gets_it_back() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     spend(&cluster, &[1, 2, 3], "alice", 3).await;
     for index in [3, 2, 1] {
@@ -209,7 +209,7 @@ async fn a_region_that_stops_cleanly_returns_its_advance_and_gets_it_back() {
 
 #[tokio::test]
 async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     // With later log entries, the node also has on disk that the group is open.
     spend(&cluster, &[2], "bob", 1).await;
@@ -227,9 +227,9 @@ async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
 #[tokio::test]
 async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
     let limit = "---\nkind: Budget\nmetadata: {name: rate}\nspec: {unit: requests, limit: 3, per: ['header:x-user'], window: {rolling: 1s}}\n";
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let routes = route("all", "", &rule("sim", "{name: openai}", ""));
-    let manifest = [GATEWAY, &openai("openai", &simulator.address()), &routes, limit].concat();
+    let manifest = [GATEWAY, &openai("openai", &mock_provider.address()), &routes, limit].concat();
     let mut cluster = Cluster::in_regions(&["eu", "us", "us", "us"], &manifest).await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
 
@@ -261,7 +261,7 @@ async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
 /// A leader that cannot write its log still gossips, like one behind a firewall that blocks only TCP.
 #[tokio::test]
 async fn a_region_notices_a_partition_that_gossip_does_not_see() {
-    let (_simulator, cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     node(&cluster, 0).process.limit_file_size("1");
     wait_for_partition(&cluster, 2, "the leader has not responded").await;
@@ -280,7 +280,7 @@ async fn a_region_notices_a_partition_that_gossip_does_not_see() {
 
 #[tokio::test]
 async fn the_survivor_of_a_lost_group_reports_what_the_region_served() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     cluster.kill(0);
     spend(&cluster, &[3], "alice", ADVANCE).await;
@@ -299,7 +299,7 @@ async fn the_survivor_of_a_lost_group_reports_what_the_region_served() {
 
 #[tokio::test]
 async fn the_partition_timeout_applies_to_the_whole_cluster() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     cluster.arguments = vec!["--partition-timeout", "3h"];
     cluster.stop(3).await;
     cluster.restart(3).await;
@@ -316,7 +316,7 @@ async fn nodes_that_boot_a_day_ahead_do_not_start_the_next_window() {
     };
     let hour = (jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour() + 12) % 24;
     let window = format!("window: {{every: day, hour: {hour}}}");
-    let (_simulator, mut cluster) = start_with(&["eu", "us", "us", "us"], &window).await;
+    let (_mock_provider, mut cluster) = start_with(&["eu", "us", "us", "us"], &window).await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     spend(&cluster, &[1], "alice", LIMIT).await;
     let ahead = [
@@ -340,7 +340,7 @@ async fn nodes_that_boot_a_day_ahead_do_not_start_the_next_window() {
 
 #[tokio::test]
 async fn all_nodes_of_a_region_can_leave_at_once() {
-    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     spend(&cluster, &[1, 2, 3], "alice", 3).await;
     let leave = async |index| assert_eq!(command(&cluster, index, &["node", "leave"]).await.0, 0);

@@ -1,15 +1,15 @@
 //! A node that runs out of operating system resources recovers when they are available again.
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// Without free file descriptors, no connection can be accepted. Waiting clients are served afterwards, on both
 /// listeners.
 #[tokio::test]
 async fn accepting_resumes_after_file_descriptor_exhaustion() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);

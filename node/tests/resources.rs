@@ -7,15 +7,15 @@ use std::path::Path;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Client, Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Client, Gateway, MockProvider, Process, TestRequest, until};
 
 const KEY: &str = "key-of-the-backend";
 
 /// Defines one model, `model`, whose upstream name is `upstream_model`.
-fn manifest(simulator: &Simulator, upstream_model: &str) -> String {
+fn manifest(mock_provider: &MockProvider, upstream_model: &str) -> String {
     let backends = format!("{{name: one, modelNameOverride: \"{upstream_model}\"}}");
     GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rule("model", &backends, ""))
 }
 
@@ -45,10 +45,10 @@ fn is_in_files(directory: &Path, bytes: &[u8]) -> bool {
 
 #[tokio::test]
 async fn applied_resources_are_served_on_every_node() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("all.yaml");
-    fs::write(&file, manifest(&simulator, "${CALLED}")).unwrap();
+    fs::write(&file, manifest(&mock_provider, "${CALLED}")).unwrap();
     let file = file.to_str().unwrap();
     let data = directory.path().join("data");
     let variables = [("TOLLGATE_DATA", data.to_str().unwrap())];
@@ -73,7 +73,7 @@ async fn applied_resources_are_served_on_every_node() {
     // The change takes effect immediately on this node and soon on the other. It replaces the default routes from the
     // environment.
     first.send(&TestRequest::chat("model")).await.expect(200);
-    assert_eq!(simulator.model("from-a-variable").await["requests"], 1);
+    assert_eq!(mock_provider.model("from-a-variable").await["requests"], 1);
     wait_for_listing(&second.client, "tollgate-demo", false).await;
     second.send(&TestRequest::chat("model")).await.expect(200);
     let (code, output) = tollgate(&second.admin, &["apply", "-f", file]).await;
@@ -121,11 +121,11 @@ async fn applying_only_a_budget_keeps_the_default_routes() {
 
 #[tokio::test]
 async fn a_restarted_node_serves_the_stored_configuration() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let variables = [("TOLLGATE_DATA", data.to_str().unwrap())];
-    let text = manifest(&simulator, "first");
+    let text = manifest(&mock_provider, "first");
     let settings = Settings { manifest: &text, variables: &variables, ..Settings::default() };
     let mut gateway = Gateway::with(settings).await;
     gateway.send(&TestRequest::chat("model")).await.expect(200);
@@ -141,7 +141,7 @@ async fn a_restarted_node_serves_the_stored_configuration() {
 
     let gateway = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
     gateway.send(&TestRequest::chat("model")).await.expect(200);
-    assert_eq!(simulator.model("first").await["requests"], 2);
+    assert_eq!(mock_provider.model("first").await["requests"], 2);
     let shown = gateway.admin_json("/v1/resources/AIGatewayRoute/default/all").await;
     assert_eq!(
         (&shown["source"], shown["problems"].as_array().unwrap().len()),
@@ -153,8 +153,8 @@ async fn a_restarted_node_serves_the_stored_configuration() {
 
 #[tokio::test]
 async fn rejected_changes_have_no_effect_and_report_the_cause() {
-    let simulator = Simulator::start(&[]).await;
-    let text = manifest(&simulator, "first");
+    let mock_provider = MockProvider::start(&[]).await;
+    let text = manifest(&mock_provider, "first");
     let gateway = Gateway::start(&text).await;
     let yaml = |request: TestRequest| request.header("content-type", "application/yaml");
     let put = |text: &str| TestRequest::post("/v1/resources", text.to_owned());
@@ -199,7 +199,7 @@ async fn rejected_changes_have_no_effect_and_report_the_cause() {
 /// A key revoked through one node is refused on all nodes, while other keys stay valid.
 #[tokio::test]
 async fn a_revoked_key_is_refused_everywhere() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let cluster = Cluster::start(3, "").await;
     let nodes: Vec<&Gateway> = cluster.running().collect();
     let directory = tempfile::tempdir().unwrap();
@@ -214,7 +214,7 @@ async fn a_revoked_key_is_refused_everywhere() {
     let both = key("alice", "one") + ", " + &key("alice", "two");
     let bob = consumer("bob", &key("bob", "one"));
     let apply = async |node: &Gateway, keys: &str| {
-        fs::write(&file, manifest(&simulator, "called") + &consumer("alice", keys) + &bob).unwrap();
+        fs::write(&file, manifest(&mock_provider, "called") + &consumer("alice", keys) + &bob).unwrap();
         let (code, output) = tollgate(&node.admin, &["apply", "-f", file.to_str().unwrap()]).await;
         assert_eq!(code, 0, "{output}");
     };

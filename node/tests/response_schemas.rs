@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tollgate_harness::client::Event;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 /// `ResponseResource` of Open Responses: the members that may be `null`, and those that may not.
 const NULLABLE: &str = "completed_at incomplete_details previous_response_id instructions error reasoning usage \
@@ -17,9 +17,9 @@ const DELTA_USAGE: &str = "cache_creation_input_tokens cache_read_input_tokens i
     output_tokens_details server_tool_use";
 const USAGE: &str = "cache_creation inference_geo service_tier speed";
 
-async fn start(simulator: &Simulator) -> Gateway {
+async fn start(mock_provider: &MockProvider) -> Gateway {
     let rules = "  - {models: ['claude*'], backendRefs: [{name: claude}]}\n  - {models: ['*'], backendRefs: [{name: chat}]}\n";
-    let backends = anthropic("claude", &simulator.address()) + &openai("chat", &simulator.address());
+    let backends = anthropic("claude", &mock_provider.address()) + &openai("chat", &mock_provider.address());
     Gateway::start(&(GATEWAY.to_owned() + &backends + &route("all", "", rules))).await
 }
 
@@ -32,8 +32,8 @@ fn assert_has(object: &Value, members: &str) {
 
 #[tokio::test]
 async fn open_responses() {
-    let simulator = Simulator::start(&["--no-auth"]).await;
-    let gateway = start(&simulator).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
+    let gateway = start(&mock_provider).await;
     let plain = TestRequest::responses("claude-sonnet-4-5");
     let partial = (plain.clone().with("tools", json!([{"type": "function", "name": "f"}])))
         .with("text", json!({"verbosity": "low"}))
@@ -58,8 +58,8 @@ async fn open_responses() {
 
 #[tokio::test]
 async fn anthropic_messages() {
-    let simulator = Simulator::start(&["--no-auth"]).await;
-    let gateway = start(&simulator).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
+    let gateway = start(&mock_provider).await;
     let text = TestRequest::messages("llama");
     let call =
         (text.clone().with("tools", json!([{"name": "get_weather", "input_schema": {"type": "object"}}])))

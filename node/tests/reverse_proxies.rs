@@ -3,19 +3,19 @@
 use serde_json::json;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::mock::{Framing, Mock, Script};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 #[tokio::test]
 async fn every_kind_of_stream_disables_buffering() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let audio = Mock::start(|_| Script {
         headers: vec![("content-type", "audio/mpeg")],
         framing: Framing::Chunked,
         ..Script::json(200, "sound")
     })
     .await;
-    let backends = openai("one", &simulator.address())
-        + &anthropic("two", &simulator.address())
+    let backends = openai("one", &mock_provider.address())
+        + &anthropic("two", &mock_provider.address())
         + &openai("audio", &audio.address.to_string());
     let rules = rule("gpt", "{name: one}", "")
         + &rule("claude", "{name: two}", "")

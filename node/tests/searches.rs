@@ -4,7 +4,7 @@ use serde_json::json;
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// 1,000 input tokens cost 0.1 cents, a web search 1 cent and a file search 0.25 cents.
 const PRICES: &str = "---
@@ -125,7 +125,7 @@ async fn searches_are_billed() {
 
 #[tokio::test]
 async fn a_cost_budget_reserves_for_possible_searches() {
-    let simulator = Simulator::start(&["--tokens", "5"]).await;
+    let mock_provider = MockProvider::start(&["--tokens", "5"]).await;
     let budget = "---
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
@@ -136,7 +136,7 @@ spec: {unit: cost, limit: \"0.01 USD\", window: {lifetime: true}, match: {models
     let manifest = GATEWAY.to_owned()
         + PRICES
         + budget
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
     until("the budget to be enforced", async || {

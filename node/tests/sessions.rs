@@ -2,10 +2,10 @@
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 /// Each session may send two requests.
-fn manifest(simulator: &Simulator, sessions: &str) -> String {
+fn manifest(mock_provider: &MockProvider, sessions: &str) -> String {
     let consumer = |name| {
         format!("---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{apiKeys: [{{key: sk-{name}}}]}}\n")
     };
@@ -13,7 +13,8 @@ fn manifest(simulator: &Simulator, sessions: &str) -> String {
         "---\nkind: Budget\nmetadata: {{name: run}}\n\
          spec: {{per: [session], sessions: {{{sessions}}}, unit: requests, limit: 2, window: {{lifetime: true}}}}\n"
     );
-    let routes = openai("openai", &simulator.address()) + &route("all", "", &rule("m", "{name: openai}", ""));
+    let routes =
+        openai("openai", &mock_provider.address()) + &route("all", "", &rule("m", "{name: openai}", ""));
     [GATEWAY, &routes, &consumer("ada"), &consumer("bob"), &budget].concat()
 }
 
@@ -26,8 +27,8 @@ type Headers<'a> = &'a [(&'a str, &'a str)];
 
 #[tokio::test]
 async fn a_run_and_its_subagents_share_one_limit_on_all_nodes() {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(3, &manifest(&simulator, "")).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(3, &manifest(&mock_provider, "")).await;
     let claude = "x-claude-code-session-id";
     let long = "é/ ".repeat(300);
     #[rustfmt::skip]
@@ -50,9 +51,9 @@ async fn a_run_and_its_subagents_share_one_limit_on_all_nodes() {
 
 #[tokio::test]
 async fn a_budget_says_what_happens_without_a_session() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     for (setting, expected) in [("Share", [200, 200, 429, 200]), ("Skip", [200; 4]), ("Refuse", [400; 4])] {
-        let gateway = Gateway::start(&manifest(&simulator, &format!("withoutSession: {setting}"))).await;
+        let gateway = Gateway::start(&manifest(&mock_provider, &format!("withoutSession: {setting}"))).await;
         for (name, status) in ["ada", "ada", "ada", "bob"].into_iter().zip(expected) {
             let response = gateway.send(&chat(name, &[])).await.expect(status);
             assert_eq!(response.text().contains("agent-session-id"), status == 400);
@@ -64,8 +65,8 @@ async fn a_budget_says_what_happens_without_a_session() {
 
 #[tokio::test]
 async fn an_idle_session_expires() {
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&manifest(&simulator, "idleTimeout: 3s")).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, "idleTimeout: 3s")).await;
     let request = chat("ada", &[("agent-session-id", "one")]);
     for status in [200, 200, 429] {
         gateway.send(&request).await.expect(status);
@@ -83,8 +84,8 @@ async fn an_idle_session_expires() {
 
 #[tokio::test]
 async fn an_operator_names_a_session_with_its_consumer() {
-    let simulator = Simulator::start(&[]).await;
-    let gateway = Gateway::start(&manifest(&simulator, "")).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, "")).await;
     let admin = gateway.admin.address.to_string();
     let request = chat("ada", &[("agent-session-id", "one")]);
     let run = async |words: &str| {

@@ -9,23 +9,23 @@ use tokio::net::TcpStream;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 /// Longer than any test waits: a gateway that exits has not waited for these timeouts.
 const NO_TIMEOUTS: [&str; 4] = ["--drain-timeout", "3600", "--client-timeout", "3600"];
 
-async fn setup(arguments: &[&str]) -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&[]).await;
+async fn setup(arguments: &[&str]) -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
+        + &openai("one", &mock_provider.address())
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
-    (gateway, simulator)
+    (gateway, mock_provider)
 }
 
 #[tokio::test]
 async fn in_flight_responses_finish_and_new_connections_are_refused() {
-    let (mut gateway, simulator) = setup(&NO_TIMEOUTS).await;
+    let (mut gateway, mock_provider) = setup(&NO_TIMEOUTS).await;
     assert_eq!(gateway.admin.send(&TestRequest::get("/readyz")).await.status, 200);
     let idle = TcpStream::connect(gateway.client.address).await.unwrap();
     let slow = TestRequest::chat("gpt").streamed().simulate("tokens=150,slow=60ms");
@@ -45,7 +45,7 @@ async fn in_flight_responses_finish_and_new_connections_are_refused() {
     .await;
     assert_eq!(gateway.admin.send(&TestRequest::get("/healthz")).await.status, 200);
     assert_eq!(gateway.admin_json("/v1/status").await["draining"], true);
-    assert_eq!(simulator.model("gpt").await["open_streams"], 1, "while the stream still runs");
+    assert_eq!(mock_provider.model("gpt").await["open_streams"], 1, "while the stream still runs");
 
     let response = in_flight.rest().await;
     assert!(!response.truncated && response.text().ends_with("data: [DONE]\n\n"), "{response:?}");
@@ -58,7 +58,7 @@ async fn in_flight_responses_finish_and_new_connections_are_refused() {
 
 #[tokio::test]
 async fn responses_are_truncated_at_the_drain_timeout() {
-    let (mut gateway, _simulator) = setup(&["--drain-timeout", "1"]).await;
+    let (mut gateway, _mock_provider) = setup(&["--drain-timeout", "1"]).await;
     // It takes 25 s, so it would finish within the default drain timeout.
     let mut in_flight =
         gateway.client.open(&TestRequest::chat("gpt").streamed().simulate("tokens=250,slow=100ms")).await;
@@ -77,7 +77,7 @@ async fn responses_are_truncated_at_the_drain_timeout() {
 
 #[tokio::test]
 async fn connections_without_a_request_do_not_block_shutdown() {
-    let (mut gateway, _simulator) = setup(&NO_TIMEOUTS).await;
+    let (mut gateway, _mock_provider) = setup(&NO_TIMEOUTS).await;
     let mut open = Vec::new();
     for sent in [
         "",
@@ -103,7 +103,7 @@ async fn an_unread_access_log_does_not_block_shutdown() {
     let pipe = directory.path().join("log");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let unread = OpenOptions::new().read(true).write(true).open(&pipe).unwrap();
-    let (mut gateway, _simulator) =
+    let (mut gateway, _mock_provider) =
         setup(&[&NO_TIMEOUTS[..], &["--access-log", pipe.to_str().unwrap()]].concat()).await;
     let long = format!("/{}", "x".repeat(8_000));
     for _ in 0..40 {
@@ -117,7 +117,7 @@ async fn an_unread_access_log_does_not_block_shutdown() {
 
 #[tokio::test]
 async fn starting_on_an_address_in_use_reports_the_address() {
-    let (gateway, _simulator) = setup(&[]).await;
+    let (gateway, _mock_provider) = setup(&[]).await;
     let address = gateway.client.address.to_string();
     let file = gateway.file();
     let arguments = ["run", "--listen", &address, "--admin", "127.0.0.1:0", "-f", file.to_str().unwrap()];

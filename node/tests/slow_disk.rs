@@ -9,7 +9,7 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::slow_disk::SlowDisks;
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 use crate::every_route::resource;
 
@@ -18,9 +18,9 @@ const MODEL: &str = "gpt-4.1";
 const STALLED: Duration = Duration::from_hours(1);
 
 /// Three nodes with one budget of output tokens for each value of `x-user`.
-async fn start(simulator: &Simulator, limit: u64) -> (Cluster, SlowDisks) {
+async fn start(mock_provider: &MockProvider, limit: u64) -> (Cluster, SlowDisks) {
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule(MODEL, "{name: openai}", ""))
         + &format!(
             "---\nkind: Budget\nmetadata: {{name: each}}\n\
@@ -48,14 +48,14 @@ async fn first_requests(nodes: &[&Gateway]) -> Vec<TestResponse> {
     join_all((0..30).zip(nodes.iter().cycle()).map(send)).await
 }
 
-async fn output_tokens(simulator: &Simulator) -> u64 {
-    simulator.total().await["output_tokens"].as_u64().unwrap()
+async fn output_tokens(mock_provider: &MockProvider) -> u64 {
+    mock_provider.total().await["output_tokens"].as_u64().unwrap()
 }
 
 #[tokio::test]
 async fn new_users_are_served_when_all_disks_are_slow() {
-    let simulator = Simulator::start(&[]).await;
-    let (cluster, disks) = start(&simulator, 10_000_000).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let (cluster, disks) = start(&mock_provider, 10_000_000).await;
     cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(600)));
     for response in first_requests(&cluster.running().collect::<Vec<_>>()).await {
         response.expect(200);
@@ -64,8 +64,8 @@ async fn new_users_are_served_when_all_disks_are_slow() {
 
 #[tokio::test]
 async fn a_follower_with_a_slow_disk_serves_its_clients() {
-    let simulator = Simulator::start(&[]).await;
-    let (cluster, disks) = start(&simulator, 10_000_000).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let (cluster, disks) = start(&mock_provider, 10_000_000).await;
     let follower = cluster.nodes[(cluster.leader().await + 1) % 3].as_ref().unwrap();
     disks.delay(follower, Duration::from_secs(1));
     for response in first_requests(&[follower]).await {
@@ -75,11 +75,11 @@ async fn a_follower_with_a_slow_disk_serves_its_clients() {
 
 #[tokio::test]
 async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let disks = SlowDisks::build();
     let routes = |model| {
         GATEWAY.to_owned()
-            + &openai("openai", &simulator.address())
+            + &openai("openai", &mock_provider.address())
             + &route("all", "", &rule(model, "{name: openai}", ""))
     };
     let settings =
@@ -96,8 +96,8 @@ async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
 
 #[tokio::test]
 async fn a_node_whose_disk_stalls_spends_its_leases_and_is_not_ready() {
-    let simulator = Simulator::start(&[]).await;
-    let (mut cluster, disks) = start(&simulator, 10_000_000).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let (mut cluster, disks) = start(&mock_provider, 10_000_000).await;
     let index = (cluster.leader().await + 1) % 3;
     let node = cluster.nodes[index].as_ref().unwrap();
     let request = chat("busy").simulate("tokens=1");
@@ -121,8 +121,8 @@ async fn a_node_whose_disk_stalls_spends_its_leases_and_is_not_ready() {
 
 #[tokio::test]
 async fn a_late_lease_does_not_cap_a_response() {
-    let simulator = Simulator::start(&[]).await;
-    let (cluster, disks) = start(&simulator, 10_000_000).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let (cluster, disks) = start(&mock_provider, 10_000_000).await;
     let node = cluster.running().next().unwrap();
     // With an unknown field, the reservation cannot grow. Short responses make a short cap look safe.
     let request = chat("a").with("unknown_field", true);
@@ -141,19 +141,19 @@ async fn a_late_lease_does_not_cap_a_response() {
 
 /// Streams at 1,000 tokens a second, and stalls all disks at its start. Returns the response and the provider's total.
 async fn stream_through_a_stall(limit: u64, tokens: u64, stall: Duration) -> (TestResponse, u64) {
-    let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4"]).await;
-    let (cluster, disks) = start(&simulator, limit).await;
+    let mock_provider = MockProvider::start(&["--rate", "1000", "--chunk-tokens", "4"]).await;
+    let (cluster, disks) = start(&mock_provider, limit).await;
     let node = cluster.running().next().unwrap();
     // The node learns the model's output rate.
     for _ in 0..3 {
         node.send(&chat("other").streamed().simulate("tokens=300")).await.expect(200);
     }
-    let before = simulator.total().await["requests"].clone();
-    let earlier = output_tokens(&simulator).await;
+    let before = mock_provider.total().await["requests"].clone();
+    let earlier = output_tokens(&mock_provider).await;
     let request = chat("a").streamed().simulate(&format!("tokens={tokens}"));
     let stall = async {
         until("the request to arrive", async || {
-            (simulator.total().await["requests"] != before).then_some(())
+            (mock_provider.total().await["requests"] != before).then_some(())
         })
         .await;
         cluster.running().for_each(|node| disks.delay(node, STALLED));
@@ -161,7 +161,7 @@ async fn stream_through_a_stall(limit: u64, tokens: u64, stall: Duration) -> (Te
         cluster.running().for_each(|node| disks.delay(node, Duration::ZERO));
     };
     let (response, ()) = tokio::join!(node.send(&request), stall);
-    (response.expect(200), output_tokens(&simulator).await - earlier)
+    (response.expect(200), output_tokens(&mock_provider).await - earlier)
 }
 
 #[tokio::test]
@@ -189,17 +189,18 @@ async fn a_stream_that_a_long_stall_truncates_names_the_cluster() {
 #[tokio::test]
 async fn a_slow_cluster_keeps_a_fast_provider_within_the_limit() {
     const LIMIT: u64 = 2_000;
-    let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "20000"]).await;
-    let (cluster, disks) = start(&simulator, LIMIT).await;
+    let mock_provider =
+        MockProvider::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "20000"]).await;
+    let (cluster, disks) = start(&mock_provider, LIMIT).await;
     let node = cluster.running().next().unwrap();
     for _ in 0..3 {
         node.send(&chat("other").streamed().simulate("tokens=300")).await.expect(200);
     }
     cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(300)));
     first_requests(&[node]).await;
-    let earlier = output_tokens(&simulator).await;
+    let earlier = output_tokens(&mock_provider).await;
     let request = chat("a").streamed();
     until("the budget to be used up", async || (node.send(&request).await.status == 429).then_some(())).await;
-    let generated = output_tokens(&simulator).await - earlier;
+    let generated = output_tokens(&mock_provider).await - earlier;
     assert!((LIMIT * 9 / 10..=LIMIT).contains(&generated), "{generated} of {LIMIT}");
 }

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 /// Models that use OpenAI's format.
 const CHAT_MODELS: [&str; 8] =
@@ -14,9 +14,9 @@ const CLAUDE_MODELS: [&str; 4] =
 const BEDROCK_MODEL: &str = "us.anthropic.claude-sonnet-4-6";
 const COHERE_MODEL: &str = "command-a-plus-05-2026";
 
-async fn setup() -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&["--strict", "--no-auth"]).await;
-    let address = simulator.address();
+async fn setup() -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&["--strict", "--no-auth"]).await;
+    let address = mock_provider.address();
     let rules = |models: &[&str], backend: &str| {
         models.iter().map(|model| rule(model, &format!("{{name: {backend}}}"), "")).collect::<String>()
     };
@@ -38,7 +38,7 @@ async fn setup() -> (Gateway, Simulator) {
             ]
             .concat(),
         );
-    (Gateway::start(&manifest).await, simulator)
+    (Gateway::start(&manifest).await, mock_provider)
 }
 
 /// Tool call IDs and tool names that only some providers accept.
@@ -93,7 +93,7 @@ fn messages(model: &str, (id, name): (&str, &str)) -> Value {
 
 #[tokio::test]
 async fn a_conversation_can_change_its_model_at_any_turn() {
-    let (gateway, _simulator) = setup().await;
+    let (gateway, _mock_provider) = setup().await;
     let models = CHAT_MODELS.iter().chain(&CLAUDE_MODELS).chain([&BEDROCK_MODEL, &COHERE_MODEL]);
     for model in models {
         for (id, name) in &names() {
@@ -133,7 +133,7 @@ fn assert_original_tool_name(call: &Value, name: &str) {
 
 #[tokio::test]
 async fn an_assistant_prefill_is_accepted() {
-    let (gateway, _simulator) = setup().await;
+    let (gateway, _mock_provider) = setup().await;
     let messages =
         json!([{"role": "user", "content": "Count."}, {"role": "assistant", "content": "One, two"}]);
     for model in CLAUDE_MODELS {

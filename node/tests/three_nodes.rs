@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Client, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Client, MockProvider, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
 /// The minimum that must be spent by the time all clients are permanently refused.
@@ -24,13 +24,13 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Number of requests served before the fault is injected.
 const REQUESTS_BEFORE_FAULT: u64 = 100;
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     let budget = format!(
         "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: all}}\nspec: {{unit: totalTokens, \
          limit: {LIMIT}, window: {{lifetime: true}}, enforcement: strict}}\n"
     );
     GATEWAY.to_owned()
-        + &openai("provider", &simulator.address())
+        + &openai("provider", &mock_provider.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
         + &budget
 }
@@ -72,8 +72,8 @@ enum Fault {
 }
 
 async fn run(fault: Fault) {
-    let simulator = Simulator::start(&["--rate", "2000"]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    let mock_provider = MockProvider::start(&["--rate", "2000"]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider)).await;
     for node in cluster.running() {
         until("the node to know the budget", async || {
             let response = node.send(&build_request(1)).await;
@@ -114,7 +114,7 @@ async fn run(fault: Fault) {
     }
     clients.join_all().await;
 
-    let produced = simulator.total().await;
+    let produced = mock_provider.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     assert!(produced <= LIMIT, "{fault:?}: {produced} of {LIMIT}");
     // A request with unknown usage is charged in full, so one node's rows may already exceed the provider's total.

@@ -12,7 +12,7 @@ use tollgate_harness::client::{open_over, send_h2_over};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, key, openai, route, rule};
 use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::tls::{Authority, Identity, TlsTerminator, indented};
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 fn secret(name: &str, identity: &Identity) -> String {
     format!(
@@ -58,7 +58,7 @@ async fn connect(
 
 #[tokio::test]
 async fn clients_may_use_tls_on_the_same_port() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let authority = Authority::new();
     let listeners = "  listeners:
   - {name: http, protocol: HTTP, port: 1975}
@@ -72,7 +72,7 @@ async fn clients_may_use_tls_on_the_same_port() {
         gateway_with_tls.clone()
             + &secret("exact", exact)
             + &secret("wild", &authority.sign(&["*.gateway.test"]))
-            + &openai("one", &simulator.address())
+            + &openai("one", &mock_provider.address())
             + &route("all", "", &rule("gpt", "{name: one}", ""))
     };
     let gateway = Gateway::start(&manifest(&authority.sign(&["gateway.test"]))).await;
@@ -124,10 +124,10 @@ async fn clients_may_use_tls_on_the_same_port() {
 /// An invalid certificate or CA is reported, and the previous one stays in use.
 #[tokio::test]
 async fn invalid_certificates_are_reported_and_the_last_good_ones_serve() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let authority = Authority::new();
     let good = authority.sign(&["gateway.test"]);
-    let front = TlsTerminator::start(&authority.sign(&["up.test"]), &simulator, &[]).await;
+    let front = TlsTerminator::start(&authority.sign(&["up.test"]), &mock_provider, &[]).await;
     let https =
         "port: 1975}, {name: https, protocol: HTTPS, port: 8443, tls: {certificateRefs: [{name: cert}]}}]";
     let gateway_with_tls = GATEWAY.replace("port: 1975}]", https);
@@ -187,10 +187,10 @@ async fn invalid_certificates_are_reported_and_the_last_good_ones_serve() {
 
 #[tokio::test]
 async fn upstream_certificates_and_hostnames_are_verified() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let authority = Authority::new();
     let other_ca = Authority::new();
-    let front = TlsTerminator::start(&authority.sign(&["up.test", "alt.test"]), &simulator, &[]).await;
+    let front = TlsTerminator::start(&authority.sign(&["up.test", "alt.test"]), &mock_provider, &[]).await;
     let config_map = |name: &str, authority: &Authority| {
         format!(
             "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata:\n  ca.crt: |\n{}",
@@ -218,18 +218,18 @@ async fn upstream_certificates_and_hostnames_are_verified() {
         let response = gateway.send(&TestRequest::chat(name).streamed()).await;
         assert_eq!(response.status, status, "{name}: {why}: {response:?}");
         assert!(status == 200 || response.text().contains("its certificate is"), "{name}: {response:?}");
-        assert_eq!(simulator.request_count(name).await, u64::from(status == 200), "{name}: {why}");
+        assert_eq!(mock_provider.request_count(name).await, u64::from(status == 200), "{name}: {why}");
     }
 }
 
 /// The gateway uses HTTP/2 if the upstream supports it, and respects its limit of concurrent streams per connection.
 #[tokio::test]
 async fn the_upstream_http_version_is_negotiated() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let authority = Authority::new();
     let identity = authority.sign(&["up.test"]);
-    let both = TlsTerminator::start(&identity, &simulator, &["h2", "http/1.1"]).await;
-    let old = TlsTerminator::start(&identity, &simulator, &["http/1.1"]).await;
+    let both = TlsTerminator::start(&identity, &mock_provider, &["h2", "http/1.1"]).await;
+    let old = TlsTerminator::start(&identity, &mock_provider, &["http/1.1"]).await;
     let validation = "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: up.test";
     let not_offered = format!("{validation}}}\n  options: {{tollgate.dev/alpn: http/1.1");
     #[rustfmt::skip]
@@ -253,7 +253,7 @@ async fn the_upstream_http_version_is_negotiated() {
     for (model, _, _, version) in cases {
         for stream in [false, true] {
             gateway.send(&TestRequest::chat(model).with("stream", stream)).await.expect(200);
-            assert_eq!(simulator.last_request().await["version"], version, "{model}");
+            assert_eq!(mock_provider.last_request().await["version"], version, "{model}");
         }
     }
     // Each response occupies a stream until it ends. With one connection per worker, the last ones would never start.

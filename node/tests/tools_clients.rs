@@ -18,7 +18,7 @@ use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::npm::{CLAUDE_CODE, CODEX, MCP_TOOLS, NPM, Packages};
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Gateway, Simulator, until};
+use tollgate_harness::{Gateway, MockProvider, until};
 
 const SDK: [&str; 1] = ["@modelcontextprotocol/client@2.6.0"];
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -54,7 +54,7 @@ spec: {apiKeys: [{name: laptop, secretRef: {name: ada, key: key}}]}
 struct Fixture {
     gateway: Gateway,
     servers: Vec<Server>,
-    _provider: Simulator,
+    _provider: MockProvider,
     home: TempDir,
     packages: Packages,
 }
@@ -67,7 +67,7 @@ impl Fixture {
         let servers = ["files", "web"].map(|name| {
             Server::start(venv.command("mcp_server.py").args(["--name", name]), &["listening on "])
         });
-        let provider = Simulator::start(&["--strict", "--no-auth"]).await;
+        let provider = MockProvider::start(&["--strict", "--no-auth"]).await;
         let rules = rule(MODELS[0], "{name: claude}", "") + &rule(MODELS[1], "{name: chat}", "");
         let manifest = GATEWAY.to_owned()
             + ADA

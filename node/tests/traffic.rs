@@ -27,11 +27,11 @@ use draw::{Extra, IMAGE_TOKENS, KINDS, Model, Plan, Request, SEARCH_TOKENS};
 use tollgate_harness::client::Client;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
-/// Tokens that the simulator adds to the text of a chat request.
+/// Tokens that the mock provider adds to the text of a chat request.
 const OVERHEAD_TOKENS: u64 = 7;
-/// Tokens that the simulator bills for any image.
+/// Tokens that the mock provider bills for any image.
 const BASE_IMAGE_TOKENS: u64 = 85;
 /// How often a client retries a 429, as the official SDKs do.
 const RETRIES: u32 = 2;
@@ -75,9 +75,9 @@ fn plan() -> Plan {
     }
 }
 
-fn manifest(simulator: &Simulator, users: usize, limits: Limits) -> String {
+fn manifest(mock_provider: &MockProvider, users: usize, limits: Limits) -> String {
     let mut all = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &price_list(
             "proxy",
             &format!("{{models: [{}], onDisconnect: Continues}}", Model::Continuing.name()),
@@ -104,7 +104,7 @@ fn manifest(simulator: &Simulator, users: usize, limits: Limits) -> String {
 /// The result of running a plan.
 struct Trial {
     cluster: Cluster,
-    simulator: Simulator,
+    mock_provider: MockProvider,
     ended: Vec<RequestResult>,
     /// Spending as counted by the provider.
     truth: Spending,
@@ -151,11 +151,12 @@ async fn an_answer_may_use_the_last_token_of_a_budget() {
         ..draw::draw(&Plan { requests: 1, users: 1, ..plan() }).remove(0)
     };
     for (short_by, expected) in [(0, Outcome::Complete), (1, Outcome::Cut(651))] {
-        let simulator = Simulator::start(&[]).await;
+        let mock_provider = MockProvider::start(&[]).await;
         let limit = request.total() - short_by;
-        let cluster = Cluster::start(1, &manifest(&simulator, 1, Limits { each: limit, all: limit })).await;
+        let cluster =
+            Cluster::start(1, &manifest(&mock_provider, 1, Limits { each: limit, all: limit })).await;
         let ended = send(&cluster, vec![Request { at: Duration::ZERO, ..request.clone() }]).await;
-        assert_eq!((ended[0].end, bill(&simulator, 0, request.model).await), (expected, limit));
+        assert_eq!((ended[0].end, bill(&mock_provider, 0, request.model).await), (expected, limit));
     }
 }
 
@@ -166,23 +167,23 @@ impl Trial {
         println!("{}: {plan:?} {limits:?}", KINDS[plan.kind].name);
         let ideal = Spending::ideal(&requests, limits, plan.users);
         let speed = plan.speed.to_string();
-        let simulator = Simulator::start(&["--rate", &speed, "--chunk-tokens", "4"]).await;
-        let cluster = Cluster::start(3, &manifest(&simulator, plan.users, limits)).await;
+        let mock_provider = MockProvider::start(&["--rate", &speed, "--chunk-tokens", "4"]).await;
+        let cluster = Cluster::start(3, &manifest(&mock_provider, plan.users, limits)).await;
         let ended = send(&cluster, requests).await;
         until("the provider's streams to end", async || {
-            (simulator.total().await["open_streams"] == 0).then_some(())
+            (mock_provider.total().await["open_streams"] == 0).then_some(())
         })
         .await;
 
         let mut truth = Spending::new(limits, plan.users);
         for (user, spent) in truth.spent.iter_mut().enumerate() {
             for model in Model::ALL {
-                *spent += bill(&simulator, user, model).await;
+                *spent += bill(&mock_provider, user, model).await;
             }
         }
         truth.served =
             ended.iter().filter(|one| matches!(one.end, Outcome::Complete | Outcome::Abandoned)).count();
-        let trial = Self { cluster, simulator, ended, truth, ideal };
+        let trial = Self { cluster, mock_provider, ended, truth, ideal };
         println!("{}", trial.summary());
         trial
     }
@@ -217,7 +218,7 @@ impl Trial {
     async fn check_ledger_of(&self, model: Model) {
         let mut billed = 0;
         for user in 0..self.truth.spent.len() {
-            billed += bill(&self.simulator, user, model).await;
+            billed += bill(&self.mock_provider, user, model).await;
         }
         let served =
             self.ended.iter().filter(|one| one.request.model == model && !one.end.is_refused()).count();
@@ -261,13 +262,13 @@ impl Trial {
     }
 }
 
-/// The name under which the simulator counts a user's requests for a model.
+/// The name under which the mock provider counts a user's requests for a model.
 fn stats_key(user: usize, model: Model) -> String {
     format!("u{user}-{}", model.name())
 }
 
-async fn bill(simulator: &Simulator, user: usize, model: Model) -> u64 {
-    let produced = simulator.model(&stats_key(user, model)).await;
+async fn bill(mock_provider: &MockProvider, user: usize, model: Model) -> u64 {
+    let produced = mock_provider.model(&stats_key(user, model)).await;
     number(&produced["input_tokens"]) + number(&produced["output_tokens"])
 }
 
@@ -317,7 +318,7 @@ async fn exchange(client: Client, request: Request) -> RequestResult {
 fn build_request(request: &Request) -> TestRequest {
     let Request { user, model, input, output, reasoning, cap, is_streamed, .. } = request;
     let words = usize::try_from(input.saturating_sub(OVERHEAD_TOKENS)).unwrap().max(1);
-    // A real provider bills a trailing space as a token, and the gateway reserves it, but the simulator would not.
+    // A real provider bills a trailing space as a token, and the gateway reserves it, but the mock provider would not.
     let mut content = json!("word ".repeat(words).trim_end());
     if request.extra == Some(Extra::Image) {
         let image = json!({"type": "image_url", "image_url": {"url": "https://images.invalid/a.png"}});
@@ -368,7 +369,7 @@ fn end(request: &Request, response: &TestResponse) -> Outcome {
     }
 }
 
-/// Counts the tokens in a chunk, with the reasoning that it reports. The simulator writes one token per word or full stop.
+/// Counts the tokens in a chunk, with the reasoning that it reports. The mock provider writes one token per word or full stop.
 fn count_tokens(chunk: &Value) -> u64 {
     let choice = &chunk["choices"][0];
     let text = ["message", "delta"].iter().find_map(|of| choice[of]["content"].as_str()).unwrap_or_default();

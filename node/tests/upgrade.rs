@@ -10,15 +10,15 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Client, Simulator, TestRequest, binary, until};
+use tollgate_harness::{Client, MockProvider, TestRequest, binary, until};
 
 const CLIENTS: u64 = 16;
 /// Requests to serve in each phase: while a node is down, and after it is back.
 const REQUESTS_PER_PHASE: u64 = 60;
 
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     GATEWAY.to_owned()
-        + &openai("provider", &simulator.address())
+        + &openai("provider", &mock_provider.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
         + "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: all}\nspec: {unit: totalTokens, limit: 10M, \
            window: {lifetime: true}, enforcement: strict}\n"
@@ -73,10 +73,10 @@ async fn client(number: u64, service: Arc<Service>) {
 
 #[tokio::test]
 async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
-    let simulator = Simulator::start(&["--rate", "400"]).await;
+    let mock_provider = MockProvider::start(&["--rate", "400"]).await;
     // `deploy/test upgrade` names the last release. Otherwise this is a rolling restart.
     let older = std::env::var_os("TOLLGATE_TEST_OLDER").map_or_else(binary, Into::into);
-    let mut cluster = Cluster::with_binary(older, &manifest(&simulator)).await;
+    let mut cluster = Cluster::with_binary(older, &manifest(&mock_provider)).await;
     cluster.binary = binary();
     for node in cluster.running() {
         wait_until_serving(node.client).await;
@@ -112,7 +112,7 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
         client.expect("every request got a complete response");
     }
 
-    let produced = simulator.total().await;
+    let produced = mock_provider.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     let recorded = until("the ledger to be complete", async || {
         let recorded = recorded_tokens(&cluster).await;

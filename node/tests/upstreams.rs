@@ -5,7 +5,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixListener};
 
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, key, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 /// Builds an `AIServiceBackend` with its key, its route and an Envoy Gateway Backend that it can refer to.
 fn service(name: &str, reference: &str, spec: &str) -> String {
@@ -33,12 +33,12 @@ fn refers_to_backend(name: &str) -> String {
 
 #[tokio::test]
 async fn backends_are_reached_by_address_name_and_socket() {
-    let simulator = Simulator::start(&[]).await;
-    let port = simulator.port();
+    let mock_provider = MockProvider::start(&[]).await;
+    let port = mock_provider.port();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("socket");
     let listener = UnixListener::bind(&path).unwrap();
-    let behind = simulator.client.address;
+    let behind = mock_provider.client.address;
     let relay = tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
@@ -65,9 +65,9 @@ async fn backends_are_reached_by_address_name_and_socket() {
     for (model, _, _, version) in cases {
         for streamed in [false, true] {
             gateway.send(&TestRequest::chat(model).with("stream", streamed)).await.expect(200);
-            assert_eq!(simulator.last_request().await["version"], version, "{model}");
+            assert_eq!(mock_provider.last_request().await["version"], version, "{model}");
         }
-        assert_eq!(simulator.request_count(model).await, 2, "{model}");
+        assert_eq!(mock_provider.request_count(model).await, 2, "{model}");
     }
     relay.abort();
 }
@@ -75,7 +75,7 @@ async fn backends_are_reached_by_address_name_and_socket() {
 /// A backend's addresses are used round-robin, and one that is down is skipped.
 #[tokio::test]
 async fn backend_addresses_are_used_round_robin() {
-    let [first, second] = [Simulator::start(&[]).await, Simulator::start(&[]).await];
+    let [first, second] = [MockProvider::start(&[]).await, MockProvider::start(&[]).await];
     let spec = |ports: [u16; 2]| {
         let [one, other] = ports.map(|port| format!("{{ip: {{address: 127.0.0.1, port: {port}}}}}"));
         format!("endpoints: [{one}, {other}]")
@@ -99,10 +99,10 @@ async fn relayed(mut front: impl AsyncRead + AsyncWrite + Unpin, mut behind: Tcp
 /// A client that stops reading slows its provider down, so the node does not buffer the response.
 #[tokio::test]
 async fn slow_clients_apply_backpressure() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("one", &simulator.address())
-        + &anthropic("two", &simulator.address())
+        + &openai("one", &mock_provider.address())
+        + &anthropic("two", &mock_provider.address())
         + &route("all", "", &(rule("gpt", "{name: one}", "") + &rule("claude", "{name: two}", "")));
     let gateway = Gateway::start(&manifest).await;
     for model in ["gpt", "claude"] {
@@ -111,7 +111,7 @@ async fn slow_clients_apply_backpressure() {
         let mut before = 0;
         let mut unchanged = 0;
         let produced = until("the provider to be held up", async || {
-            let now = simulator.model(model).await["output_tokens"].as_u64()?;
+            let now = mock_provider.model(model).await["output_tokens"].as_u64()?;
             unchanged = if now == before { unchanged + 1 } else { 0 };
             before = now;
             (now > 0 && unchanged == 30).then_some(now)
@@ -121,7 +121,7 @@ async fn slow_clients_apply_backpressure() {
         assert!(produced < 80_000, "{produced} of 90,000 tokens were buffered");
         drop(in_flight);
         until("the upstream call to be cancelled", async || {
-            (simulator.model(model).await["cancelled"] == 1).then_some(())
+            (mock_provider.model(model).await["cancelled"] == 1).then_some(())
         })
         .await;
     }
@@ -132,30 +132,30 @@ async fn slow_clients_apply_backpressure() {
 async fn responses_requests_fall_back_to_chat_completions() {
     let responses = "/v1/responses";
     let chat = "/v1/chat/completions";
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("imitator", &simulator.address())
+        + &openai("imitator", &mock_provider.address())
         + &route("all", "", &rule("m", "{name: imitator}", ""));
     let gateway = Gateway::start(&manifest).await;
     let request = TestRequest::responses("m");
 
     // A 404 for an unknown model does not trigger the fallback.
-    simulator.play("404").await;
+    mock_provider.play("404").await;
     gateway.send(&request).await.expect(404);
-    simulator.play("ok").await;
+    mock_provider.play("ok").await;
     gateway.send(&request).await.expect(200);
-    assert_eq!(simulator.last_request().await["path"], responses);
+    assert_eq!(mock_provider.last_request().await["path"], responses);
 
     for (script, attempts) in [("404,ok", 2), ("ok", 1)] {
-        simulator.play(script).await;
+        mock_provider.play(script).await;
         let response = gateway.send(&request).await.expect(200).json();
         assert_eq!(
             (&response["object"], &response["status"]),
             (&"response".into(), &"completed".into()),
             "{response}"
         );
-        assert_eq!(simulator.last_request().await["path"], chat);
-        assert_eq!(simulator.request_count("m").await, attempts, "the fallback is cached");
+        assert_eq!(mock_provider.last_request().await["path"], chat);
+        assert_eq!(mock_provider.request_count("m").await, attempts, "the fallback is cached");
     }
     let stored = request.with("previous_response_id", "resp_1");
     let refused = gateway.send(&stored).await.expect(422).json();

@@ -12,7 +12,7 @@ mod node;
 pub mod table;
 mod world;
 
-use tollgate_simulator::rate_limit::{Demand, RateLimit, RateLimiter, Vendor};
+use tollgate_mock_provider::rate_limit::{Demand, RateLimit, RateLimiter, Vendor};
 
 pub(crate) const NODES: usize = 3;
 /// The first burst, and learning a limit from 429s, take this long. The rest is measured.

@@ -1,6 +1,6 @@
 //! Prints the results of the capacity simulation as a Markdown table.
 
-use tollgate_simulator::rate_limit::Vendor;
+use tollgate_mock_provider::rate_limit::Vendor;
 
 use super::{Fault, Limits, Outcome, Scenario, Team};
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tollgate_mock_provider::rate_limit::{Demand, RateLimiter, Standing, Vendor};
 use tollgate_ratelimit::capacity::{
     Class, Counting, Ending, Flow, Meter, RateLimitStatus, Report, Request, Settings, Size, Source,
 };
@@ -10,7 +11,6 @@ use tollgate_ratelimit::quota_state::outcome::{Applied, BatchResponse, LeaseNoti
 use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::{Command, Outcome as QuotaStateOutcome, QuotaState, Usage};
-use tollgate_simulator::rate_limit::{Demand, RateLimiter, Standing, Vendor};
 
 use super::node::{CAPACITY, Node, Turn};
 use super::{

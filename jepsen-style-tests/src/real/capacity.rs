@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use tollgate_simulator::rate_limit::{Demand, RateLimit, Vendor};
+use tollgate_mock_provider::rate_limit::{Demand, RateLimit, Vendor};
 
 use super::client::{self, RequestSpec};
 use super::fleet::Fleet;

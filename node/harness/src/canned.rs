@@ -1,4 +1,4 @@
-//! An upstream that sends the same bytes in response to every request, for responses that the simulator cannot produce.
+//! An upstream that sends the same bytes in response to every request, for responses that the mock provider cannot produce.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

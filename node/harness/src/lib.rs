@@ -1,8 +1,8 @@
-//! The harness for end-to-end tests: the gateway and the provider simulator as child processes, a low-level HTTP
+//! The harness for end-to-end tests: the gateway and the provider mock provider as child processes, a low-level HTTP
 //! client, and manifest builders.
 //!
 //! ```text
-//! TestRequest ─▶ Client ─▶ Gateway (tollgate run) ─▶ Simulator (tollgate simulate-provider) ─▶ stats, requests
+//! TestRequest ─▶ Client ─▶ Gateway (tollgate run) ─▶ Mock provider (tollgate simulate-provider) ─▶ stats, requests
 //!                              └── log lines, /v1/ledger, /v1/status, /metrics
 //! ```
 //!
@@ -31,6 +31,7 @@ pub mod kubernetes;
 pub mod manifest;
 pub mod manifest_builder;
 pub mod mock;
+pub mod mock_provider;
 pub mod npm;
 pub mod ports;
 pub mod process;
@@ -39,7 +40,6 @@ pub mod proxy;
 pub mod python;
 pub mod request;
 pub mod schemas;
-pub mod simulator;
 pub mod skip;
 pub mod slow_disk;
 pub mod slow_link;
@@ -53,9 +53,9 @@ use std::time::{Duration, Instant};
 
 pub use client::{Client, TestResponse};
 pub use gateway::Gateway;
+pub use mock_provider::MockProvider;
 pub use process::Process;
 pub use request::TestRequest;
-pub use simulator::Simulator;
 
 /// The timeout of every wait. It is generous because tests share a busy machine. It is below the gateway's shortest
 /// default timeout (60 s), so a test that configures a shorter timeout fails if the gateway uses the default instead.

@@ -68,7 +68,7 @@ impl TestRequest {
         self
     }
 
-    /// Sets the simulator's failure script for this request only, whichever backend receives it.
+    /// Sets the mock provider's failure script for this request only, whichever backend receives it.
     pub fn simulate(self, script: &str) -> Self {
         self.header("x-simulate", script)
     }

@@ -1,15 +1,15 @@
-//! Starts a gateway that has one backend for each API schema. One provider simulator serves all the backends.
+//! Starts a gateway that has one backend for each API schema. One provider mock provider serves all the backends.
 
 use super::google::TokenEndpoint;
 use super::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
-use super::{Gateway, Simulator};
+use super::{Gateway, MockProvider};
 
 /// The AWS access key that signs Bedrock requests, as `ID:SECRET`.
 const AWS_KEY: &str = "AKIATEST:a+secret/that=signs";
 
 /// The processes of a test.
 pub struct TestBed {
-    pub simulator: Simulator,
+    pub mock_provider: MockProvider,
     pub gateway: Gateway,
     _tokens: TokenEndpoint,
 }
@@ -18,9 +18,9 @@ pub struct TestBed {
 /// are `openai`, `azure`, `anthropic`, `vertex`, `gemini` (with an API key), `claude-gcp`, `bedrock`, `claude-aws`,
 /// `openai-aws`, `cohere` and `typesafe`. `more` holds additional resources.
 pub async fn bed(models: &[(&str, &str)], more: &str) -> TestBed {
-    let simulator = Simulator::start(&["--aws-key", AWS_KEY]).await;
+    let mock_provider = MockProvider::start(&["--aws-key", AWS_KEY]).await;
     let tokens = TokenEndpoint::start(3_600).await;
-    let address = simulator.address();
+    let address = mock_provider.address();
     let keyed = |name, schema, of| backend(name, schema, &address) + &key(name, of, "key-of-the-backend");
     let rules = models.iter().map(|(model, backends)| {
         let names = backends.split(' ').enumerate();
@@ -46,7 +46,7 @@ pub async fn bed(models: &[(&str, &str)], more: &str) -> TestBed {
         + more
         + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
-    TestBed { simulator, gateway, _tokens: tokens }
+    TestBed { mock_provider, gateway, _tokens: tokens }
 }
 
 fn aws_policy(backends: &[&str]) -> String {

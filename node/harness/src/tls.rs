@@ -1,4 +1,4 @@
-//! Test certificates, and a TLS terminator for the simulator.
+//! Test certificates, and a TLS terminator for the mock provider.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::Simulator;
+use super::MockProvider;
 
 /// A certificate authority for tests.
 pub struct Authority {
@@ -62,7 +62,7 @@ impl Authority {
     }
 }
 
-/// Terminates TLS in front of the simulator. Stops when dropped.
+/// Terminates TLS in front of the mock provider. Stops when dropped.
 pub struct TlsTerminator {
     pub port: u16,
     serving: JoinHandle<()>,
@@ -70,8 +70,8 @@ pub struct TlsTerminator {
 
 impl TlsTerminator {
     /// Starts a terminator that accepts these ALPN protocols.
-    pub async fn start(identity: &Identity, simulator: &Simulator, protocols: &[&str]) -> Self {
-        Self::in_front_of(identity, simulator.client.address, protocols).await
+    pub async fn start(identity: &Identity, mock_provider: &MockProvider, protocols: &[&str]) -> Self {
+        Self::in_front_of(identity, mock_provider.client.address, protocols).await
     }
 
     /// Like `start`, for any server.

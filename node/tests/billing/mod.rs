@@ -6,7 +6,7 @@ mod reports;
 
 use serde_json::Value;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, backend, key, price_list, route, rule};
-use tollgate_harness::{Client, Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Client, Gateway, MockProvider, Process, TestRequest, until};
 
 const KEY: &str = "sk-proj-the-key-of-the-gateway-OURS";
 const ADMIN_KEY: &str = "sk-admin-reads-the-reports";
@@ -16,11 +16,11 @@ const PRICES: &str = r#"{models: ["*"], perMillionTokens: {input: "1", cachedInp
 /// A gateway whose models `small` and `large` are served by a provider that keeps a bill.
 struct Company {
     gateway: Gateway,
-    provider: Simulator,
+    provider: MockProvider,
 }
 
 /// The backend `main` with a BillingAccount, and the teams `red`, `green` and `blue`.
-fn manifest(provider: &Simulator, vendor: &str, account_fields: &str) -> String {
+fn manifest(provider: &MockProvider, vendor: &str, account_fields: &str) -> String {
     let address = provider.address();
     let kind = if vendor == "OpenAI" { KeyKind::OpenAi } else { KeyKind::Anthropic };
     let consumer = |team| {
@@ -47,7 +47,7 @@ fn manifest(provider: &Simulator, vendor: &str, account_fields: &str) -> String 
 
 impl Company {
     async fn start(vendor: &str) -> Self {
-        let provider = Simulator::start(&["--bill"]).await;
+        let provider = MockProvider::start(&["--bill"]).await;
         Self { gateway: Gateway::start(&manifest(&provider, vendor, "")).await, provider }
     }
 
@@ -63,7 +63,7 @@ impl Company {
 }
 
 /// Changes the provider's bill.
-async fn plant(provider: &Simulator, change: Value) {
+async fn plant(provider: &MockProvider, change: Value) {
     let client = Client::new(&format!("http://{}", provider.address()));
     client.send(&TestRequest::post("/simulate/bill", change.to_string())).await.expect(200);
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Client, Simulator, TestRequest, until};
+use tollgate_harness::{Client, MockProvider, TestRequest, until};
 
 use super::{ADMIN_KEY, Company, KEY, causes, cli, cli_json, manifest, plant, within_one_day};
 use crate::ledger::warnings::hook;
@@ -147,7 +147,7 @@ async fn a_failed_fetch_is_never_agreement() {
 
 #[tokio::test]
 async fn an_admin_key_is_never_shown_and_serves_no_model() {
-    let provider = Simulator::start(&["--bill"]).await;
+    let provider = MockProvider::start(&["--bill"]).await;
     let gateway = tollgate_harness::Gateway::start(
         &manifest(&provider, "OpenAI", "").replace(ADMIN_KEY, "sk-mistaken-secret"),
     )
@@ -163,7 +163,7 @@ async fn an_admin_key_is_never_shown_and_serves_no_model() {
 #[tokio::test]
 async fn the_leader_compares_daily_and_alerts_past_the_threshold() {
     within_one_day().await;
-    let provider = Simulator::start(&["--bill"]).await;
+    let provider = MockProvider::start(&["--bill"]).await;
     let (server, alerts) = hook().await;
     let fees = [(0, 90.0), (4, 2.0), (5, 7.5)]
         .map(|(days_ago, usd)| json!({"days_ago": days_ago, "name": "storage", "usd": usd}));
@@ -216,7 +216,7 @@ async fn the_official_sdks_accept_the_simulated_reports() {
         Ok(venv) => venv,
         Err(reason) => return skip(&reason, PYTHON),
     };
-    let provider = Simulator::start(&["--bill"]).await;
+    let provider = MockProvider::start(&["--bill"]).await;
     let usage = |(key, model)| json!({"days_ago": 2, "key": key, "model": model, "requests": 2, "tokens": [1_000_000, 10, 20, 30]});
     let add = [(KEY, "small"), (OTHER_KEY, "text-embedding-3-small")].map(usage);
     plant(&provider, json!({"add": add, "fees": [{"days_ago": 1, "name": "code_execution", "usd": 3}]}))

@@ -1,13 +1,13 @@
 //! A mistake in a Capacity is reported, and limits nothing.
 
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 use super::{capacity, chat, hold, manifest};
 
 #[tokio::test]
 async fn a_mistake_is_reported_and_limits_nothing() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let with = |fields: &str| capacity(&format!("limits: {{concurrency: 1}}, {fields}"));
     let rows = [
         (capacity("limits: {concurrency: 1, tokensPerMinute: lots}"), "spec.limits.tokensPerMinute"),
@@ -22,11 +22,11 @@ async fn a_mistake_is_reported_and_limits_nothing() {
         (with("").replace("[main]", "[mian]"), "spec.match.backends[0]"),
         (with("").replace("[main]", "[main], models: [n]"), "spec.match.models[0]"),
     ];
-    let gateway = Gateway::start(&manifest(&simulator)).await;
+    let gateway = Gateway::start(&manifest(&mock_provider)).await;
     let _slot = hold(&gateway).await;
     let file = gateway.file();
     for (mistake, field) in rows {
-        std::fs::write(&file, manifest(&simulator) + &mistake).unwrap();
+        std::fs::write(&file, manifest(&mock_provider) + &mistake).unwrap();
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
         assert!(code == 1 && output.contains(field), "{field}: {output}");
         let is_reported = async || gateway.admin_json("/v1/status").await.to_string().contains(field);
@@ -38,9 +38,9 @@ async fn a_mistake_is_reported_and_limits_nothing() {
 
 #[tokio::test]
 async fn a_capacity_can_be_applied_to_the_default_routes() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let variables =
-        &[("OPENAI_API_KEY", "any"), ("OPENAI_BASE_URL", &*format!("http://{}/v1", simulator.address()))];
+        &[("OPENAI_API_KEY", "any"), ("OPENAI_BASE_URL", &*format!("http://{}/v1", mock_provider.address()))];
     let gateway = Gateway::with(Settings { variables, ..Settings::default() }).await;
     let file = gateway.directory.path().join("capacity.yaml");
     let admin = gateway.admin.address.to_string();

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 use tollgate_harness::client::StreamingResponse;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 const TEAMS: [&str; 3] = ["chat", "batch", "other"];
 /// One request at a time, and the team `chat` first.
@@ -35,14 +35,14 @@ fn consumers() -> String {
 }
 
 /// The model `m` at the backend `main`, without a Capacity.
-fn manifest(simulator: &Simulator) -> String {
+fn manifest(mock_provider: &MockProvider) -> String {
     let routes = route("all", "", &rule("m", "{name: main}", ""));
-    [GATEWAY, &openai("main", &simulator.address()), &routes, &stoppable("*"), &consumers()].concat()
+    [GATEWAY, &openai("main", &mock_provider.address()), &routes, &stoppable("*"), &consumers()].concat()
 }
 
-async fn start(fields: &str) -> (Gateway, Simulator) {
-    let simulator = Simulator::start(&[]).await;
-    (Gateway::start(&(manifest(&simulator) + &capacity(fields))).await, simulator)
+async fn start(fields: &str) -> (Gateway, MockProvider) {
+    let mock_provider = MockProvider::start(&[]).await;
+    (Gateway::start(&(manifest(&mock_provider) + &capacity(fields))).await, mock_provider)
 }
 
 fn of(team: &str, request: TestRequest) -> TestRequest {
@@ -86,8 +86,8 @@ pub(crate) async fn enqueue(gateway: &Gateway, request: TestRequest) -> JoinHand
 }
 
 /// The `user` of each request that the provider has received, except those that held a slot.
-async fn served(simulator: &Simulator) -> Vec<String> {
-    let requests = simulator.requests().await;
+async fn served(mock_provider: &MockProvider) -> Vec<String> {
+    let requests = mock_provider.requests().await;
     let bodies = requests
         .iter()
         .map(|request| serde_json::from_str::<Value>(request["body"].as_str().unwrap()).unwrap());

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::json;
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::{Process, Simulator, TestRequest, until};
+use tollgate_harness::{MockProvider, Process, TestRequest, until};
 
 use super::{
     ONE_SLOT, capacity, chat, counts, enqueue, hold, manifest, metric, served, spawn, start, until_waiting,
@@ -11,7 +11,7 @@ use super::{
 
 #[tokio::test]
 async fn priority_decides_and_a_header_only_lowers_it() {
-    let (gateway, simulator) = start(ONE_SLOT).await;
+    let (gateway, mock_provider) = start(ONE_SLOT).await;
     let slot = hold(&gateway).await;
     let with = |team, priority, name| chat(team).header("x-tollgate-priority", priority).with("user", name);
     let mut waiting = Vec::new();
@@ -25,12 +25,12 @@ async fn priority_decides_and_a_header_only_lowers_it() {
     for response in join_all(waiting).await {
         response.unwrap().expect(200);
     }
-    assert_eq!(served(&simulator).await, ["chat", "batch", "raised", "lowered"]);
+    assert_eq!(served(&mock_provider).await, ["chat", "batch", "raised", "lowered"]);
 }
 
 #[tokio::test]
 async fn the_log_the_metrics_and_explain_show_a_wait() {
-    let (gateway, _simulator) = start(ONE_SLOT).await;
+    let (gateway, _mock_provider) = start(ONE_SLOT).await;
     let slot = hold(&gateway).await;
     let first = enqueue(&gateway, chat("chat")).await;
     let second = enqueue(&gateway, chat("batch")).await;
@@ -67,7 +67,7 @@ async fn the_log_the_metrics_and_explain_show_a_wait() {
 #[tokio::test]
 async fn teams_share_tokens_by_weight() {
     let fields = "limits: {concurrency: 1}, sharedBy: team, classes: [{match: {team: batch}, weight: 3}]";
-    let (gateway, simulator) = start(fields).await;
+    let (gateway, mock_provider) = start(fields).await;
     let slot = hold(&gateway).await;
     let sized =
         |team, words| chat(team).with("messages", json!([{"role": "user", "content": "abc ".repeat(words)}]));
@@ -76,7 +76,7 @@ async fn teams_share_tokens_by_weight() {
     until_waiting(&gateway, 60).await;
     drop(slot);
     join_all(waiting).await;
-    let first = counts(served(&simulator).await.into_iter().take(40));
+    let first = counts(served(&mock_provider).await.into_iter().take(40));
     assert!(
         (18..=22).contains(&first["batch"]),
         "three times the weight, and three times the size: {first:?}"
@@ -85,8 +85,8 @@ async fn teams_share_tokens_by_weight() {
 
 #[tokio::test]
 async fn nodes_share_one_limit_and_one_order() {
-    let simulator = Simulator::start(&[]).await;
-    let cluster = Cluster::start(3, &(manifest(&simulator) + &capacity(ONE_SLOT))).await;
+    let mock_provider = MockProvider::start(&[]).await;
+    let cluster = Cluster::start(3, &(manifest(&mock_provider) + &capacity(ONE_SLOT))).await;
     let nodes: Vec<_> = cluster.running().collect();
     let slot = hold(nodes[0]).await;
     let mut waiting = Vec::new();
@@ -99,8 +99,8 @@ async fn nodes_share_one_limit_and_one_order() {
         let seen = async || node.admin.send(&asked).await.json()["backends"][0]["capacities"][0].take();
         until("the other nodes' reports", async || (seen().await["waiting"] == 4).then_some(())).await;
     }
-    assert_eq!(served(&simulator).await, [""; 0]);
+    assert_eq!(served(&mock_provider).await, [""; 0]);
     drop(slot);
     join_all(waiting).await;
-    assert_eq!(served(&simulator).await, ["chat", "chat", "batch", "batch"]);
+    assert_eq!(served(&mock_provider).await, ["chat", "chat", "batch", "batch"]);
 }

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tollgate_harness::manifest::openai;
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 use super::{ONE_SLOT, capacity, chat, enqueue, hold, manifest, metric, of, served, start, until_waiting};
 
 #[tokio::test]
 async fn a_waiting_request_holds_no_budget_and_needs_it_at_its_turn() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let budget = "---\nkind: Budget\nmetadata: {name: two}\n\
         spec: {match: {team: batch}, unit: requests, limit: 2, window: {lifetime: true}}\n";
-    let gateway = Gateway::start(&(manifest(&simulator) + &capacity(ONE_SLOT) + budget)).await;
+    let gateway = Gateway::start(&(manifest(&mock_provider) + &capacity(ONE_SLOT) + budget)).await;
     let slot = hold(&gateway).await;
     let mut waiting = Vec::new();
     for _ in 0..4 {
@@ -27,7 +27,7 @@ async fn a_waiting_request_holds_no_budget_and_needs_it_at_its_turn() {
 
 #[tokio::test]
 async fn a_request_leaves_with_its_client() {
-    let (gateway, simulator) = start(ONE_SLOT).await;
+    let (gateway, mock_provider) = start(ONE_SLOT).await;
     let slot = hold(&gateway).await;
     for request in [chat("batch"), chat("batch").streamed()] {
         enqueue(&gateway, request).await.abort();
@@ -36,7 +36,7 @@ async fn a_request_leaves_with_its_client() {
     assert_eq!(metric(&gateway, "requests_total", "outcome=\"cancelled\"").await, 2);
     drop(slot);
     gateway.send(&chat("chat")).await.expect(200);
-    assert_eq!(served(&simulator).await, ["chat"]);
+    assert_eq!(served(&mock_provider).await, ["chat"]);
     let requests =
         async || gateway.admin_json("/v1/ledger?group_by=model").await["rows"][0]["requests"].as_u64();
     assert_eq!(until("the ledger", async || requests().await.filter(|count| *count >= 2)).await, 2);
@@ -44,7 +44,7 @@ async fn a_request_leaves_with_its_client() {
 
 #[tokio::test]
 async fn a_full_queue_refuses_its_last_request() {
-    let (gateway, _simulator) = start(&format!("{ONE_SLOT}, maxQueueSize: 32Ki")).await;
+    let (gateway, _mock_provider) = start(&format!("{ONE_SLOT}, maxQueueSize: 32Ki")).await;
     let slot = hold(&gateway).await;
     let first = enqueue(&gateway, chat("batch")).await;
     let second = enqueue(&gateway, chat("batch")).await;
@@ -59,7 +59,7 @@ async fn a_full_queue_refuses_its_last_request() {
 
 #[tokio::test]
 async fn a_wait_ends_with_a_true_retry_after() {
-    let (gateway, _simulator) = start("limits: {requestsPerMinute: 10}, maxWait: 1s").await;
+    let (gateway, _mock_provider) = start("limits: {requestsPerMinute: 10}, maxWait: 1s").await;
     gateway.send(&chat("batch")).await.expect(200);
     let refused = gateway.send(&of("batch", TestRequest::messages("m"))).await.expect(429);
     assert_eq!(refused.json()["error"]["type"], "rate_limit_error");
@@ -73,7 +73,7 @@ async fn a_wait_ends_with_a_true_retry_after() {
 
 #[tokio::test]
 async fn a_waiting_stream_gets_keep_alives() {
-    let (gateway, _simulator) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;
+    let (gateway, _mock_provider) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;
     let slot = hold(&gateway).await;
     let mut stream = gateway.client.open(&chat("batch").streamed()).await;
     assert!(stream.next_chunk().await.unwrap().unwrap().starts_with(b":"));
@@ -83,8 +83,8 @@ async fn a_waiting_stream_gets_keep_alives() {
 
 #[tokio::test]
 async fn a_rule_waits_or_spills_over() {
-    let main = Simulator::start(&[]).await;
-    let spare = Simulator::start(&[]).await;
+    let main = MockProvider::start(&[]).await;
+    let spare = MockProvider::start(&[]).await;
     let rule = |name: &str| {
         let backends = "{name: main}, {name: spare, priority: 1}";
         tollgate_harness::manifest::rule(name, backends, &format!("name: {name}"))
@@ -113,8 +113,8 @@ async fn a_rule_waits_or_spills_over() {
 
 #[tokio::test]
 async fn a_request_that_spills_to_a_dead_backend_waits_after_all() {
-    let main = Simulator::start(&[]).await;
-    let spare = Simulator::start(&["--fail", "500"]).await;
+    let main = MockProvider::start(&[]).await;
+    let spare = MockProvider::start(&["--fail", "500"]).await;
     let rule = tollgate_harness::manifest::rule("spills", "{name: main}, {name: spare, priority: 1}", "");
     let route = tollgate_harness::manifest::route("both", "", &rule);
     let spills = capacity(&format!("{ONE_SLOT}, onFull: Spill"));
@@ -131,10 +131,10 @@ async fn a_request_that_spills_to_a_dead_backend_waits_after_all() {
 #[tokio::test]
 async fn a_removed_or_raised_limit_frees_the_waiting_requests() {
     for later in [capacity("limits: {concurrency: 2}"), String::new()] {
-        let (gateway, simulator) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;
+        let (gateway, mock_provider) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;
         let _slot = hold(&gateway).await;
         let waiting = enqueue(&gateway, chat("batch")).await;
-        std::fs::write(gateway.file(), manifest(&simulator) + &later).unwrap();
+        std::fs::write(gateway.file(), manifest(&mock_provider) + &later).unwrap();
         until("the response", async || waiting.is_finished().then_some(())).await;
         waiting.await.unwrap().expect(200);
     }
@@ -142,7 +142,7 @@ async fn a_removed_or_raised_limit_frees_the_waiting_requests() {
 
 #[tokio::test]
 async fn a_request_that_waits_for_a_rate_holds_no_slot() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let slow = tollgate_harness::manifest::route(
         "slow",
         "",
@@ -151,7 +151,7 @@ async fn a_request_that_waits_for_a_rate_holds_no_slot() {
     let rate = capacity("limits: {requestsPerMinute: 1}, maxWait: 5m").replace("name: main", "name: rate");
     let rate = rate.replace("[main]", "[main], models: [slow]");
     let slots = capacity("limits: {concurrency: 1}, maxWait: 10s");
-    let gateway = Gateway::start(&(manifest(&simulator) + &slow + &slots + &rate)).await;
+    let gateway = Gateway::start(&(manifest(&mock_provider) + &slow + &slots + &rate)).await;
     let request = chat("batch").with("model", "slow");
     gateway.send(&request).await.expect(200);
     let _waiting = enqueue(&gateway, request).await;

@@ -1,6 +1,6 @@
 //! One server that plays the providers, a Realtime server, an MCP server and a plain HTTP service.
 //!
-//! It records all that it receives, and validates nothing. The simulator has no WebSockets, and keeps few requests.
+//! It records all that it receives, and validates nothing. The mock provider has no WebSockets, and keeps few requests.
 
 use std::collections::HashMap;
 use std::convert::Infallible;

@@ -12,7 +12,7 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::GATEWAY;
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, until};
 
 /// The indexes of the nodes. The third node is in `us` too.
 const EU: usize = 0;
@@ -52,7 +52,7 @@ async fn wait_for_message(kubernetes: &Kubernetes, route: &str, expected: &str) 
 }
 
 /// Waits until a node's requests reach `server`.
-async fn wait_for_server(node: &Gateway, server: &Simulator) {
+async fn wait_for_server(node: &Gateway, server: &MockProvider) {
     until("a request at the expected server", async || {
         let before = server.request_count("probe").await;
         node.send(&TestRequest::chat("probe")).await;
@@ -94,8 +94,8 @@ async fn the_config_cluster_decides_whichever_region_leads() {
     let (Some(mut eu), Some(us)) = (started().await, started().await) else {
         return;
     };
-    let eu_server = Simulator::start(&["--no-auth"]).await;
-    let us_server = Simulator::start(&["--no-auth"]).await;
+    let eu_server = MockProvider::start(&["--no-auth"]).await;
+    let us_server = MockProvider::start(&["--no-auth"]).await;
     let shared = GATEWAY.to_owned() + SERVICE + &route("probe", ("tollgate", "probe", "models"));
     eu.apply(&(shared.clone() + &route("only-eu", ("tollgate", "only-eu", "models"))));
     slice(&eu, "a", (eu_server.port(), true)).await;

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{gateway, gateway_with, route, started, wait_for_status};
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::GATEWAY;
-use tollgate_harness::{Simulator, TestRequest, until};
+use tollgate_harness::{MockProvider, TestRequest, until};
 
 /// Writes an EndpointSlice. The API server rejects loopback addresses in one, and tests listen nowhere else.
 pub(super) async fn slice(kubernetes: &Kubernetes, name: &str, (port, ready): (u16, bool)) {
@@ -28,8 +28,8 @@ pub(super) const SERVICE: &str = "---\napiVersion: v1\nkind: Service\nmetadata: 
 #[tokio::test]
 async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     let Some(kubernetes) = started().await else { return };
-    let old = Simulator::start(&["--no-auth"]).await;
-    let new = Simulator::start(&["--no-auth"]).await;
+    let old = MockProvider::start(&["--no-auth"]).await;
+    let new = MockProvider::start(&["--no-auth"]).await;
     let gateway = gateway(&kubernetes).await;
     let all = GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"));
     slice(&kubernetes, "old", (old.port(), true)).await;
@@ -66,10 +66,10 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
 #[tokio::test]
 async fn a_pool_is_followed_pod_by_pod_and_told_so() {
     let Some(kubernetes) = started().await else { return };
-    let simulator = Simulator::start(&["--no-auth"]).await;
+    let mock_provider = MockProvider::start(&["--no-auth"]).await;
     let gateway = gateway(&kubernetes).await;
     let pool = |name: &str| {
-        let port = simulator.port();
+        let port = mock_provider.port();
         format!(
             "---\napiVersion: inference.networking.k8s.io/v1\nkind: InferencePool\nmetadata: {{name: {name}}}\nspec:\n  \
              selector: {{matchLabels: {{app: vllm}}}}\n  targetPorts: [{{number: {port}}}]\n"

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{base_manifest, gateway, started};
-use tollgate_harness::{Simulator, TestRequest, until};
+use tollgate_harness::{MockProvider, TestRequest, until};
 
 fn listener(name: &str, host: &str, more: &str) -> String {
     format!("{{name: {name}, protocol: HTTP, port: 1975, hostname: {host}{more}}}")
@@ -34,13 +34,13 @@ const TEAMS: &str = "---\napiVersion: v1\nkind: Namespace\nmetadata: {name: red,
 #[tokio::test]
 async fn gateways_are_doors_of_their_own() {
     let Some(kubernetes) = started().await else { return };
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let gateway = gateway(&kubernetes).await;
     let of_red = ", allowedRoutes: {namespaces: {from: Selector, selector: {matchLabels: {team: red}}}}";
     let finalized = ", finalizers: [aigateway.envoyproxy.io/finalizer]";
     kubernetes.apply(TEAMS);
     kubernetes.apply(
-        &(base_manifest(&simulator)
+        &(base_manifest(&mock_provider)
             + &own_gateway("red", &listener("http", "red.test", of_red))
             + &own_gateway("twin", &listener("http", "red.test", ""))
             + &route("ours", "red", ("red", finalized))

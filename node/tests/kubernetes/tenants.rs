@@ -7,7 +7,7 @@ use super::{base_manifest, route, started};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::openai;
-use tollgate_harness::{Gateway, Simulator, TestRequest, tokens, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, tokens, until};
 
 const SECURITY_POLICY_CRD: &str = "\
 apiVersion: apiextensions.k8s.io/v1
@@ -99,12 +99,12 @@ async fn a_tenant_affects_only_itself() {
     for namespace in ["apps", "other"] {
         kubernetes.kubectl(&["create", "namespace", namespace], "");
     }
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let kubeconfig = kubernetes.kubeconfig();
     let arguments = &["--kubernetes", "--platform-namespaces", "default"];
     let settings = Settings { arguments, variables: &[("KUBECONFIG", &kubeconfig)], ..Settings::default() };
     let lab = Fixture { gateway: Gateway::with(settings).await, kubernetes };
-    lab.apply("default", &base_manifest(&simulator)).await;
+    lab.apply("default", &base_manifest(&mock_provider)).await;
 
     // The Gateway does not accept the tenant, so it stays open.
     lab.apply("apps", &consumer("first", "sk-first", "")).await;
@@ -134,7 +134,7 @@ async fn a_tenant_affects_only_itself() {
     assert_eq!((lab.status("sim", "sk-alice").await, lab.status("sim", "sk-bob").await), (200, 403));
 
     // Once it is accepted, the tenant uses the platform's routes under its own budgets, but no other tenant's.
-    let shared = base_manifest(&simulator)
+    let shared = base_manifest(&mock_provider)
         .replace("port: 1975", "port: 1975, allowedRoutes: {namespaces: {from: All}}");
     lab.apply("default", &shared).await;
     let pair = tokens::key_pair();
@@ -150,7 +150,7 @@ async fn a_tenant_affects_only_itself() {
         ["theirs", "guarded"].map(|name| route(name, ("tollgate, namespace: default", name, "provider")));
     lab.apply(
         "other",
-        &format!("{}{}---\n{policy}", openai("provider", &simulator.address()), routes.concat()),
+        &format!("{}{}---\n{policy}", openai("provider", &mock_provider.address()), routes.concat()),
     )
     .await;
     assert_eq!(lab.status("theirs", "sk-bob").await, 403);
@@ -160,10 +160,10 @@ async fn a_tenant_affects_only_itself() {
     assert_eq!(lab.status("sim", "sk-alice").await, 200, "bob's team is not alice's");
     let forged = tokens::token(&pair, "1", &json!({"iss": ISSUER, "sub": "alice", "exp": 4_000_000_000_u64}));
     assert_eq!(lab.status("sim", &forged).await, 401, "a tenant's issuer cannot authenticate alice");
-    assert_edits_take_nothing_from_newer_objects(&lab, &simulator).await;
+    assert_edits_take_nothing_from_newer_objects(&lab, &mock_provider).await;
 }
 
-async fn assert_edits_take_nothing_from_newer_objects(lab: &Fixture, simulator: &Simulator) {
+async fn assert_edits_take_nothing_from_newer_objects(lab: &Fixture, mock_provider: &MockProvider) {
     let on_platform = |name, model| route(name, ("tollgate, namespace: default", model, "provider"));
     let by_hash = |name, key: &str| {
         let hash = hex::encode(ring::digest::digest(&ring::digest::SHA256, key.as_bytes()));
@@ -172,15 +172,15 @@ async fn assert_edits_take_nothing_from_newer_objects(lab: &Fixture, simulator: 
     lab.apply("other", &by_hash("old", "sk-old")).await;
     lab.kubernetes.kubectl(&["create", "namespace", "third"], "");
     let newer =
-        openai("provider", &simulator.address()) + &on_platform("new", "new") + &by_hash("new", "sk-new");
+        openai("provider", &mock_provider.address()) + &on_platform("new", "new") + &by_hash("new", "sk-new");
     lab.apply("third", &newer).await;
     assert_eq!(lab.status("new", "sk-new").await, 200);
     // A request that names no model reaches a tenant's backend only if it is that tenant's.
     let backends_asked = async |key: &str| {
-        simulator.play("").await;
+        mock_provider.play("").await;
         let list = TestRequest::get("/v1/files").header("authorization", &format!("Bearer {key}"));
         lab.gateway.send(&list).await.expect(200);
-        simulator.requests().await.len()
+        mock_provider.requests().await.len()
     };
     assert_eq!(backends_asked("sk-alice").await + 1, backends_asked("sk-new").await);
     lab.apply("other", &(on_platform("theirs", "new") + &by_hash("old", "sk-new"))).await;

@@ -15,19 +15,19 @@ use serde_json::Value;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::stub::StubServer;
-use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, Process, TestRequest, TestResponse, until};
 
 /// Three nodes with `company.yaml`. Its Anthropic backend always fails.
 struct Company {
     cluster: Cluster,
-    _providers: (Simulator, StubServer),
+    _providers: (MockProvider, StubServer),
     /// The `traceparent` of each call to that backend.
     parents: Arc<Mutex<Vec<String>>>,
 }
 
 impl Company {
     async fn start(more: &[(&str, &str)]) -> Self {
-        let simulator = Simulator::start(&[]).await;
+        let mock_provider = MockProvider::start(&[]).await;
         let parents = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&parents);
         let down = StubServer::start(move |request| {
@@ -35,7 +35,7 @@ impl Company {
             (503, "{}".to_owned())
         })
         .await;
-        let openai = format!("http://{}/v1", simulator.address());
+        let openai = format!("http://{}/v1", mock_provider.address());
         let anthropic = down.url();
         let usual = [
             ("OPENAI_API_KEY", "any"),
@@ -49,7 +49,7 @@ impl Company {
         for node in cluster.running() {
             eventually(node, "explain --consumer bob --model assistant", "Admitted").await;
         }
-        Self { cluster, _providers: (simulator, down), parents }
+        Self { cluster, _providers: (mock_provider, down), parents }
     }
 
     fn node(&self, index: usize) -> &Gateway {

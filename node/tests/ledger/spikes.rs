@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
-use tollgate_harness::{Simulator, TestRequest, until};
+use tollgate_harness::{MockProvider, TestRequest, until};
 use tollgate_ratelimit::time::HOUR_MS;
 use tollgate_runtime::clock::unix_ms;
 
@@ -17,14 +17,15 @@ const USD: u64 = 1_000_000_000;
 async fn an_alert_names_the_sessions_on_all_nodes_and_is_sent_once() {
     let left_ms = HOUR_MS - unix_ms() % HOUR_MS; // Spend is counted per clock hour.
     tokio::time::sleep(Duration::from_millis(if left_ms < 45_000 { left_ms } else { 0 })).await;
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let (server, requests) = hook().await;
     let consumer = |name| {
         format!(
             "---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{user: {name}, team: {name}s, apiKeys: [{{key: sk-{name}}}]}}\n"
         )
     };
-    let routes = openai("openai", &simulator.address()) + &route("all", "", &rule("m", "{name: openai}", ""));
+    let routes =
+        openai("openai", &mock_provider.address()) + &route("all", "", &rule("m", "{name: openai}", ""));
     let prices =
         price_list("flat", "{models: [m], perRequest: '1', perMillionTokens: {input: '0', output: '0'}}");
     let variables = [

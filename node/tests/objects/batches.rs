@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{KeyKind, backend, key, route, rule};
 use tollgate_harness::request::form;
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
 
 use super::{create, delete, json, manifest, send};
 
@@ -28,22 +28,22 @@ pub(super) fn budget(limit: u64, window: &str) -> String {
     )
 }
 
-async fn start(limit: u64) -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&["--accounts"]).await;
-    let google = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &simulator.address())
+async fn start(limit: u64) -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
+    let google = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &mock_provider.address())
         + &key("google", KeyKind::OpenAi, "g");
     let rules = rule("fast", "{name: google, modelNameOverride: gemini}", "")
         + &rule("alias", "{name: one, modelNameOverride: real}, {name: two, modelNameOverride: real}", "")
         + &rule("haiku", "{name: anthropic, modelNameOverride: claude-small}", "");
     let parts = [
-        manifest(&simulator, ""),
+        manifest(&mock_provider, ""),
         google,
         route("more", "", &rules),
         MORE.to_owned(),
         budget(limit, "{lifetime: true}"),
     ];
     let gateway = Gateway::start(&parts.concat()).await;
-    (simulator, gateway)
+    (mock_provider, gateway)
 }
 
 fn chat(model: &str) -> Value {
@@ -79,12 +79,12 @@ pub(super) async fn wait_for_spent(node: &Gateway, check: impl Fn(u64) -> bool) 
 /// Checks that the ledger has `requests` of `model`, with the tokens that the provider billed for it as `upstream`.
 pub(super) async fn check_ledger(
     node: &Gateway,
-    simulator: &Simulator,
+    mock_provider: &MockProvider,
     (model, upstream): (&str, &str),
     requests: u64,
 ) -> Value {
     let row = node.ledger_row(model, requests).await;
-    let billed = simulator.model(upstream).await;
+    let billed = mock_provider.model(upstream).await;
     assert_eq!(
         [&row["requests"], &row["unknown_requests"], &row["estimated_requests"]],
         [requests, 0, 0],
@@ -103,7 +103,7 @@ fn half_price(row: &Value) -> u64 {
 
 #[tokio::test]
 async fn a_batch_is_reserved_and_then_charged_at_batch_prices() {
-    let (simulator, gateway) = start(800).await;
+    let (mock_provider, gateway) = start(800).await;
     let lines = format!("\u{feff}{}", line("gpt").replace('\n', "\r\n\r\n").repeat(4));
     let request = prepare(&gateway, "ann", &lines).await.header("x-batch-seconds", "600");
     let path = format!("/v1/batches/{}", create(&gateway, "ann", request).await);
@@ -122,7 +122,7 @@ async fn a_batch_is_reserved_and_then_charged_at_batch_prices() {
     send(&gateway, "bob", content()).await.expect(404);
     json(&gateway, "ann", delete(&output)).await;
 
-    let row = check_ledger(&gateway, &simulator, ("gpt", "gpt"), 4).await;
+    let row = check_ledger(&gateway, &mock_provider, ("gpt", "gpt"), 4).await;
     assert_eq!(row["cost_nano_usd"], half_price(&row));
     wait_for_spent(&gateway, |spent| row["usage"]["total"] == spent).await;
     assert_eq!(
@@ -136,7 +136,7 @@ async fn a_batch_is_reserved_and_then_charged_at_batch_prices() {
 
 #[tokio::test]
 async fn a_refused_batch_names_the_cause_and_leaves_nothing_reserved() {
-    let (simulator, gateway) = start(100_000).await;
+    let (mock_provider, gateway) = start(100_000).await;
     let good = line("gpt");
     let foreign = create(&gateway, "bob", form("/v1/files", &[], ("file", b"text"))).await;
     let with_file =
@@ -165,14 +165,14 @@ async fn a_refused_batch_names_the_cause_and_leaves_nothing_reserved() {
         .expect(400);
 
     submit(&gateway, "kim", &good).await.expect(200);
-    let row = check_ledger(&gateway, &simulator, ("gpt", "gpt"), 1).await;
+    let row = check_ledger(&gateway, &mock_provider, ("gpt", "gpt"), 1).await;
     wait_for_spent(&gateway, |spent| row["usage"]["total"] == spent).await;
 }
 
 #[tokio::test]
 async fn the_results_of_a_batch_are_in_its_owners_list_of_files() {
     for metadata in [json!({}), json!({"output_name": "results.jsonl"})] {
-        let (_simulator, gateway) = start(100_000).await;
+        let (_mock_provider, gateway) = start(100_000).await;
         let mut outputs = Vec::new();
         for user in ["ann", "bob"] {
             let request = prepare(&gateway, user, &line("gpt")).await.with("metadata", metadata.clone());
@@ -194,15 +194,15 @@ async fn the_results_of_a_batch_are_in_its_owners_list_of_files() {
 
 #[tokio::test]
 async fn a_renamed_model_reaches_the_provider_in_a_copy_of_the_file() {
-    let (simulator, gateway) = start(10_000_000).await;
+    let (mock_provider, gateway) = start(10_000_000).await;
     submit(&gateway, "ann", &(line("alias").repeat(2_000) + &line("gpt"))).await.expect(200);
-    check_ledger(&gateway, &simulator, ("alias", "real"), 2_000).await;
-    check_ledger(&gateway, &simulator, ("gpt", "gpt"), 1).await;
+    check_ledger(&gateway, &mock_provider, ("alias", "real"), 2_000).await;
+    check_ledger(&gateway, &mock_provider, ("gpt", "gpt"), 1).await;
 }
 
 #[tokio::test]
 async fn an_anthropic_batch_is_charged_by_model_and_has_its_results_at_the_gateway() {
-    let (simulator, gateway) = start(100_000).await;
+    let (mock_provider, gateway) = start(100_000).await;
     let versioned = |request: TestRequest| request.header("anthropic-version", "2023-06-01");
     let mut failing = chat("claude");
     failing["messages"] = json!([]);
@@ -228,14 +228,14 @@ async fn an_anthropic_batch_is_charged_by_model_and_has_its_results_at_the_gatew
         json!([batch])
     );
     assert_eq!(create(&gateway, "ann", versioned(delete(&path))).await, id);
-    check_ledger(&gateway, &simulator, ("claude", "claude"), 1).await;
-    let row = check_ledger(&gateway, &simulator, ("haiku", "claude-small"), 2).await;
+    check_ledger(&gateway, &mock_provider, ("claude", "claude"), 1).await;
+    let row = check_ledger(&gateway, &mock_provider, ("haiku", "claude-small"), 2).await;
     assert_eq!(row["cost_nano_usd"], half_price(&row));
 }
 
 #[tokio::test]
 async fn a_gemini_batch_costs_half() {
-    let (simulator, gateway) = start(1_000_000).await;
+    let (mock_provider, gateway) = start(1_000_000).await;
     let request = |input: Value| {
         TestRequest::post(
             "/v1beta/models/fast:batchGenerateContent",
@@ -247,7 +247,7 @@ async fn a_gemini_batch_costs_half() {
     let mut one = json!({"contents": [{"role": "user", "parts": [{"text": "Hi"}]}]});
     let batch = json(&gateway, "ann", inline(&one)).await;
     assert_eq!(batch["metadata"]["name"], batch["name"]);
-    let row = check_ledger(&gateway, &simulator, ("fast", "gemini"), 2).await;
+    let row = check_ledger(&gateway, &mock_provider, ("fast", "gemini"), 2).await;
     assert_eq!(row["cost_nano_usd"], half_price(&row));
 
     let get = || TestRequest::get(&format!("/v1beta/{}", batch["name"].as_str().unwrap()));
@@ -270,11 +270,11 @@ async fn a_gemini_batch_costs_half() {
 
 #[tokio::test]
 async fn a_batch_is_not_reported_missing_while_no_route_has_its_backend() {
-    let (simulator, gateway) = super::start("").await;
+    let (mock_provider, gateway) = super::start("").await;
     let id = create(&gateway, "ann", prepare(&gateway, "ann", &line("gpt")).await).await;
     let get = || TestRequest::get(&format!("/v1/batches/{id}"));
     let renamed =
-        manifest(&simulator, "").replace("name: one", "name: uno").replace("name: two", "name: dos");
+        manifest(&mock_provider, "").replace("name: one", "name: uno").replace("name: two", "name: dos");
     std::fs::write(gateway.file(), renamed).unwrap();
     let has_failed =
         async || Some(send(&gateway, "ann", get()).await).filter(|response| response.status != 200);
@@ -284,10 +284,10 @@ async fn a_batch_is_not_reported_missing_while_no_route_has_its_backend() {
 
 #[tokio::test]
 async fn a_gemini_batch_that_is_too_large_to_read_is_charged_its_reservation() {
-    let simulator = Simulator::start(&["--accounts"]).await;
-    let google = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &simulator.address());
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
+    let google = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &mock_provider.address());
     let manifest = [
-        &manifest(&simulator, ""),
+        &manifest(&mock_provider, ""),
         &google,
         &key("google", KeyKind::OpenAi, "g"),
         &route("more", "", &rule("gemini", "{name: google}", "")),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::request::form;
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 use super::{ask, create, delete, json, send, start};
 
@@ -33,7 +33,7 @@ async fn list(gateway: &Gateway, user: &str, collection: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn each_consumer_lists_and_uses_only_its_own_files() {
-    let (_simulator, gateway) = start("").await;
+    let (_mock_provider, gateway) = start("").await;
     let mut owned = [("ann", Vec::new()), ("bob", Vec::new())];
     for _ in 0..7 {
         for (user, ids) in &mut owned {
@@ -66,7 +66,7 @@ async fn each_consumer_lists_and_uses_only_its_own_files() {
 
 #[tokio::test]
 async fn a_vector_store_takes_only_its_owners_files() {
-    let (_simulator, gateway) = start("").await;
+    let (_mock_provider, gateway) = start("").await;
     let own = create(&gateway, "ann", upload(b"a")).await;
     let foreign = create(&gateway, "bob", upload(b"b")).await;
     let store = json(&gateway, "ann", TestRequest::post("/v1/vector_stores", r#"{"name":"notes"}"#)).await;
@@ -85,9 +85,9 @@ async fn a_vector_store_takes_only_its_owners_files() {
 
 #[tokio::test]
 async fn anthropics_files_go_to_anthropic() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     let id = create(&gateway, "ann", upload(b"a").header("anthropic-version", "2023-06-01")).await;
-    assert_eq!(simulator.last_request().await["headers"]["x-api-key"], "key-of-the-backend");
+    assert_eq!(mock_provider.last_request().await["headers"]["x-api-key"], "key-of-the-backend");
     let document = json!({"type": "document", "source": {"type": "file", "file_id": id}});
     let request =
         || TestRequest::messages("claude").with("messages", json!([{"role": "user", "content": [document]}]));
@@ -143,7 +143,7 @@ let query = request.uri().query().unwrap_or_default();
 
 #[tokio::test]
 async fn an_upload_is_streamed_and_a_bad_one_is_refused_early() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     let peak_kib = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", gateway.process.id())).unwrap();
         status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap().parse::<usize>().unwrap()
@@ -154,41 +154,42 @@ async fn an_upload_is_streamed_and_a_bad_one_is_refused_early() {
     assert_eq!(json(&gateway, "ann", upload(&vec![b'a'; size])).await["bytes"], size);
     assert!(peak_kib() - before < 20 << 10, "{before} KiB, then {} KiB", peak_kib());
 
-    simulator.play("").await;
+    mock_provider.play("").await;
     let head = "POST /v1/files HTTP/1.1\r\nhost: a\r\nauthorization: Bearer sk-ann\r\ncontent-length: 600000000\r\n\r\n";
     assert!(gateway.client.raw(head.as_bytes(), |text| text.contains("limit")).await.contains(" 413 "));
     send(&gateway, "ann", TestRequest::post("/v1/files", "{}")).await.expect(400);
     let unknown =
         send(&gateway, "ann", form("/v1/files", &[("model", "nope")], ("file", b"a"))).await.expect(404);
     assert!(unknown.text().contains("`nope`"));
-    assert!(simulator.requests().await.is_empty());
+    assert!(mock_provider.requests().await.is_empty());
 }
 
 #[tokio::test]
 async fn uploads_respect_the_consumers_models() {
-    let simulator = Simulator::start(&["--accounts"]).await;
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
     let rules = rule("first", "{name: one}", "") + &rule("second", "{name: two}", "");
     let consumer = "---\nkind: Consumer\nmetadata: {name: ann}\nspec: {limitedTo: {models: [second]}, apiKeys: [{key: sk-ann}]}\n";
-    let two = openai("two", &simulator.address()).replace("key-of-the-backend", "second-key");
+    let two = openai("two", &mock_provider.address()).replace("key-of-the-backend", "second-key");
     let gateway = Gateway::start(
-        &[GATEWAY, &openai("one", &simulator.address()), &two, &route("all", "", &rules), consumer].concat(),
+        &[GATEWAY, &openai("one", &mock_provider.address()), &two, &route("all", "", &rules), consumer]
+            .concat(),
     )
     .await;
     json(&gateway, "ann", upload(b"a")).await;
-    assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer second-key");
+    assert_eq!(mock_provider.last_request().await["headers"]["authorization"], "Bearer second-key");
     send(&gateway, "ann", form("/v1/files", &[("model", "first")], ("file", b"a"))).await.expect(404);
 }
 
 /// Released versions had no endpoints for files, so operators may have routed the path themselves.
 #[tokio::test]
 async fn an_http_route_keeps_the_paths_that_it_matches() {
-    let simulator = Simulator::start(&["--accounts"]).await;
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
     let http_route = format!(
         "---\nkind: Backend\nmetadata: {{name: raw}}\nspec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {}}}}}]}}\n\
          ---\nkind: HTTPRoute\nmetadata: {{name: files}}\nspec: {{parentRefs: [{{name: tollgate}}], rules: [{{backendRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: raw}}]}}]}}\n",
-        simulator.port()
+        mock_provider.port()
     );
-    let gateway = Gateway::start(&(super::manifest(&simulator, "") + &http_route)).await;
+    let gateway = Gateway::start(&(super::manifest(&mock_provider, "") + &http_route)).await;
     assert!(create(&gateway, "ann", upload(b"a")).await.starts_with("file-0"));
     let id = create(&gateway, "ann", ask()).await;
     json(&gateway, "ann", TestRequest::get(&format!("/v1/responses/{id}"))).await;
@@ -197,7 +198,7 @@ async fn an_http_route_keeps_the_paths_that_it_matches() {
 #[tokio::test]
 async fn a_file_joins_a_conversation_in_its_account_or_the_error_says_why_not() {
     for (affinity, expected) in [("owner", vec![200]), ("enabled", vec![200, 404])] {
-        let (_simulator, gateway) = start(&format!("tollgate.dev/session-affinity: {affinity}")).await;
+        let (_mock_provider, gateway) = start(&format!("tollgate.dev/session-affinity: {affinity}")).await;
         let file = create(&gateway, "ann", upload(b"a")).await;
         let input = json!([{"role": "user", "content": [{"type": "input_file", "file_id": file}]}]);
         let mut statuses = std::collections::BTreeSet::new();

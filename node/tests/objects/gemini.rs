@@ -2,17 +2,17 @@
 
 use serde_json::{Value, json};
 use tollgate_harness::manifest::{KeyKind, backend, key, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest};
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
 
 use super::{delete, json, manifest, send};
 
-async fn start() -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&["--accounts"]).await;
-    let backend = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &simulator.address());
+async fn start() -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
+    let backend = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &mock_provider.address());
     let keys = key("google", KeyKind::OpenAi, "a\", apiKey-2: \"b");
     let route = route("google", "", &rule("fast", "{name: google, modelNameOverride: gemini}", ""));
-    let gateway = Gateway::start(&[manifest(&simulator, ""), backend, keys, route].concat()).await;
-    (simulator, gateway)
+    let gateway = Gateway::start(&[manifest(&mock_provider, ""), backend, keys, route].concat()).await;
+    (mock_provider, gateway)
 }
 
 fn generate(part: &Value) -> TestRequest {
@@ -24,14 +24,14 @@ fn generate(part: &Value) -> TestRequest {
 
 #[tokio::test]
 async fn an_upload_continues_at_the_gateway_and_belongs_to_its_uploader() {
-    let (simulator, gateway) = start().await;
+    let (mock_provider, gateway) = start().await;
     let begin = |file: Value| {
         TestRequest::post("/upload/v1beta/files", json!({"file": file}).to_string())
             .header("x-goog-upload-command", "start")
     };
     send(&gateway, "ann", begin(json!({"name": "files/chosen"}))).await.expect(400);
     let started = send(&gateway, "ann", begin(json!({"display_name": "notes"}))).await.expect(200);
-    assert_eq!(simulator.last_request().await["path"], "/upload/v1beta/files");
+    assert_eq!(mock_provider.last_request().await["path"], "/upload/v1beta/files");
     let url = started.header("x-goog-upload-url").unwrap();
     let content = || TestRequest::post(&url[url.find("/upload/").unwrap()..], "text");
     assert!(url.starts_with("http://") && !url.contains("google"), "{url}");
@@ -54,7 +54,7 @@ async fn an_upload_continues_at_the_gateway_and_belongs_to_its_uploader() {
 
 #[tokio::test]
 async fn a_cache_is_metered_and_used_at_its_account() {
-    let (_simulator, gateway) = start().await;
+    let (_mock_provider, gateway) = start().await;
     let body = json!({"model": "models/fast", "contents": [{"parts": [{"text": "Rules"}]}]});
     let cache = json(&gateway, "ann", TestRequest::post("/v1beta/cachedContents", body.to_string())).await;
     assert_eq!((&cache["model"], &cache["displayName"]), (&json!("models/gemini"), &json!("")));

@@ -3,16 +3,16 @@
 use serde_json::json;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 use super::batches::{budget, check_ledger, line, prepare, wait_for_spent};
 use super::{create, json, manifest, send};
 
 #[tokio::test]
 async fn jobs_are_charged_once_after_their_node_and_the_leader_are_killed() {
-    let simulator = Simulator::start(&["--accounts"]).await;
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
     let route = route("slow", "", &rule("slow", "{name: one}", ""));
-    let resources = [manifest(&simulator, ""), route, budget(100_000_000, "{lifetime: true}")];
+    let resources = [manifest(&mock_provider, ""), route, budget(100_000_000, "{lifetime: true}")];
     let mut cluster = Cluster::start(3, &resources.concat()).await;
     cluster.voters(3).await;
     let first = cluster.leader().await;
@@ -40,7 +40,7 @@ async fn jobs_are_charged_once_after_their_node_and_the_leader_are_killed() {
     let check = async |node: &Gateway| {
         let mut tokens = 0;
         for (model, requests) in [("gpt", 3), ("slow", 1)] {
-            tokens += check_ledger(node, &simulator, (model, model), requests).await["usage"]["total"]
+            tokens += check_ledger(node, &mock_provider, (model, model), requests).await["usage"]["total"]
                 .as_u64()
                 .unwrap();
         }
@@ -53,9 +53,9 @@ async fn jobs_are_charged_once_after_their_node_and_the_leader_are_killed() {
 
 #[tokio::test]
 async fn a_background_response_that_a_stopping_node_polls_is_charged_its_reservation() {
-    let simulator = Simulator::start(&["--accounts"]).await;
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
     let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
-    std::fs::write(&file, manifest(&simulator, "") + &budget(1_000_000, "{rolling: 1m}")).unwrap();
+    std::fs::write(&file, manifest(&mock_provider, "") + &budget(1_000_000, "{rolling: 1m}")).unwrap();
     let path = file.path().display().to_string().leak();
     let mut cluster = Cluster::with_arguments(vec!["--drain-timeout", "1s", "-f", path]).await;
     let node = cluster.nodes[0].as_ref().unwrap();

@@ -1,4 +1,4 @@
-//! Objects that providers store, against a simulator whose accounts refuse each other's IDs.
+//! Objects that providers store, against a mock provider whose accounts refuse each other's IDs.
 
 mod azure;
 mod background;
@@ -11,12 +11,12 @@ mod responses;
 use http::Method;
 use serde_json::Value;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse};
 
 /// Two OpenAI backends with three accounts between them, and Anthropic. Ann and Bob are in one team. `annotations` are
 /// the route's.
-fn manifest(simulator: &Simulator, annotations: &str) -> String {
-    let address = simulator.address();
+fn manifest(mock_provider: &MockProvider, annotations: &str) -> String {
+    let address = mock_provider.address();
     let openai =
         |name, secret| backend(name, "{name: OpenAI}", &address) + &key(name, KeyKind::OpenAi, secret);
     let rules = rule("gpt", "{name: one}, {name: two}", "") + &rule("claude", "{name: anthropic}", "");
@@ -31,10 +31,10 @@ fn manifest(simulator: &Simulator, annotations: &str) -> String {
     [GATEWAY, &backends, &route, &consumers.concat()].concat()
 }
 
-async fn start(annotations: &str) -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&["--accounts"]).await;
-    let gateway = Gateway::start(&manifest(&simulator, annotations)).await;
-    (simulator, gateway)
+async fn start(annotations: &str) -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
+    let gateway = Gateway::start(&manifest(&mock_provider, annotations)).await;
+    (mock_provider, gateway)
 }
 
 async fn send(node: &Gateway, user: &str, request: TestRequest) -> TestResponse {
@@ -60,6 +60,6 @@ fn delete(path: &str) -> TestRequest {
 }
 
 /// The last segment of the path that the provider last received.
-async fn provider_id(simulator: &Simulator) -> String {
-    simulator.last_request().await["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned()
+async fn provider_id(mock_provider: &MockProvider) -> String {
+    mock_provider.last_request().await["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 use super::{ask, create, delete, json, manifest, provider_id, send, start};
 
@@ -19,8 +19,8 @@ fn get(id: &str) -> TestRequest {
 
 #[tokio::test]
 async fn follow_ups_reach_their_account_from_any_node_after_a_restart() {
-    let simulator = Simulator::start(&["--accounts"]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator, "")).await;
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
+    let mut cluster = Cluster::start(3, &manifest(&mock_provider, "")).await;
     let mut ids = Vec::new();
     for (number, node) in cluster.nodes.iter().flatten().cycle().take(12).enumerate() {
         until("the route", async || (send(node, "ann", ask()).await.status == 200).then_some(())).await;
@@ -38,10 +38,10 @@ async fn follow_ups_reach_their_account_from_any_node_after_a_restart() {
 
         let stored = send(node, "ann", get(last["id"].as_str().unwrap())).await.expect(200);
         assert_eq!((&stored.json()["id"], &stored.json()["previous_response_id"]), (&last["id"], &json!(id)));
-        let hidden = provider_id(&simulator).await;
+        let hidden = provider_id(&mock_provider).await;
         assert!(events.iter().all(|event| !event.data.contains(&hidden)) && !stored.text().contains(&hidden));
     }
-    let requests = simulator.requests().await;
+    let requests = mock_provider.requests().await;
     let keys: BTreeSet<_> =
         requests.iter().map(|request| request["headers"]["authorization"].to_string()).collect();
     assert!(keys.len() > 1, "{keys:?}");
@@ -49,14 +49,14 @@ async fn follow_ups_reach_their_account_from_any_node_after_a_restart() {
 
 #[tokio::test]
 async fn ids_survive_the_rotation_of_provider_and_consumer_keys() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     let mut ids = Vec::new();
     for number in 0..12 {
         ids.push(create(&gateway, "ann", turn(number)).await);
     }
     std::fs::write(
         gateway.file(),
-        manifest(&simulator, "").replace(".old", ".new").replace("sk-ann", "sk-new"),
+        manifest(&mock_provider, "").replace(".old", ".new").replace("sk-ann", "sk-new"),
     )
     .unwrap();
     until("the new key", async || (send(&gateway, "new", ask()).await.status == 200).then_some(())).await;
@@ -67,16 +67,16 @@ async fn ids_survive_the_rotation_of_provider_and_consumer_keys() {
 
 #[tokio::test]
 async fn foreign_forged_and_deleted_ids_get_the_same_response() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     let [id, deleted] = [create(&gateway, "ann", ask()).await, create(&gateway, "bob", ask()).await];
     json(&gateway, "bob", delete(&format!("/v1/responses/{deleted}"))).await;
     json(&gateway, "ann", get(&id)).await;
-    let raw = provider_id(&simulator).await;
+    let raw = provider_id(&mock_provider).await;
     let forged = id[..id.len() - 8].to_owned();
     let error =
         async |request, id: &str| send(&gateway, "bob", request).await.expect(404).text().replace(id, "ID");
     let missing = error(get(&deleted), &deleted).await;
-    let received = simulator.requests().await.len();
+    let received = mock_provider.requests().await.len();
     for id in [&id, &raw, &forged] {
         let path = format!("/v1/responses/{id}");
         let cancel = TestRequest::post(&format!("{path}/cancel"), "");
@@ -91,7 +91,7 @@ async fn foreign_forged_and_deleted_ids_get_the_same_response() {
                 .contains("previous_response_not_found")
         );
     }
-    assert_eq!(simulator.requests().await.len(), received);
+    assert_eq!(mock_provider.requests().await.len(), received);
     assert_eq!(gateway.send(&get(&id)).await.status, 401);
     // The provider's error must not reveal its ID.
     assert!(error(ask().with("previous_response_id", &*deleted), &deleted).await.contains("'ID'"));
@@ -110,9 +110,9 @@ async fn continue_raw(gateway: &Gateway, user: &str, raw: &str) -> Value {
 
 #[tokio::test]
 async fn a_providers_id_works_in_bodies_but_never_gains_an_owner() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     json(&gateway, "ann", get(&create(&gateway, "ann", ask()).await)).await;
-    let raw = provider_id(&simulator).await;
+    let raw = provider_id(&mock_provider).await;
     let continued = continue_raw(&gateway, "eve", &raw).await;
     let stored = json(&gateway, "eve", get(continued["id"].as_str().unwrap())).await;
     assert_eq!([&continued["previous_response_id"], &stored["previous_response_id"]], [&raw, &raw]);
@@ -124,14 +124,14 @@ async fn a_providers_id_works_in_bodies_but_never_gains_an_owner() {
 
 #[tokio::test]
 async fn a_route_can_refuse_or_reveal_the_providers_ids() {
-    let (simulator, revealing) = start("tollgate.dev/object-ids: provider").await;
+    let (mock_provider, revealing) = start("tollgate.dev/object-ids: provider").await;
     let raw = create(&revealing, "ann", ask()).await;
     continue_raw(&revealing, "ann", &raw).await;
     send(&revealing, "ann", get(&raw)).await.expect(404);
 
     for value in ["gateway-only", "a typo"] {
         let strict =
-            Gateway::start(&manifest(&simulator, &format!("tollgate.dev/object-ids: {value}"))).await;
+            Gateway::start(&manifest(&mock_provider, &format!("tollgate.dev/object-ids: {value}"))).await;
         let file = json!([{"role": "user", "content": [{"type": "file", "file": {"file_id": "file-1"}}]}]);
         for request in
             [ask().with("previous_response_id", &*raw), TestRequest::chat("gpt").with("messages", file)]
@@ -144,7 +144,7 @@ async fn a_route_can_refuse_or_reveal_the_providers_ids() {
 
 #[tokio::test]
 async fn a_team_shares_its_objects_if_the_route_says_so() {
-    let (_simulator, gateway) = start("tollgate.dev/object-sharing: team").await;
+    let (_mock_provider, gateway) = start("tollgate.dev/object-sharing: team").await;
     let id = create(&gateway, "ann", TestRequest::post("/v1/conversations", "{}")).await;
     let path = format!("/v1/conversations/{id}");
     for number in 0..6 {
@@ -156,7 +156,7 @@ async fn a_team_shares_its_objects_if_the_route_says_so() {
 
 #[tokio::test]
 async fn encrypted_reasoning_returns_to_its_account() {
-    let (_simulator, gateway) = start("").await;
+    let (_mock_provider, gateway) = start("").await;
     let mut history = Vec::new();
     for number in 0..12 {
         history.push(json!({"role": "user", "content": "Go on"}));
@@ -171,11 +171,11 @@ async fn encrypted_reasoning_returns_to_its_account() {
 #[tokio::test]
 async fn a_session_keeps_its_backend_and_key_while_they_work() {
     for (annotations, is_sticky) in [("", true), ("tollgate.dev/session-affinity: disabled", false)] {
-        let (simulator, gateway) = start(annotations).await;
+        let (mock_provider, gateway) = start(annotations).await;
         let key = async |session: usize| {
             let request = TestRequest::chat("gpt").header("x-claude-code-session-id", &session.to_string());
             json(&gateway, "ann", request).await;
-            simulator.last_request().await["headers"]["authorization"].to_string()
+            mock_provider.last_request().await["headers"]["authorization"].to_string()
         };
         let mut all = BTreeSet::new();
         let mut moves = 0;
@@ -186,14 +186,14 @@ async fn a_session_keeps_its_backend_and_key_while_they_work() {
         }
         assert_eq!((all.len() > 1, moves == 0), (true, is_sticky));
         let usual = key(0).await;
-        simulator.play("429:retry-after=60,ok").await;
+        mock_provider.play("429:retry-after=60,ok").await;
         assert!(!is_sticky || key(0).await != usual);
     }
 }
 
 #[tokio::test]
 async fn a_follow_up_does_not_fail_over_to_an_account_without_its_history() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     let mut ids = Vec::new();
     for number in 0..16 {
         ids.push(create(&gateway, "ann", turn(number)).await);
@@ -201,9 +201,9 @@ async fn a_follow_up_does_not_fail_over_to_an_account_without_its_history() {
     for (id, (script, status)) in
         ids.into_iter().zip([("401,ok", 502), ("429:retry-after=60,ok", 429)].into_iter().cycle())
     {
-        simulator.play(script).await;
+        mock_provider.play(script).await;
         send(&gateway, "ann", ask().with("previous_response_id", &*id)).await.expect(status);
-        assert_eq!(simulator.requests().await.len(), 1);
+        assert_eq!(mock_provider.requests().await.len(), 1);
         json(&gateway, "ann", ask().with("previous_response_id", &*id)).await;
         json(&gateway, "ann", get(&id)).await;
     }
@@ -211,16 +211,16 @@ async fn a_follow_up_does_not_fail_over_to_an_account_without_its_history() {
 
 #[tokio::test]
 async fn a_missing_item_is_not_taken_for_a_missing_responses_api() {
-    let (_simulator, gateway) = start("").await;
+    let (_mock_provider, gateway) = start("").await;
     let input = json!([{"type": "reasoning", "summary": [], "encrypted_content": "gone"}, {"role": "user", "content": "Hi"}]);
     send(&gateway, "eve", turn(1).with("input", input)).await.expect(404);
 }
 
 #[tokio::test]
 async fn a_background_response_is_charged_once_whoever_polls() {
-    let simulator = Simulator::start(&["--accounts"]).await;
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
     let budget = "---\nkind: Budget\nmetadata: {name: all}\nspec: {unit: totalTokens, limit: 10G, window: {lifetime: true}}\n";
-    let gateway = Gateway::start(&(manifest(&simulator, "") + budget)).await;
+    let gateway = Gateway::start(&(manifest(&mock_provider, "") + budget)).await;
     let background = || ask().with("background", true);
     assert_eq!(json(&gateway, "ann", background()).await["status"], "queued"); // Nobody polls this one.
 
@@ -238,14 +238,14 @@ async fn a_background_response_is_charged_once_whoever_polls() {
     json(&gateway, "ann", delete(&format!("/v1/responses/{running}"))).await;
 
     let abandoned = background().simulate("latency=2s").header("authorization", "Bearer sk-ann");
-    let is_received = async || (simulator.request_count("gpt").await == 5).then_some(());
+    let is_received = async || (mock_provider.request_count("gpt").await == 5).then_some(());
     tokio::select! {
         _ = gateway.send(&abandoned) => {}
         () = until("the provider to get it", is_received) => {}
     }
 
     let row = gateway.ledger_row("gpt", 5).await;
-    let billed = simulator.total().await;
+    let billed = mock_provider.total().await;
     assert_eq!((&row["requests"], &row["unknown_requests"]), (&json!(5), &json!(0)));
     assert_eq!(
         (&row["usage"]["input"], &row["usage"]["output"]),
@@ -255,14 +255,14 @@ async fn a_background_response_is_charged_once_whoever_polls() {
 
 #[tokio::test]
 async fn cache_diagnostics_compare_only_with_the_callers_own_response() {
-    let (simulator, gateway) = start("").await;
+    let (mock_provider, gateway) = start("").await;
     let id = create(&gateway, "ann", ask()).await;
     json(&gateway, "ann", TestRequest::get(&format!("/v1/responses/{id}"))).await;
-    let own_id = provider_id(&simulator).await;
+    let own_id = provider_id(&mock_provider).await;
     let request = || ask().with("prompt_cache_options", json!({"comparison_response_id": id}));
     send(&gateway, "bob", request()).await.expect(404);
     send(&gateway, "ann", request()).await;
-    let sent = simulator.last_request().await.to_string();
+    let sent = mock_provider.last_request().await.to_string();
     assert!(
         sent.contains("comparison_response_id") && sent.contains(&own_id) && !sent.contains(&id),
         "{sent}"

@@ -7,7 +7,7 @@ use std::process::Child;
 use tempfile::TempDir;
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Simulator, until};
+use tollgate_harness::{MockProvider, until};
 
 use super::deployment::{Deployment, Node};
 
@@ -65,8 +65,8 @@ async fn the_sdks_are_served_through_a_mistyped_restart_and_a_lost_machine() {
         Ok(venv) => venv,
         Err(reason) => return skip(&reason, PYTHON),
     };
-    let simulator = Simulator::start(&["--strict", "--rate", "200"]).await;
-    let url = format!("http://{}", simulator.address());
+    let mock_provider = MockProvider::start(&["--strict", "--rate", "200"]).await;
+    let url = format!("http://{}", mock_provider.address());
     let variables = [
         ("ALICE_KEY", "sk-alice"),
         ("BOB_KEY", "sk-bob"),

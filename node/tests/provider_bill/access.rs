@@ -18,7 +18,7 @@ async fn a_model_inside_a_request_must_be_allowed_and_priced() {
         + &consumer("limited-key", "", &only_main)
         + &consumer("allowed", &format!("limitedTo: {{models: [gpt-5, {CLAUDE}, {INNER}]}},"), "")
         + &account("paying", "limit: 1000 USD");
-    let TestBed { simulator, gateway, .. } = &bed(&MODELS, &resources).await;
+    let TestBed { mock_provider, gateway, .. } = &bed(&MODELS, &resources).await;
     let advisor = json!([{"type": "advisor_20260301", "name": "advisor", "model": INNER}]);
     let requests = [
         TestRequest::messages(CLAUDE).with("tools", advisor),
@@ -37,7 +37,7 @@ async fn a_model_inside_a_request_must_be_allowed_and_priced() {
         }
         send(gateway, "allowed", request).await.expect(200);
     }
-    assert_eq!(simulator.total().await["requests"], requests.len());
+    assert_eq!(mock_provider.total().await["requests"], requests.len());
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ const PDF_END: &[u8] = b"\nendstream endobj\ntrailer<</Root 1 0 R>>\n%%EOF";
 const WAV: &[u8] =
     b"RIFF\x24\xe2\x04\0WAVEfmt \x10\0\0\0\x01\0\x01\0\x80\x3e\0\0\0\x7d\0\0\x02\0\x10\0data\0\xe2\x04\0";
 
-/// The consumer, its budget, the request, the simulator's script and the expected status.
+/// The consumer, its budget, the request, the mock provider's script and the expected status.
 type Row = (&'static str, &'static str, TestRequest, &'static str, u16);
 
 /// The base64 of a file with 320,000 bytes of noise, which would be far above every scarce budget here as text.
@@ -100,12 +100,12 @@ fn rows() -> Vec<Row> {
 async fn input_is_reserved_by_what_the_provider_can_bill() {
     let rows = rows();
     let accounts: String = rows.iter().map(|(name, spec, ..)| account(name, spec)).collect();
-    let TestBed { simulator, gateway, .. } = &bed(&MODELS, &accounts).await;
+    let TestBed { mock_provider, gateway, .. } = &bed(&MODELS, &accounts).await;
     for (name, _, request, script, status) in rows {
-        simulator.play(script).await;
+        mock_provider.play(script).await;
         let response = send(gateway, name, &request).await;
         assert_eq!(response.status, status, "{name}: {response:?}");
-        let billed = bill(simulator).await;
+        let billed = bill(mock_provider).await;
         if status == 200 {
             assert_eq!(ledger(gateway, name, 1).await["usage"]["total"], billed, "{name}");
         } else {
@@ -121,11 +121,11 @@ async fn input_is_reserved_by_what_the_provider_can_bill() {
 /// The provider is not asked for a count either.
 #[tokio::test]
 async fn an_ample_budget_forwards_all_input_byte_for_byte() {
-    let TestBed { simulator, gateway, .. } = &bed(&MODELS, &account("app", AMPLE)).await;
+    let TestBed { mock_provider, gateway, .. } = &bed(&MODELS, &account("app", AMPLE)).await;
     for (name, _, request, script, _) in rows() {
-        simulator.play(script).await;
+        mock_provider.play(script).await;
         send(gateway, "app", &request).await.expect(200);
-        let [received] = &simulator.requests().await[..] else { panic!("{name}: expected one request") };
+        let [received] = &mock_provider.requests().await[..] else { panic!("{name}: expected one request") };
         let body = received["body"].as_str().unwrap();
         assert!(body.as_bytes() == &request.body[..], "{name}: {body:.500}");
     }

@@ -11,7 +11,7 @@ use tollgate_harness::formats::Format;
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule, stoppable};
 use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::schemas::{TestBed, bed};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, MockProvider, TestRequest, until};
 
 use super::{AMPLE, FULL, OVERRUN, account, authenticated, bill, counter, ledger, number, open, send};
 
@@ -60,13 +60,13 @@ async fn output_that_cannot_be_stopped_stays_within_the_budget() {
     ];
     let spec = format!("unit: totalTokens, limit: {LIMIT}");
     let accounts: String = rows.iter().map(|(name, ..)| account(name, &spec)).collect();
-    let TestBed { simulator, gateway, .. } = &setup(&accounts).await;
+    let TestBed { mock_provider, gateway, .. } = &setup(&accounts).await;
     for (name, request, script) in &rows {
-        simulator.play("").await;
+        mock_provider.play("").await;
         // After an ordinary response, a small reservation seems enough.
         send(gateway, name, &request.clone().simulate("tokens=80")).await.expect(200);
         send(gateway, name, &request.clone().simulate(script)).await.expect(200);
-        let billed = bill(simulator).await;
+        let billed = bill(mock_provider).await;
         assert!((LIMIT * 9 / 10..=LIMIT).contains(&billed), "{name}: {billed} of {LIMIT}");
         let row = ledger(gateway, name, 2).await;
         assert_eq!([&row["usage"]["total"], &row["estimated_requests"]], [billed, 0], "{name}: {row}");
@@ -88,12 +88,12 @@ async fn only_the_reservation_of_a_stoppable_model_grows() {
         ("full",       "gpt-4.1", full,     429),
     ];
     let accounts: String = rows.iter().map(|(name, _, spec, _)| account(name, spec)).collect();
-    let TestBed { simulator, gateway, .. } = &setup(&accounts).await;
+    let TestBed { mock_provider, gateway, .. } = &setup(&accounts).await;
     for (name, model, _, status) in rows {
         let request = TestRequest::chat(model).streamed();
         let first = open(gateway, name, &request.clone().simulate("stall@1")).await;
         assert_eq!(first.head.status, 200, "{name}");
-        let sent_cap = cap(simulator.last_request().await["body"].as_str().unwrap().as_bytes());
+        let sent_cap = cap(mock_provider.last_request().await["body"].as_str().unwrap().as_bytes());
         let second = send(gateway, name, &request).await;
         assert_eq!(second.status, status, "{name}: {second:?}");
         if status == 429 {
@@ -117,31 +117,35 @@ async fn an_abandoned_response_is_read_to_its_end_if_the_provider_bills_it() {
         ("full",       TestRequest::chat("gpt-4.1"),                        FULL),
     ];
     let accounts: String = rows.iter().map(|(name, _, spec)| account(name, spec)).collect();
-    let TestBed { simulator, gateway, .. } = &setup(&accounts).await;
+    let TestBed { mock_provider, gateway, .. } = &setup(&accounts).await;
     for (name, request, _) in rows {
-        simulator.play("tokens=100,slow=5ms,ignore-disconnect").await;
+        mock_provider.play("tokens=100,slow=5ms,ignore-disconnect").await;
         leave(open(gateway, name, &request.streamed()).await).await;
         let row = ledger(gateway, name, 1).await;
-        let billed = bill(simulator).await;
+        let billed = bill(mock_provider).await;
         assert_eq!([&row["usage"]["total"], &row["estimated_requests"]], [billed, 0], "{name}: {row}");
-        assert_eq!(simulator.total().await["cancelled"], 0, "{name}");
+        assert_eq!(mock_provider.total().await["cancelled"], 0, "{name}");
     }
 }
 
 #[tokio::test]
 async fn a_stopping_node_waits_for_the_usage_of_an_abandoned_response() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("unknown", "{name: openai}", ""))
         + &account("alice", AMPLE);
     let mut cluster = Cluster::start(2, &manifest).await;
-    simulator.play("tokens=100,slow=30ms,ignore-disconnect").await;
+    mock_provider.play("tokens=100,slow=30ms,ignore-disconnect").await;
     let request = TestRequest::chat("unknown").streamed();
     leave(open(cluster.nodes[1].as_ref().unwrap(), "alice", &request).await).await;
     cluster.stop(1).await;
     let row = ledger(cluster.nodes[0].as_ref().unwrap(), "alice", 1).await;
-    assert_eq!([&row["usage"]["total"], &row["estimated_requests"]], [bill(&simulator).await, 0], "{row}");
+    assert_eq!(
+        [&row["usage"]["total"], &row["estimated_requests"]],
+        [bill(&mock_provider).await, 0],
+        "{row}"
+    );
 }
 
 #[tokio::test]
@@ -157,13 +161,13 @@ async fn a_cancelled_response_is_estimated_by_its_input_and_its_silence() {
         ("plain",     TestRequest::chat("gpt-4.1"),                         "slow=1s,stall@1",    1..50,      1..50),
     ];
     let accounts: String = rows.iter().map(|(name, ..)| account(name, "limit: 5 USD")).collect();
-    let TestBed { simulator, gateway, .. } = &setup(&accounts).await;
+    let TestBed { mock_provider, gateway, .. } = &setup(&accounts).await;
     for (name, request, script, input, output) in rows {
-        simulator.play(script).await;
+        mock_provider.play(script).await;
         let request = request.with("max_completion_tokens", 1_000);
         leave(open(gateway, name, &request.clone().streamed()).await).await;
         until("the upstream call to be cancelled", async || {
-            (simulator.total().await["cancelled"] == 1).then_some(())
+            (mock_provider.total().await["cancelled"] == 1).then_some(())
         })
         .await;
         let row = ledger(gateway, name, 1).await;
@@ -187,7 +191,7 @@ async fn a_request_that_never_reached_the_provider_costs_nothing() {
         rule("waits", "{name: busy}", "") + &rule("times-out", "{name: busy}", "timeouts: {request: 300ms}");
     let resources =
         openai("busy", &address.to_string()) + &route("busy", "", &rules) + &account("app", AMPLE);
-    let TestBed { simulator, gateway, .. } = &setup(&resources).await;
+    let TestBed { mock_provider, gateway, .. } = &setup(&resources).await;
     let served = TestRequest::chat("gpt-5");
     send(gateway, "app", &served).await.expect(200);
 
@@ -201,7 +205,7 @@ async fn a_request_that_never_reached_the_provider_costs_nothing() {
 
     // The ledger receives a node's usage in order, so it is complete when it has this response.
     send(gateway, "app", &served.simulate("tokens=5000")).await.expect(200);
-    let billed = bill(simulator).await;
+    let billed = bill(mock_provider).await;
     let recorded = until("the last response to be recorded", async || {
         Some(number(&ledger(gateway, "app", 1).await["usage"]["total"])).filter(|total| *total >= billed)
     })
@@ -211,10 +215,10 @@ async fn a_request_that_never_reached_the_provider_costs_nothing() {
 
 #[tokio::test]
 async fn a_cap_that_fits_the_budget_is_unchanged_on_every_node() {
-    let simulator = Simulator::start(&[]).await;
+    let mock_provider = MockProvider::start(&[]).await;
     let names = ["first", "second", "third"];
     let manifest = GATEWAY.to_owned()
-        + &openai("openai", &simulator.address())
+        + &openai("openai", &mock_provider.address())
         + &route("all", "", &rule("gpt-5", "{name: openai}", ""))
         + &names.map(|name| account(name, "unit: totalTokens, limit: 100k")).concat();
     let cluster = Cluster::start(names.len(), &manifest).await;
@@ -224,7 +228,7 @@ async fn a_cap_that_fits_the_budget_is_unchanged_on_every_node() {
         until("the node to serve", async || (send(node, name, &request).await.status == 200).then_some(()))
             .await;
         assert_eq!(
-            simulator.last_request().await["body"],
+            mock_provider.last_request().await["body"],
             std::str::from_utf8(&request.body).unwrap(),
             "{name}"
         );

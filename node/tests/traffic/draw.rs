@@ -97,7 +97,7 @@ pub(crate) struct Request {
     pub(crate) at: Duration,
     pub(crate) user: usize,
     pub(crate) model: Model,
-    /// Tokens of text, by the simulator's count.
+    /// Tokens of text, by the mock provider's count.
     pub(crate) input: u64,
     pub(crate) extra: Option<Extra>,
     /// Output tokens if no cap applies.

@@ -1,22 +1,22 @@
-//! The Responses API over WebSocket, against a strict simulator.
+//! The Responses API over WebSocket, against a strict mock provider.
 
 use futures_util::SinkExt as _;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, until};
+use tollgate_harness::{Gateway, MockProvider, until};
 
 use super::{CONSUMERS, Client, budget, numbers, revoke, settled_row};
 
 const PATH: &str = "/v1/responses";
 
-async fn start(resources: &str, arguments: &[&str]) -> (Simulator, Gateway) {
-    let simulator = Simulator::start(&["--accounts"]).await;
+async fn start(resources: &str, arguments: &[&str]) -> (MockProvider, Gateway) {
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
     let rules = rule("gpt", "{name: one}", "") + &rule("claude", "{name: two}", "");
-    let backends = openai("one", &simulator.address()) + &anthropic("two", &simulator.address());
+    let backends = openai("one", &mock_provider.address()) + &anthropic("two", &mock_provider.address());
     let manifest = [GATEWAY, &backends, &route("all", "", &rules), CONSUMERS, resources].concat();
-    (simulator, Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await)
+    (mock_provider, Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await)
 }
 
 fn create(model: &str, mut fields: Value) -> Value {
@@ -39,7 +39,7 @@ async fn slow_client(gateway: &Gateway) -> Client {
 
 #[tokio::test]
 async fn turns_continue_unstored_responses_at_any_backend_and_are_charged_exactly() {
-    let (simulator, gateway) = start("", &[]).await;
+    let (mock_provider, gateway) = start("", &[]).await;
     for model in ["gpt", "claude"] {
         let mut client = Client::open(&gateway, PATH, "ann").await;
         let mut last = complete(&mut client, model, json!({"input": "word-0", "generate": false})).await;
@@ -50,14 +50,14 @@ async fn turns_continue_unstored_responses_at_any_backend_and_are_charged_exactl
             let [input, output] = numbers(&last["usage"], ["input_tokens", "output_tokens"]);
             total = [total[0] + input, total[1] + output];
         }
-        let sent = simulator.last_request().await.to_string();
+        let sent = mock_provider.last_request().await.to_string();
         let places = ["word-0", "word-1", "assistant", "word-2"].map(|word| sent.find(word).expect(&sent));
         assert!(places[0] < places[1] && places[1] < places[3], "{sent}");
         assert!(
             !sent.contains("sk-ann") && !sent.contains("websocket") && !sent.contains("previous_"),
             "{sent}"
         );
-        assert_eq!(simulator.request_count(model).await, 2, "a warm-up calls no provider");
+        assert_eq!(mock_provider.request_count(model).await, 2, "a warm-up calls no provider");
         let row = settled_row(&gateway, model, 2).await;
         assert_eq!(numbers(&row["usage"], ["input", "output"]), total);
     }
@@ -65,22 +65,22 @@ async fn turns_continue_unstored_responses_at_any_backend_and_are_charged_exactl
 
 #[tokio::test]
 async fn only_its_owner_can_continue_a_response() {
-    let (simulator, gateway) = start("", &[]).await;
+    let (mock_provider, gateway) = start("", &[]).await;
     let mut ann = Client::open(&gateway, PATH, "ann").await;
     let mut eve = Client::open(&gateway, PATH, "eve").await;
     for fields in [json!({}), json!({"store": false}), json!({"generate": false})] {
         let next = json!({"previous_response_id": complete(&mut ann, "gpt", fields).await["id"]});
-        let before = simulator.request_count("gpt").await;
+        let before = mock_provider.request_count("gpt").await;
         eve.send(create("gpt", next.clone())).await;
         assert_eq!(eve.error(404).await["code"], "previous_response_not_found");
-        assert_eq!(simulator.request_count("gpt").await, before);
+        assert_eq!(mock_provider.request_count("gpt").await, before);
         complete(&mut ann, "gpt", next).await;
     }
 }
 
 #[tokio::test]
 async fn a_failed_turn_evicts_the_response_that_it_continued() {
-    let (_simulator, gateway) = start("", &[]).await;
+    let (_mock_provider, gateway) = start("", &[]).await;
     let mut client = Client::open(&gateway, PATH, "ann").await;
     for model in ["gpt", "claude"] {
         for (mut fields, is_kept) in [
@@ -104,7 +104,7 @@ async fn a_failed_turn_evicts_the_response_that_it_continued() {
 
 #[tokio::test]
 async fn a_handshake_needs_a_key_and_an_allowed_origin() {
-    let (_simulator, gateway) = start("", &[]).await;
+    let (_mock_provider, gateway) = start("", &[]).await;
     let key = ("authorization", "Bearer sk-ann");
     let own = format!("http://{}", gateway.client.address);
     for (headers, expected) in [
@@ -119,7 +119,7 @@ async fn a_handshake_needs_a_key_and_an_allowed_origin() {
 
 #[tokio::test]
 async fn a_refused_event_leaves_the_connection_open() {
-    let (simulator, gateway) = start("", &[]).await;
+    let (mock_provider, gateway) = start("", &[]).await;
     let mut eve = Client::open(&gateway, PATH, "eve").await;
     for (event, status) in [
         (create("claude", json!({})), 403),
@@ -134,13 +134,13 @@ async fn a_refused_event_leaves_the_connection_open() {
         eve.send(event).await;
         eve.error(status).await;
     }
-    assert!(simulator.requests().await.is_empty());
+    assert!(mock_provider.requests().await.is_empty());
     complete(&mut eve, "gpt", json!({})).await;
 }
 
 #[tokio::test]
 async fn oversized_and_binary_messages_and_silence_close_the_connection() {
-    let (_simulator, gateway) = start("", &["--max-body", "4096", "--client-timeout", "1"]).await;
+    let (_mock_provider, gateway) = start("", &["--max-body", "4096", "--client-timeout", "1"]).await;
     for (message, status, code) in [
         (Message::text("x".repeat(5_000)), 413, 1009),
         (Message::binary(vec![1]), 400, 1003),
@@ -157,7 +157,7 @@ async fn oversized_and_binary_messages_and_silence_close_the_connection() {
 
 #[tokio::test]
 async fn lanes_run_concurrently_and_each_in_order() {
-    let (simulator, gateway) = start("", &[]).await;
+    let (mock_provider, gateway) = start("", &[]).await;
     let mut client = slow_client(&gateway).await;
     for lane in ["a", "a", "b"] {
         client.send(create("gpt", json!({"stream_id": lane}))).await;
@@ -171,24 +171,24 @@ async fn lanes_run_concurrently_and_each_in_order() {
     for _ in 0..3 {
         assert!(client.expect("response.completed").await["stream_id"].is_string());
     }
-    assert_eq!(simulator.request_count("gpt").await, 3);
+    assert_eq!(mock_provider.request_count("gpt").await, 3);
 }
 
 #[tokio::test]
 async fn an_exhausted_budget_ends_the_connection() {
-    let (simulator, gateway) = start(&budget("unit: requests, limit: 2"), &[]).await;
+    let (mock_provider, gateway) = start(&budget("unit: requests, limit: 2"), &[]).await;
     let mut client = Client::open(&gateway, PATH, "ann").await;
     for _ in 0..2 {
         complete(&mut client, "gpt", json!({})).await;
     }
     client.send(create("gpt", json!({}))).await;
     assert_eq!(client.error(429).await["code"], "insufficient_quota");
-    assert_eq!((client.close_code().await, simulator.request_count("gpt").await), (1008, 2));
+    assert_eq!((client.close_code().await, mock_provider.request_count("gpt").await), (1008, 2));
 }
 
 #[tokio::test]
 async fn a_revoked_key_ends_an_idle_connection() {
-    let (_simulator, gateway) = start("", &[]).await;
+    let (_mock_provider, gateway) = start("", &[]).await;
     let mut client = Client::open(&gateway, PATH, "ann").await;
     complete(&mut client, "gpt", json!({})).await;
     revoke(&gateway);
@@ -198,7 +198,7 @@ async fn a_revoked_key_ends_an_idle_connection() {
 
 #[tokio::test]
 async fn a_drain_lets_the_running_turn_finish() {
-    let (_simulator, mut gateway) = start("", &["--drain-timeout", "600"]).await;
+    let (_mock_provider, mut gateway) = start("", &["--drain-timeout", "600"]).await;
     let mut idle = Client::open(&gateway, PATH, "ann").await;
     let mut busy = slow_client(&gateway).await;
     busy.send(create("gpt", json!({}))).await;
@@ -220,7 +220,7 @@ async fn a_disconnect_during_a_turn_is_charged() {
 }
 
 async fn check_disconnect(model: &str) {
-    let (simulator, gateway) = start("", &[]).await;
+    let (mock_provider, gateway) = start("", &[]).await;
     let mut client = slow_client(&gateway).await;
     client.send(create(model, json!({}))).await;
     client.expect("response.output_text.delta").await;
@@ -229,13 +229,15 @@ async fn check_disconnect(model: &str) {
     assert_eq!(line["end"], "client_gone", "{line}");
     let row = settled_row(&gateway, model, 1).await;
     assert!(numbers(&row["usage"], ["output"]) > [0] && row["unknown_requests"] == 0, "{row}");
-    until("the stream to end", async || (simulator.model(model).await["open_streams"] == 0).then_some(()))
-        .await;
+    until("the stream to end", async || {
+        (mock_provider.model(model).await["open_streams"] == 0).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn after_a_reconnect_an_unstored_response_is_not_found() {
-    let (_simulator, gateway) = start("", &[]).await;
+    let (_mock_provider, gateway) = start("", &[]).await;
     for model in ["claude", "gpt"] {
         let mut client = Client::open(&gateway, PATH, "ann").await;
         client.send(create(model, json!({"store": false}))).await;

@@ -16,7 +16,7 @@
 //! An engine error is permanent, and is returned to all waiting and future callers. A failed sync is never retried: the
 //! kernel may have dropped the dirty pages, so a second sync would succeed without them.
 //!
-//! `Writer::run_batch` uses no thread and no clock, so a simulator can call it when its simulated disk is ready.
+//! `Writer::run_batch` uses no thread and no clock, so a mock provider can call it when its simulated disk is ready.
 //! [`start`] runs it on a thread.
 
 use std::io;

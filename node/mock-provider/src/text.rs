@@ -1,4 +1,4 @@
-//! Deterministic text generation. Simulators with the same seed give the same response to the same request.
+//! Deterministic text generation. Mock providers with the same seed give the same response to the same request.
 
 /// The SplitMix64 generator, which is small, fast and gives the same sequence on every platform.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ fn scramble(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Lowercase ASCII, so that each word is one token for the simulator's tokenizer.
+/// Lowercase ASCII, so that each word is one token for the mock provider's tokenizer.
 #[rustfmt::skip]
 const WORDS: &[&str] = &[
     "amber", "anchor", "autumn", "basket", "beacon", "birch", "bridge", "candle", "canyon", "carries",

@@ -227,7 +227,7 @@ impl From<&Options> for Behaviour {
     }
 }
 
-/// The simulator failed to start.
+/// The mock provider failed to start.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(pub(super) String);

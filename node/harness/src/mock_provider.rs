@@ -1,17 +1,17 @@
-//! The provider simulator as a child process, with access to its stats and recorded requests.
+//! The provider mock provider as a child process, with access to its stats and recorded requests.
 
 use serde_json::Value;
 
 use super::{Client, Process, TestRequest};
 
-/// A running simulator.
-pub struct Simulator {
+/// A running mock provider.
+pub struct MockProvider {
     _process: Process,
     pub client: Client,
 }
 
-impl Simulator {
-    /// Starts a simulator with additional arguments.
+impl MockProvider {
+    /// Starts a mock provider with additional arguments.
     pub async fn start(arguments: &[&str]) -> Self {
         let mut all = vec!["simulate-provider", "--listen", "127.0.0.1:0"];
         all.extend(arguments);

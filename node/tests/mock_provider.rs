@@ -16,7 +16,7 @@ impl Drop for Running {
     }
 }
 
-fn simulator(arguments: &[&str]) -> Command {
+fn mock_provider(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
     command.arg("simulate-provider").args(arguments);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -39,7 +39,7 @@ fn exchange(address: &str, head: &str, body: &str) -> String {
 #[test]
 fn listens_responds_and_counts_tokens() {
     let mut running = Running(
-        simulator(&["--listen", "127.0.0.1:0", "--tokens", "7", "--fail", "ok*1,503"]).spawn().unwrap(),
+        mock_provider(&["--listen", "127.0.0.1:0", "--tokens", "7", "--fail", "ok*1,503"]).spawn().unwrap(),
     );
     let mut line = String::new();
     let stdout = running.0.stdout.take().unwrap();
@@ -60,7 +60,7 @@ fn listens_responds_and_counts_tokens() {
 
 #[test]
 fn refuses_a_bad_script_and_says_why() {
-    let output = simulator(&["--fail", "429*2,teapot"]).output().unwrap();
+    let output = mock_provider(&["--fail", "429*2,teapot"]).output().unwrap();
     assert!(!output.status.success());
     let message = String::from_utf8(output.stderr).unwrap();
     assert!(message.contains("teapot") && message.contains("expected"), "{message}");

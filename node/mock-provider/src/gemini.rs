@@ -223,7 +223,7 @@ fn is_hidden(context: &HandlerContext<'_>, part: &Part) -> bool {
     matches!(part, Part::Reasoning(_)) && *include_thoughts != true
 }
 
-/// Google signs only the first of several parallel calls. The simulator signs all of them, which Google also accepts.
+/// Google signs only the first of several parallel calls. The mock provider signs all of them, which Google also accepts.
 fn part_json(part: &Part) -> Value {
     match part {
         Part::Reasoning(tokens) => json!({"text": tokens.concat(), "thought": true}),

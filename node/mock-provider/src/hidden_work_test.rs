@@ -1,16 +1,16 @@
-//! What the simulator bills and reports for hidden work, over a real socket.
+//! What the mock provider bills and reports for hidden work, over a real socket.
 
 use serde_json::{Value, json};
 
 use crate::options::Behaviour;
-use crate::test_client::{ANTHROPIC, OPENAI, Simulator};
+use crate::test_client::{ANTHROPIC, MockProvider, OPENAI};
 
 const CHAT: &str = "/v1/chat/completions";
 const MESSAGES: &str = "/v1/messages";
 const RESPONSES: &str = "/v1/responses";
 
-async fn start(script: &str) -> Simulator {
-    Simulator::start(Behaviour { script: script.parse().unwrap(), ..Behaviour::default() }).await
+async fn start(script: &str) -> MockProvider {
+    MockProvider::start(Behaviour { script: script.parse().unwrap(), ..Behaviour::default() }).await
 }
 
 /// A request of 8 input tokens that all three endpoints accept, with `fields` added or replaced.
@@ -24,7 +24,7 @@ fn request(fields: &Value) -> Value {
 
 #[tokio::test]
 async fn silent_reasoning_is_billed_within_the_cap() {
-    let simulator = start("reasoning=50,tokens=20").await;
+    let mock_provider = start("reasoning=50,tokens=20").await;
     let mut billed = 0;
     let mut reasoned = 0;
     #[rustfmt::skip]
@@ -36,7 +36,7 @@ async fn silent_reasoning_is_billed_within_the_cap() {
     ];
     for (cap, reasoning, shown) in rows {
         let fields = json!({"max_tokens": cap, "stream": true});
-        let events = simulator.post(MESSAGES, ANTHROPIC, &request(&fields)).await.events();
+        let events = mock_provider.post(MESSAGES, ANTHROPIC, &request(&fields)).await.events();
         let deltas = events.iter().filter(|event| event["type"] == "content_block_delta").count();
         assert_eq!(deltas as u64, shown, "{cap}");
         let usage = &events[events.len() - 2]["usage"];
@@ -44,22 +44,22 @@ async fn silent_reasoning_is_billed_within_the_cap() {
         assert_eq!(usage["output_tokens_details"]["thinking_tokens"], reasoning, "{cap}");
         billed = billed + reasoning + shown;
         reasoned = reasoned + reasoning;
-        assert_eq!(simulator.total("output_tokens").await, billed, "{cap}");
-        assert_eq!(simulator.total("reasoning_tokens").await, reasoned, "{cap}");
+        assert_eq!(mock_provider.total("output_tokens").await, billed, "{cap}");
+        assert_eq!(mock_provider.total("reasoning_tokens").await, reasoned, "{cap}");
     }
 }
 
 #[tokio::test]
 async fn an_ignored_disconnect_bills_the_whole_response_once() {
-    let simulator = start("ignore-disconnect,stall@5,ok").await;
+    let mock_provider = start("ignore-disconnect,stall@5,ok").await;
     let body = request(&json!({"stream": true}));
-    let stream = simulator.begin("POST", CHAT, OPENAI, &body.to_string()).await;
-    simulator.wait_for_counter("open_streams", 1).await;
+    let stream = mock_provider.begin("POST", CHAT, OPENAI, &body.to_string()).await;
+    mock_provider.wait_for_counter("open_streams", 1).await;
     drop(stream);
-    simulator.wait_for_counter("cancelled", 1).await;
-    assert_eq!(simulator.total("output_tokens").await, 20);
-    simulator.post(CHAT, OPENAI, &body).await;
-    assert_eq!(simulator.total("output_tokens").await, 40);
+    mock_provider.wait_for_counter("cancelled", 1).await;
+    assert_eq!(mock_provider.total("output_tokens").await, 20);
+    mock_provider.post(CHAT, OPENAI, &body).await;
+    assert_eq!(mock_provider.total("output_tokens").await, 40);
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn hosted_tools_are_billed_within_the_limits_of_the_request() {
 
 #[tokio::test]
 async fn media_is_counted_as_it_is_billed() {
-    let simulator = start("media=1000").await;
+    let mock_provider = start("media=1000").await;
     let body = request(&json!({
         "messages": [{"role": "user", "content": [{"type": "image"}]}],
         "input": [{"type": "item_reference", "id": "msg_1"}],
@@ -100,8 +100,8 @@ async fn media_is_counted_as_it_is_billed() {
     for (path, counting, headers) in
         [(MESSAGES, "count_tokens", ANTHROPIC), (RESPONSES, "input_tokens", OPENAI)]
     {
-        let counted = simulator.post(&format!("{path}/{counting}"), headers, &body).await.json();
-        let billed = simulator.post(path, headers, &body).await.json();
+        let counted = mock_provider.post(&format!("{path}/{counting}"), headers, &body).await.json();
+        let billed = mock_provider.post(path, headers, &body).await.json();
         assert_eq!(
             [&counted["input_tokens"], &billed["usage"]["input_tokens"]],
             [7 + 85 + 1000; 2],
@@ -112,10 +112,14 @@ async fn media_is_counted_as_it_is_billed() {
 
 #[tokio::test]
 async fn an_unknown_conversation_cannot_be_counted() {
-    let simulator = start("").await;
-    let issued = simulator.post(RESPONSES, OPENAI, &request(&json!({}))).await.json()["id"].take();
+    let mock_provider = start("").await;
+    let issued = mock_provider.post(RESPONSES, OPENAI, &request(&json!({}))).await.json()["id"].take();
     for (id, status) in [(issued, 200), (json!("resp_of_somebody"), 404)] {
         let body = request(&json!({"previous_response_id": id}));
-        assert_eq!(simulator.post("/v1/responses/input_tokens", OPENAI, &body).await.status, status, "{id}");
+        assert_eq!(
+            mock_provider.post("/v1/responses/input_tokens", OPENAI, &body).await.status,
+            status,
+            "{id}"
+        );
     }
 }

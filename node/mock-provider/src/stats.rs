@@ -32,7 +32,7 @@ pub(crate) struct Stats {
 pub(crate) struct RecordedRequest {
     /// Starts at 1.
     pub(crate) number: u64,
-    /// Milliseconds since the simulator started.
+    /// Milliseconds since the mock provider started.
     pub(crate) at_ms: u64,
     pub(crate) method: Method,
     pub(crate) uri: Uri,

@@ -6,7 +6,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 
 use super::options::{Authentication, Behaviour, ResponseMode};
-use super::test_client::{ANTHROPIC, Headers, OPENAI, Simulator};
+use super::test_client::{ANTHROPIC, Headers, MockProvider, OPENAI};
 
 fn with(mut body: Value, more: &Value) -> Value {
     for (name, value) in more.as_object().unwrap() {
@@ -21,7 +21,7 @@ fn streamed(body: &Value) -> Value {
 
 #[tokio::test]
 async fn streamed_and_non_streamed_chat_agree() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let tools = json!([{"type": "function", "function": {"name": "f", "parameters": {"required": ["a"]}}}]);
     let hello = json!({"model": "m", "messages": [{"role": "user", "content": "hello, world"}]});
     #[rustfmt::skip]
@@ -38,10 +38,10 @@ async fn streamed_and_non_streamed_chat_agree() {
     for (more, prompt, output, reasoning, finish) in cases {
         let body = with(hello.clone(), &more);
         let path = "/v1/chat/completions";
-        let complete = simulator.post(path, OPENAI, &body).await;
+        let complete = mock_provider.post(path, OPENAI, &body).await;
         assert!(complete.header("x-request-id").is_some());
         let complete = complete.json();
-        let stream = simulator.post(path, OPENAI, &streamed(&body)).await;
+        let stream = mock_provider.post(path, OPENAI, &streamed(&body)).await;
         assert!(stream.body.ends_with("data: [DONE]\n\n"), "{more}");
         let events = stream.events();
         let last = events.last().unwrap();
@@ -53,32 +53,32 @@ async fn streamed_and_non_streamed_chat_agree() {
         }
         assert_eq!(complete["choices"][0]["finish_reason"], finish, "{more}");
         assert_eq!(stream.text_at("/choices/0/finish_reason").replace(finish, ""), "");
-        let again = simulator.post(path, OPENAI, &body).await.json();
+        let again = mock_provider.post(path, OPENAI, &body).await.json();
         assert_eq!(again["choices"][0]["message"], complete["choices"][0]["message"], "{more}");
     }
 }
 
 #[tokio::test]
 async fn usage_is_streamed_only_when_asked_for() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let body = json!({"model": "m", "stream": true, "messages": [{"role": "user", "content": "hi"}]});
-    let response = simulator.post("/v1/chat/completions", OPENAI, &body).await;
+    let response = mock_provider.post("/v1/chat/completions", OPENAI, &body).await;
     assert!(!response.body.contains("usage"), "{}", response.body);
     // And the legacy protocol.
     let body = json!({"model": "m", "stream": true, "prompt": "hi", "max_tokens": 4});
-    let without = simulator.post("/v1/completions", OPENAI, &body).await;
+    let without = mock_provider.post("/v1/completions", OPENAI, &body).await;
     assert!(!without.body.contains("usage"));
-    let counted = simulator.post("/v1/completions", OPENAI, &streamed(&body)).await;
+    let counted = mock_provider.post("/v1/completions", OPENAI, &streamed(&body)).await;
     assert_eq!(counted.events().last().unwrap()["usage"]["completion_tokens"], 4);
     let complete =
-        simulator.post("/v1/completions", OPENAI, &json!({"model": "m", "prompt": ["a b", "c"]})).await;
+        mock_provider.post("/v1/completions", OPENAI, &json!({"model": "m", "prompt": ["a b", "c"]})).await;
     assert_eq!(complete.json()["choices"].as_array().unwrap().len(), 2);
     assert_eq!(complete.json()["usage"]["prompt_tokens"], 3);
 }
 
 #[tokio::test]
 async fn responses_nest_and_number_their_events() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let tools = json!([{"type": "function", "name": "f", "parameters": {"required": ["a"]}}]);
     #[rustfmt::skip]
     let cases = [
@@ -90,9 +90,9 @@ async fn responses_nest_and_number_their_events() {
     ];
     for (request, input, output, last, items) in cases {
         let body = with(request, &json!({"model": "m"}));
-        let complete = simulator.post("/v1/responses", OPENAI, &body).await.json();
+        let complete = mock_provider.post("/v1/responses", OPENAI, &body).await.json();
         let stream =
-            simulator.post("/v1/responses", OPENAI, &with(body.clone(), &json!({"stream": true}))).await;
+            mock_provider.post("/v1/responses", OPENAI, &with(body.clone(), &json!({"stream": true}))).await;
         let events = stream.events();
         let end = events.last().unwrap();
         assert_eq!(end["type"], last, "{body}");
@@ -115,20 +115,20 @@ async fn responses_nest_and_number_their_events() {
 
 #[tokio::test]
 async fn responses_name_the_namespace_of_a_function() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let function = json!({"type": "function", "name": "f", "parameters": {}});
     let namespace = json!({"type": "namespace", "name": "n", "tools": [function]});
     let choice = json!({"type": "function", "namespace": "n", "name": "f"});
     for fields in [json!({"input": "n__f {}"}), json!({"input": "hello", "tool_choice": choice})] {
         let body = with(fields, &json!({"model": "m", "tools": [function, namespace]}));
-        let call = &simulator.post("/v1/responses", OPENAI, &body).await.json()["output"][0];
+        let call = &mock_provider.post("/v1/responses", OPENAI, &body).await.json()["output"][0];
         assert_eq!((&call["namespace"], &call["name"]), (&json!("n"), &json!("f")), "{body}");
     }
 }
 
 #[tokio::test]
 async fn streamed_and_non_streamed_messages_agree() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let tools = json!([{"name": "f", "input_schema": {"type": "object", "required": ["a"]}}]);
     let hello = json!({"model": "m", "max_tokens": 100, "messages": [{"role": "user", "content": "hello"}]});
     #[rustfmt::skip]
@@ -140,7 +140,7 @@ async fn streamed_and_non_streamed_messages_agree() {
     ];
     for (more, input, output, stop, kinds) in cases {
         let body = with(hello.clone(), &more);
-        let complete = simulator.post("/v1/messages", ANTHROPIC, &body).await;
+        let complete = mock_provider.post("/v1/messages", ANTHROPIC, &body).await;
         assert!(complete.header("request-id").is_some());
         let complete = complete.json();
         assert_eq!(complete["usage"]["input_tokens"], input, "{more}");
@@ -149,7 +149,8 @@ async fn streamed_and_non_streamed_messages_agree() {
         let blocks = complete["content"].as_array().unwrap();
         let got: Vec<&Value> = blocks.iter().map(|block| &block["type"]).collect();
         assert_eq!(got, kinds, "{more}");
-        let stream = simulator.post("/v1/messages", ANTHROPIC, &with(body, &json!({"stream": true}))).await;
+        let stream =
+            mock_provider.post("/v1/messages", ANTHROPIC, &with(body, &json!({"stream": true}))).await;
         let events = stream.events();
         assert_eq!(events[0]["message"]["usage"]["input_tokens"], input);
         let delta = &events[events.len() - 2];
@@ -157,60 +158,60 @@ async fn streamed_and_non_streamed_messages_agree() {
         assert_eq!(delta["delta"]["stop_reason"], stop, "{more}");
         assert_eq!(events.last().unwrap()["type"], "message_stop");
         let counted =
-            simulator.post("/v1/messages/count_tokens", ANTHROPIC, &with(hello.clone(), &more)).await;
+            mock_provider.post("/v1/messages/count_tokens", ANTHROPIC, &with(hello.clone(), &more)).await;
         assert_eq!(counted.json()["input_tokens"], input, "{more}");
     }
 }
 
 #[tokio::test]
 async fn reports_prefix_caching_in_each_dialect() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let long = "word ".repeat(40);
     let chat = json!({"model": "m", "messages": [{"role": "user", "content": long}]});
     for cached in [0, 32] {
-        let response = simulator.post("/v1/chat/completions", OPENAI, &chat).await.json();
+        let response = mock_provider.post("/v1/chat/completions", OPENAI, &chat).await.json();
         assert_eq!(response["usage"]["prompt_tokens"], 47);
         assert_eq!(response["usage"]["prompt_tokens_details"]["cached_tokens"], cached);
     }
     let block = json!({"type": "text", "text": long, "cache_control": {"type": "ephemeral"}});
     let messages = json!({"model": "c", "max_tokens": 9, "messages": [{"role": "user", "content": [block]}]});
     for (read, written) in [(0, 32), (32, 0)] {
-        let usage = &simulator.post("/v1/messages", ANTHROPIC, &messages).await.json()["usage"];
+        let usage = &mock_provider.post("/v1/messages", ANTHROPIC, &messages).await.json()["usage"];
         assert_eq!(usage["input_tokens"], 15, "{usage}");
         assert_eq!(usage["cache_read_input_tokens"], read, "{usage}");
         assert_eq!(usage["cache_creation_input_tokens"], written, "{usage}");
     }
-    assert_eq!(simulator.total("input_tokens").await, 4 * 47);
-    assert_eq!(simulator.total("cached_tokens").await, 64);
+    assert_eq!(mock_provider.total("input_tokens").await, 4 * 47);
+    assert_eq!(mock_provider.total("cached_tokens").await, 64);
 }
 
 #[tokio::test]
 async fn embeddings_are_the_same_vectors_in_both_encodings() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let body = json!({"model": "e", "input": ["a b", "c"], "dimensions": 3});
-    let floats = simulator.post("/v1/embeddings", OPENAI, &body).await.json();
+    let floats = mock_provider.post("/v1/embeddings", OPENAI, &body).await.json();
     assert_eq!(floats["usage"], json!({"prompt_tokens": 3, "total_tokens": 3}));
     assert_eq!(floats["data"][1]["embedding"].as_array().unwrap().len(), 3);
     let coded = with(body, &json!({"encoding_format": "base64"}));
-    let coded = simulator.post("/v1/embeddings", OPENAI, &coded).await.json();
+    let coded = mock_provider.post("/v1/embeddings", OPENAI, &coded).await.json();
     assert_eq!(coded["data"][0]["embedding"].as_str().unwrap().len(), 16, "12 bytes in base64");
 }
 
 #[tokio::test]
 async fn lists_models_in_each_dialect_and_knows_only_those() {
     let models = Some(vec!["one".to_owned(), "two".to_owned()]);
-    let simulator = Simulator::start(Behaviour { models, ..Behaviour::default() }).await;
-    assert_eq!(simulator.get("/v1/models", OPENAI).await["data"][1]["object"], "model");
-    assert_eq!(simulator.get("/v1/models", ANTHROPIC).await["last_id"], "two");
-    assert_eq!(simulator.get("/v1/models/one", OPENAI).await["id"], "one");
+    let mock_provider = MockProvider::start(Behaviour { models, ..Behaviour::default() }).await;
+    assert_eq!(mock_provider.get("/v1/models", OPENAI).await["data"][1]["object"], "model");
+    assert_eq!(mock_provider.get("/v1/models", ANTHROPIC).await["last_id"], "two");
+    assert_eq!(mock_provider.get("/v1/models/one", OPENAI).await["id"], "one");
     let body = json!({"model": "three", "messages": [{"role": "user", "content": "hi"}]});
-    let response = simulator.post("/v1/chat/completions", OPENAI, &body).await;
+    let response = mock_provider.post("/v1/chat/completions", OPENAI, &body).await;
     assert_eq!((response.status, response.json()["error"]["code"].as_str()), (404, Some("model_not_found")));
 }
 
 #[tokio::test]
 async fn refuses_bad_requests_in_the_dialect() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let new: Headers = &[("x-api-key", "k"), ("anthropic-version", "2026-10-21")];
     let chat = "/v1/chat/completions";
     let user = r#"[{"role":"user","content":"x"}]"#;
@@ -231,7 +232,7 @@ async fn refuses_bad_requests_in_the_dialect() {
         (messages, new,       format!(r#"{{"model":"m","messages":{user},"max_tokens":5}}"#),      200),
     ];
     for (path, headers, body, status) in cases {
-        let response = simulator.send("POST", path, headers, &body).await;
+        let response = mock_provider.send("POST", path, headers, &body).await;
         assert_eq!(response.status, status, "{path} {body}: {}", response.body);
         if status != 200 {
             assert!(response.json()["error"]["message"].is_string(), "{path} {body}");
@@ -242,37 +243,37 @@ async fn refuses_bad_requests_in_the_dialect() {
 
 #[tokio::test]
 async fn azure_names_the_model_in_the_path() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let body = json!({"messages": [{"role": "user", "content": "hi"}]});
     let path = "/openai/deployments/dep/chat/completions?api-version=2024-10-21";
-    let response = simulator.post(path, &[("api-key", "k")], &body).await.json();
+    let response = mock_provider.post(path, &[("api-key", "k")], &body).await.json();
     assert_eq!(response["model"], "dep");
 }
 
 #[tokio::test]
 async fn remembers_requests_until_it_is_reset() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let body = json!({"model": "m", "messages": [{"role": "user", "content": "hi"}]});
-    simulator.post("/v1/chat/completions?a=b", OPENAI, &body).await;
-    let seen = &simulator.get("/simulate/requests", &[]).await["requests"][0];
+    mock_provider.post("/v1/chat/completions?a=b", OPENAI, &body).await;
+    let seen = &mock_provider.get("/simulate/requests", &[]).await["requests"][0];
     assert_eq!(seen["path"], "/v1/chat/completions");
     assert_eq!(seen["query"], "a=b");
     assert_eq!(seen["headers"]["authorization"], "Bearer k");
     assert_eq!(seen["body"], body.to_string());
-    let bad = simulator.send("POST", "/simulate/reset?fail=teapot", &[], "").await;
+    let bad = mock_provider.send("POST", "/simulate/reset?fail=teapot", &[], "").await;
     assert_eq!(bad.status, 400);
-    simulator.send("POST", "/simulate/reset?fail=418%2A1", &[], "").await;
-    assert_eq!(simulator.total("requests").await, 0);
+    mock_provider.send("POST", "/simulate/reset?fail=418%2A1", &[], "").await;
+    assert_eq!(mock_provider.total("requests").await, 0);
     let statuses = [418, 200];
     for status in statuses {
-        let response = simulator.post("/v1/chat/completions", OPENAI, &body).await;
+        let response = mock_provider.post("/v1/chat/completions", OPENAI, &body).await;
         assert_eq!(response.status, status);
     }
 }
 
 #[tokio::test]
 async fn streamed_and_non_streamed_cohere_chat_agree() {
-    let simulator = Simulator::start(Behaviour::default()).await;
+    let mock_provider = MockProvider::start(Behaviour::default()).await;
     let tools = json!([{"type": "function", "function": {"name": "f", "parameters": {"required": ["a"]}}}]);
     let hello = json!({"model": "m", "messages": [{"role": "user", "content": "hello, world"}]});
     let thinking = json!({"type": "enabled", "token_budget": 8});
@@ -287,8 +288,8 @@ async fn streamed_and_non_streamed_cohere_chat_agree() {
     ];
     for (more, billed, output, finish, members) in cases {
         let body = with(hello.clone(), &more);
-        let complete = simulator.post("/v2/chat", OPENAI, &body).await.json();
-        let stream = simulator.post("/v2/chat", OPENAI, &with(body, &json!({"stream": true}))).await;
+        let complete = mock_provider.post("/v2/chat", OPENAI, &body).await.json();
+        let stream = mock_provider.post("/v2/chat", OPENAI, &with(body, &json!({"stream": true}))).await;
         let last = stream.events().last().unwrap()["delta"].clone();
         for end in [&complete, &last] {
             let units = &end["usage"]["billed_units"];
@@ -312,24 +313,24 @@ async fn streamed_and_non_streamed_cohere_chat_agree() {
 #[tokio::test]
 async fn canned_responses_are_well_formed() {
     let mode = ResponseMode::Canned;
-    let simulator = Simulator::start(Behaviour { mode, ..Behaviour::default() }).await;
+    let mock_provider = MockProvider::start(Behaviour { mode, ..Behaviour::default() }).await;
     for (path, headers) in
         [("/v1/chat/completions", OPENAI), ("/v1/responses", OPENAI), ("/v1/messages", ANTHROPIC)]
     {
-        let complete = simulator.post(path, headers, &json!({})).await.json();
+        let complete = mock_provider.post(path, headers, &json!({})).await.json();
         assert_eq!(complete["model"], "canned", "{path}");
-        let stream = simulator.post(path, headers, &streamed(&json!({}))).await;
+        let stream = mock_provider.post(path, headers, &streamed(&json!({}))).await;
         assert!(stream.events().len() > 20, "{path}");
         assert!(stream.body.contains("usage"), "{path}");
     }
-    assert_eq!(simulator.total("output_tokens").await, 6 * 20);
+    assert_eq!(mock_provider.total("output_tokens").await, 6 * 20);
 }
 
 #[tokio::test]
 async fn speaks_http2_by_prior_knowledge() {
     let auth = Authentication::Ignored;
-    let simulator = Simulator::start(Behaviour { auth, ..Behaviour::default() }).await;
-    let stream = tokio::net::TcpStream::connect(simulator.address).await.unwrap();
+    let mock_provider = MockProvider::start(Behaviour { auth, ..Behaviour::default() }).await;
+    let stream = tokio::net::TcpStream::connect(mock_provider.address).await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
@@ -345,9 +346,9 @@ async fn speaks_http2_by_prior_knowledge() {
 
 #[tokio::test]
 async fn the_demo_model_needs_no_key() {
-    let simulator = Simulator::start(Behaviour::demo()).await;
+    let mock_provider = MockProvider::start(Behaviour::demo()).await;
     let body = json!({"model": "tollgate-demo", "messages": [{"role": "user", "content": "Are you there?"}]});
-    let response = simulator.post("/v1/chat/completions", &[], &body).await.json();
+    let response = mock_provider.post("/v1/chat/completions", &[], &body).await.json();
     let text = response["choices"][0]["message"]["content"].as_str().unwrap().to_owned();
     assert!(text.contains("tollgate-demo") && text.contains("Are you there?"), "{text}");
 }

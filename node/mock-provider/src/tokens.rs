@@ -1,4 +1,4 @@
-//! The simulator's tokenizer and prompt prefix cache.
+//! The mock provider's tokenizer and prompt prefix cache.
 //!
 //! A run of letters, digits and underscores is one token, and so is any other visible character. Whitespace is part of
 //! the following token. As with real tokenizers, a text therefore never has more tokens than bytes. In addition, each

@@ -14,8 +14,8 @@ pub(super) type Headers = &'static [(&'static str, &'static str)];
 pub(super) const OPENAI: Headers = &[("authorization", "Bearer k")];
 pub(super) const ANTHROPIC: Headers = &[("x-api-key", "k"), ("anthropic-version", "2023-06-01")];
 
-/// A simulator on a free port; it stops when this is dropped.
-pub(super) struct Simulator {
+/// A mock provider on a free port; it stops when this is dropped.
+pub(super) struct MockProvider {
     pub(super) address: std::net::SocketAddr,
     _stop: oneshot::Sender<()>,
 }
@@ -37,7 +37,7 @@ pub(super) struct RawResponse {
     pub(super) end: End,
 }
 
-impl Simulator {
+impl MockProvider {
     pub(super) async fn start(behaviour: Behaviour) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 
 use super::options::Behaviour;
-use super::test_client::{ANTHROPIC, End, OPENAI, Simulator};
+use super::test_client::{ANTHROPIC, End, MockProvider, OPENAI};
 
 const CHAT: &str = "/v1/chat/completions";
 
@@ -45,16 +45,16 @@ async fn fails_as_scripted() {
         ("tokens=3",  true,  200, End::Clean,   1,       0,     3,      "[DONE]"),
     ];
     for (script, stream, status, end, answered, failed, tokens, part) in cases {
-        let simulator = Simulator::start(scripted(script)).await;
-        let response = simulator.post(CHAT, OPENAI, &hello(stream)).await;
+        let mock_provider = MockProvider::start(scripted(script)).await;
+        let response = mock_provider.post(CHAT, OPENAI, &hello(stream)).await;
         let case = format!("{script} stream={stream}: {response:?}");
         assert_eq!((response.status, response.end), (status, end), "{case}");
         assert!(response.body.contains(part), "{case}");
-        simulator.wait_for_counter("answered", answered).await;
-        simulator.wait_for_counter("failed", failed).await;
-        assert_eq!(simulator.total("output_tokens").await, tokens, "{case}");
-        assert_eq!(simulator.total("open_streams").await, 0, "{case}");
-        assert_eq!(simulator.total("cancelled").await, 0, "{case}");
+        mock_provider.wait_for_counter("answered", answered).await;
+        mock_provider.wait_for_counter("failed", failed).await;
+        assert_eq!(mock_provider.total("output_tokens").await, tokens, "{case}");
+        assert_eq!(mock_provider.total("open_streams").await, 0, "{case}");
+        assert_eq!(mock_provider.total("cancelled").await, 0, "{case}");
         if stream && status == 200 {
             let done = response.body.contains("[DONE]");
             assert_eq!(done, answered == 1 || script.starts_with("garbage"), "{case}");
@@ -74,32 +74,32 @@ async fn errors_use_the_dialect_format() {
         ((CHAT, OPENAI),         "error@2", "data: {\"error\":{"),
     ];
     for ((path, headers), script, part) in cases {
-        let simulator = Simulator::start(scripted(script)).await;
+        let mock_provider = MockProvider::start(scripted(script)).await;
         let mut body = hello(true);
         body["input"] = "hi".into();
-        let response = simulator.post(path, headers, &body).await;
+        let response = mock_provider.post(path, headers, &body).await;
         assert!(response.body.contains(part), "{path} {script}: {}", response.body);
     }
 }
 
 #[tokio::test]
 async fn a_request_can_override_the_script() {
-    let simulator = Simulator::start(scripted("ok*1,500")).await;
+    let mock_provider = MockProvider::start(scripted("ok*1,500")).await;
     let mut headers = OPENAI.to_vec();
     headers.push(("x-simulate", "429:retry-after=7:code=insufficient_quota"));
-    let response = simulator.post(CHAT, &headers, &hello(false)).await;
+    let response = mock_provider.post(CHAT, &headers, &hello(false)).await;
     assert_eq!((response.status, response.header("retry-after")), (429, Some("7")));
     assert_eq!(response.json()["error"]["code"], "insufficient_quota");
     let mut body = hello(false);
     body["model"] = "m+fail:503".into();
-    assert_eq!(simulator.post(CHAT, OPENAI, &body).await.status, 503);
+    assert_eq!(mock_provider.post(CHAT, OPENAI, &body).await.status, 503);
     headers[1].1 = "teapot";
-    assert_eq!(simulator.post(CHAT, &headers, &hello(false)).await.status, 400);
-    // None of these took a step of the simulator's own script.
+    assert_eq!(mock_provider.post(CHAT, &headers, &hello(false)).await.status, 400);
+    // None of these took a step of the mock provider's own script.
     for status in [200, 500, 500] {
-        assert_eq!(simulator.post(CHAT, OPENAI, &hello(false)).await.status, status);
+        assert_eq!(mock_provider.post(CHAT, OPENAI, &hello(false)).await.status, status);
     }
-    let stats = simulator.get("/simulate/stats", &[]).await;
+    let stats = mock_provider.get("/simulate/stats", &[]).await;
     assert_eq!(stats["models"]["m"]["requests"], 5, "the suffix is no part of the name: {stats}");
 }
 
@@ -112,32 +112,32 @@ async fn a_disconnect_counts_the_tokens_produced() {
         ("hang",      0),   // never answered
     ];
     for (script, tokens) in cases {
-        let simulator = Simulator::start(scripted(script)).await;
-        let mut stream = simulator.begin("POST", CHAT, OPENAI, &hello(true).to_string()).await;
-        simulator.wait_for_counter("output_tokens", tokens).await;
-        simulator.wait_for_counter("requests", 1).await;
+        let mock_provider = MockProvider::start(scripted(script)).await;
+        let mut stream = mock_provider.begin("POST", CHAT, OPENAI, &hello(true).to_string()).await;
+        mock_provider.wait_for_counter("output_tokens", tokens).await;
+        mock_provider.wait_for_counter("requests", 1).await;
         if tokens > 0 {
-            assert_eq!(simulator.total("open_streams").await, 1, "{script}");
+            assert_eq!(mock_provider.total("open_streams").await, 1, "{script}");
             assert!(stream.read(&mut [0; 64]).await.unwrap() > 0, "{script}");
         }
         drop(stream);
-        simulator.wait_for_counter("cancelled", 1).await;
-        assert_eq!(simulator.total("output_tokens").await, tokens, "{script}");
-        assert_eq!(simulator.total("open_streams").await, 0, "{script}");
+        mock_provider.wait_for_counter("cancelled", 1).await;
+        assert_eq!(mock_provider.total("output_tokens").await, tokens, "{script}");
+        assert_eq!(mock_provider.total("open_streams").await, 0, "{script}");
     }
 }
 
 #[tokio::test]
 async fn cancelling_stops_the_generation() {
     let behaviour = Behaviour { token_interval: Duration::from_millis(20), ..scripted("tokens=1000") };
-    let simulator = Simulator::start(behaviour).await;
+    let mock_provider = MockProvider::start(behaviour).await;
     let mut body = hello(true);
     body["max_tokens"] = 1000.into();
-    let stream = simulator.begin("POST", CHAT, OPENAI, &body.to_string()).await;
-    simulator.wait_for_counter("output_tokens", 2).await;
+    let stream = mock_provider.begin("POST", CHAT, OPENAI, &body.to_string()).await;
+    mock_provider.wait_for_counter("output_tokens", 2).await;
     drop(stream);
-    simulator.wait_for_counter("cancelled", 1).await;
-    let produced = simulator.total("output_tokens").await;
+    mock_provider.wait_for_counter("cancelled", 1).await;
+    let produced = mock_provider.total("output_tokens").await;
     assert!((2..100).contains(&produced), "{produced} tokens were produced");
 }
 
@@ -153,9 +153,9 @@ async fn applies_configured_delays() {
         (paced,                                 false, 100),  // same duration without streaming
     ];
     for (behaviour, stream, min_ms) in cases {
-        let simulator = Simulator::start(behaviour).await;
+        let mock_provider = MockProvider::start(behaviour).await;
         let begun = Instant::now();
-        simulator.post(CHAT, OPENAI, &hello(stream)).await;
+        mock_provider.post(CHAT, OPENAI, &hello(stream)).await;
         let took = begun.elapsed();
         assert!(took >= Duration::from_millis(min_ms), "stream={stream} took {took:?}");
     }

@@ -1,4 +1,4 @@
-//! The simulator's control API under `/simulate/`.
+//! The mock provider's control API under `/simulate/`.
 
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri};

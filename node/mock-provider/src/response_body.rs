@@ -1,4 +1,4 @@
-//! The body of a simulator response.
+//! The body of a mock provider response.
 
 use std::io;
 use std::pin::Pin;
