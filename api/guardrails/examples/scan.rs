@@ -18,8 +18,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let text = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
         let started = Instant::now();
         let findings = scanner.scan(&text);
-        bytes = bytes + text.len();
-        time = time + started.elapsed();
+        bytes += text.len();
+        time += started.elapsed();
         for Finding { label, range, .. } in findings {
             println!("{label}\t{:?}\t{path}", &text[range]);
         }

@@ -119,7 +119,7 @@ impl Holdback {
         self.buffer.drain(..dropped);
         shift(&mut self.findings, dropped);
         self.released = end - dropped;
-        self.decided = self.decided - dropped;
+        self.decided -= dropped;
         for at in self.resume.iter_mut().chain(self.progress.as_mut().map(|(_, at, _)| at)) {
             *at = at.saturating_sub(dropped);
         }

@@ -71,17 +71,17 @@ fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
                 }
             }
             b'{' => {
-                arrays = arrays << 1;
-                depth = depth + 1;
+                arrays <<= 1;
+                depth += 1;
                 bytes = OBJECT_BYTES;
             }
             b'[' => {
                 arrays = arrays << 1 | 1;
-                depth = depth + 1;
+                depth += 1;
                 bytes = ELEMENT_BYTES;
             }
             b'}' | b']' => {
-                arrays = arrays >> 1;
+                arrays >>= 1;
                 depth = depth.saturating_sub(1);
             }
             b',' => bytes = if arrays & 1 == 1 { ELEMENT_BYTES } else { MEMBER_BYTES },

@@ -357,8 +357,8 @@ impl<'w, 'v> Walker<'w, 'v> {
         let mut position = |target: usize| {
             while decoded < target {
                 let (raw_bytes, decoded_bytes) = next_char(&self.json[raw..]);
-                raw = raw + raw_bytes;
-                decoded = decoded + decoded_bytes;
+                raw += raw_bytes;
+                decoded += decoded_bytes;
             }
             raw
         };
@@ -375,7 +375,7 @@ fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
     let mut quotes = 0;
     let mut counted = 0;
     for Replacement { range, text } in replacements {
-        quotes = quotes + json[counted..range.start].matches('"').count();
+        quotes += json[counted..range.start].matches('"').count();
         counted = range.start;
         if quotes % 2 == 1 {
             *text = escaped(text);

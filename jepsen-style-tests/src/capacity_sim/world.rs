@@ -195,9 +195,9 @@ impl<'a> World<'a> {
         let duration_ms = if result.is_ok() { call.demand.duration_ms } else { 20 };
         if self.now_ms >= WARM_UP_MS {
             let (sent, throttled, busy_ms) = &mut self.totals;
-            *sent = *sent + 1;
-            *throttled = *throttled + u64::from(result.is_err());
-            *busy_ms = *busy_ms + duration_ms;
+            *sent += 1;
+            *throttled += u64::from(result.is_err());
+            *busy_ms += duration_ms;
             let team = &mut self.outcome.teams[call.team];
             team.tokens += result.unwrap_or(0);
             team.waits_ms.extend(result.ok().map(|_| self.now_ms - call.arrived_ms));

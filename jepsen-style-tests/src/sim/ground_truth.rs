@@ -385,7 +385,7 @@ impl GroundTruth {
                 forgotten: 0,
             });
             if now >= expiry.at {
-                expiry.count = expiry.count + 1;
+                expiry.count += 1;
                 expiry.forgotten = expiry.leased;
             }
             expiry.at = now.plus(idle_ms);

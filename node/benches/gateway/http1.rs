@@ -153,7 +153,7 @@ impl Connection {
             self.end = 0;
         } else if self.end == self.buffer.len() {
             self.buffer.copy_within(self.start..self.end, 0);
-            self.end = self.end - self.start;
+            self.end -= self.start;
             self.start = 0;
         }
         if self.end == self.buffer.len() {

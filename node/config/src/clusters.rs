@@ -120,7 +120,7 @@ impl Registry {
         cluster.nodes.insert(node, pod.map(str::to_owned));
         if cluster.watcher.is_none_or(|watcher| watcher != node && takes_over) {
             cluster.watcher = Some(node);
-            cluster.epoch = cluster.epoch + 1;
+            cluster.epoch += 1;
         }
         if cluster.watcher != Some(node) {
             return;

@@ -168,7 +168,7 @@ impl Publisher {
         }
         if previous.revision == 0 {
             changed.extend(
-                self.store.budgets_in_ledger().into_iter().filter(|name| budgets.get(name).is_none()),
+                self.store.budgets_in_quota_state().into_iter().filter(|name| budgets.get(name).is_none()),
             );
         }
         let number = previous.revision + 1;

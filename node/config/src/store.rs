@@ -170,7 +170,7 @@ impl Store {
     }
 
     /// The names of the ledger's budgets, oldest first.
-    pub(crate) fn budgets_in_ledger(&self) -> Vec<String> {
+    pub(crate) fn budgets_in_quota_state(&self) -> Vec<String> {
         crate::budgets::names_in_quota_state(&self.member)
     }
 

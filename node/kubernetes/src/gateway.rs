@@ -70,7 +70,7 @@ pub(super) fn status(
         if let Some((programmed, reason)) = programmed.zip(unreachable(listener)) {
             programmed.is_true = false;
 programmed.reason = "Pending";
-programmed.message = reason.clone();
+programmed.message.clone_from(reason);
         }
         let mut current = object.status["listeners"].as_array().into_iter().flatten();
         let current = current.find(|item| item["name"] == listener["name"]);

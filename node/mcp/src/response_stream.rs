@@ -112,7 +112,7 @@ impl ToolStream for McpStream {
         while let Poll::Ready(chunk) = self.chunks.poll_next_unpin(cx) {
             let Some(Chunk { bytes, charge, progress, end, error }) = chunk else { return Poll::Ready(None) };
             self.error = error.or(self.error.take());
-            self.progress = self.progress + progress;
+            self.progress += progress;
             self.end = end.unwrap_or(self.end);
             match charge {
                 Some(Charge::DueSoon) => _ = self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME))),
@@ -145,7 +145,7 @@ impl ToolStream for McpStream {
         context.end = self.end;
         if let Some(message) = &mut context.mcp {
             message.progress = self.progress;
-            message.error = self.error.clone();
+            message.error.clone_from(&self.error);
         }
     }
 }

@@ -43,7 +43,7 @@ async fn silent_reasoning_is_billed_within_the_cap() {
         assert_eq!(usage["output_tokens"], reasoning + shown, "{cap}");
         assert_eq!(usage["output_tokens_details"]["thinking_tokens"], reasoning, "{cap}");
         billed = billed + reasoning + shown;
-        reasoned = reasoned + reasoning;
+        reasoned += reasoning;
         assert_eq!(mock_provider.total("output_tokens").await, billed, "{cap}");
         assert_eq!(mock_provider.total("reasoning_tokens").await, reasoned, "{cap}");
     }

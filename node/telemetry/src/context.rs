@@ -190,13 +190,13 @@ impl RequestContext {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
         part.client = self.client;
-        part.session = self.session.clone();
+        part.session.clone_from(&self.session);
         part.attributes.clone_from(&self.attributes);
         part.named_session.clone_from(&self.named_session);
-        part.path = self.path.clone();
-        part.rule = self.rule.clone();
-        part.consumer = self.consumer.clone();
-        part.api_key = self.api_key.clone();
+        part.path.clone_from(&self.path);
+        part.rule.clone_from(&self.rule);
+        part.consumer.clone_from(&self.consumer);
+        part.api_key.clone_from(&self.api_key);
         part
     }
 

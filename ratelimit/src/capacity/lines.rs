@@ -36,8 +36,8 @@ impl Lines {
         let request = &waiter.request;
         let line = self.by_flow.entry((request.priority, request.flow.clone())).or_default();
         line.tickets.insert(ticket);
-        line.bytes = line.bytes + request.bytes;
-        line.cost_ms = line.cost_ms + waiter.cost_ms;
+        line.bytes += request.bytes;
+        line.cost_ms += waiter.cost_ms;
         self.bytes += request.bytes;
         self.waiters.insert(ticket, waiter);
         ticket
@@ -49,8 +49,8 @@ impl Lines {
         let key = (waiter.request.priority, waiter.request.flow.clone());
         let line = self.by_flow.get_mut(&key)?;
         line.tickets.remove(&ticket);
-        line.bytes = line.bytes - request.bytes;
-        line.cost_ms = line.cost_ms - waiter.cost_ms;
+        line.bytes -= request.bytes;
+        line.cost_ms -= waiter.cost_ms;
         self.bytes -= request.bytes;
         if line.tickets.is_empty() {
             self.by_flow.remove(&key);

@@ -149,8 +149,8 @@ impl Service {
         let min = self.own.smallest_of_largest(MAX_FLOWS).max(MIN_TOKENS);
         self.own.flows.retain(|_, Counter { served, lifted }| {
             let is_kept = *served + *lifted > min;
-            *served = *served * factor;
-            *lifted = *lifted * factor;
+            *served *= factor;
+            *lifted *= factor;
             is_kept
         });
     }

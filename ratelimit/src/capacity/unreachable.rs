@@ -55,8 +55,8 @@ impl Unreachable {
                 let moved = (tokens - reachable_tokens) / served.tokens;
                 higher += served.share * (1.0 - moved).clamp(0.0, 1.0);
             } else if class.priority == request.priority && tokens < served.tokens * PRESENT {
-                equal = equal + served.share;
-                weight = weight + f64::from(class.weight);
+                equal += served.share;
+                weight += f64::from(class.weight);
             }
         }
         let by_weight = weight / (weight + f64::from(settings.class(&request.flow).weight));

@@ -117,8 +117,8 @@ fn jobs_and_requests_together_never_exceed_the_limit() {
                 0 | 1 => drop(reserve(&mut sim, id, below(200))),
                 2 => {
                     let actual = held(&sim).map(|reserved| below(reserved + 1));
-                    spent = spent + actual.unwrap_or(0);
-                    settled = settled + u64::from(actual.is_some());
+                    spent += actual.unwrap_or(0);
+                    settled += u64::from(actual.is_some());
                     settle(&mut sim, id, actual.unwrap_or(50));
                 }
                 3 => drop(sim.restart()),

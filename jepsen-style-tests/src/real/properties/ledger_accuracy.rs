@@ -22,8 +22,8 @@ pub fn check(history: &History) -> Vec<String> {
     for request in &history.requests {
         if let RequestOutcome::Served(tokens) = request.end {
             let (requests, sum) = completed.entry(&request.model).or_default();
-            *requests = *requests + 1;
-            *sum = *sum + tokens;
+            *requests += 1;
+            *sum += tokens;
         }
     }
     let lost = lost_models(history);

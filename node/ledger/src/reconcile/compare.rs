@@ -129,10 +129,10 @@ fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
             let Causes { unexplained, open, timing, .. } = &mut earlier.line.amounts.difference_nano_usd;
             for missing in [unexplained, open] {
                 let moved = (-*missing).clamp(0, excess);
-                *missing = *missing + moved;
-                *timing = *timing - moved;
-                excess = excess - moved;
-                delayed = delayed + moved;
+                *missing += moved;
+                *timing -= moved;
+                excess -= moved;
+                delayed += moved;
             }
         }
         if let Some(Pair { theirs, line, .. }) = pairs.get_mut(&key) {

@@ -40,8 +40,8 @@ impl Books {
 
     fn record(&mut self, (model, day): (&str, Day), tokens: PerType<u64>) -> &mut Metered {
         let usage = self.recorded.usage.entry((day, model.to_owned())).or_default();
-        usage.requests = usage.requests + 1;
-        usage.nano_usd = usage.nano_usd + cost(tokens, PRICES);
+        usage.requests += 1;
+        usage.nano_usd += cost(tokens, PRICES);
         usage.tokens = std::array::from_fn(|index| usage.tokens[index] + tokens[index]);
         usage
     }

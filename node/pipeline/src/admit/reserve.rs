@@ -211,8 +211,8 @@ impl PendingReservation<'_> {
             let mut until =
                 if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
             if self.keeps_own_cap(size, &sizes) {
-                until = until + RECALL_WAIT;
-                deadline = deadline + RECALL_WAIT;
+                until += RECALL_WAIT;
+                deadline += RECALL_WAIT;
             }
             let mut result = self.reserve(size, until).await?;
             if until < deadline && self.would_cap_in_vain(result.as_ref().err(), &sizes) {

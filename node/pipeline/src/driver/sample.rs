@@ -37,7 +37,7 @@ impl Sample {
         let remote = Remote { address: self.source, peer: None, certificate: None, path_prefix: "" };
         let mut call = Call::from_parts(ingress, parts, remote, inbound_port);
         call.kind = Kind::Model(Endpoint::ChatCompletions);
-        call.host = self.host.clone();
+        call.host.clone_from(&self.host);
         call.body = body;
         call.set_peek(peek).map(|()| call)
     }

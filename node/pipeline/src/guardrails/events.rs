@@ -130,8 +130,8 @@ impl<T> EventFilter<T> {
         }
         let Held { carrier, data, is_changed, fragments, .. } =
             self.held.pop_front_if(|held| held.open == 0)?;
-        self.first = self.first + 1;
-        self.bytes = self.bytes - data.len();
+        self.first += 1;
+        self.bytes -= data.len();
         if fragments.is_empty() {
             return Some((carrier, is_changed.then_some(data)));
         }

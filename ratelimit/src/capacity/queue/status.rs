@@ -76,8 +76,8 @@ impl Queue {
         let mut by_priority: BTreeMap<i32, (usize, f64)> = BTreeMap::new();
         for (priority, _, line) in self.lines.iter() {
             let (count, cost_ms) = by_priority.entry(priority).or_default();
-            *count = *count + line.tickets.len();
-            *cost_ms = *cost_ms + line.cost_ms;
+            *count += line.tickets.len();
+            *cost_ms += line.cost_ms;
         }
         by_priority.into_iter().map(|(priority, (count, cost_ms))| (priority, count, cost_ms)).collect()
     }

@@ -92,7 +92,7 @@ impl Download {
                 }
                 (Message::Chunk(bytes), Some((writer, mut verifier))) => {
                     verifier.add(&bytes)?;
-                    self.request.parts = self.request.parts + 1;
+                    self.request.parts += 1;
                     self.last_chunk_at = Instant::now();
                     (blocking(move || write(writer, &bytes)).await?, verifier)
                 }

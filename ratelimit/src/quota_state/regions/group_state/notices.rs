@@ -40,7 +40,7 @@ impl QuotaState {
                     let now = self.now;
                     let group_state = self.group_state_mut();
                     group_state.report = None;
-                    group_state.confirmed_reports = group_state.confirmed_reports + 1;
+                    group_state.confirmed_reports += 1;
                     group_state.confirmed_at = now;
                 }
                 NoticeKind::Terms { id, budget, advance } => {
