@@ -15,13 +15,14 @@ use crate::every_route::resource;
 
 /// It has no hidden reasoning and stops on disconnect, so its reservations grow.
 const MODEL: &str = "gpt-4.1";
+const OTHER_MODEL: &str = "gpt-4.1-mini";
 const STALLED: Duration = Duration::from_hours(1);
 
 /// Three nodes with one budget of output tokens for each value of `x-user`.
 async fn start(mock_provider: &MockProvider, limit: u64) -> (Cluster, SlowDisks) {
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &mock_provider.address())
-        + &route("all", "", &rule(MODEL, "{name: openai}", ""))
+        + &route("all", "", &(rule(MODEL, "{name: openai}", "") + &rule(OTHER_MODEL, "{name: openai}", "")))
         + &format!(
             "---\nkind: Budget\nmetadata: {{name: each}}\n\
              spec: {{per: ['header:x-user'], unit: outputTokens, limit: {limit}, window: {{lifetime: true}}}}\n"
@@ -203,4 +204,59 @@ async fn a_slow_cluster_keeps_a_fast_provider_within_the_limit() {
     until("the budget to be used up", async || (node.send(&request).await.status == 429).then_some(())).await;
     let generated = output_tokens(&mock_provider).await - earlier;
     assert!((LIMIT * 9 / 10..=LIMIT).contains(&generated), "{generated} of {LIMIT}");
+}
+
+/// Delays every flush by `delay`, and sends requests until each node has measured that its leases are slow.
+async fn slow_down(cluster: &Cluster, disks: &SlowDisks, delay: Duration) {
+    cluster.running().for_each(|node| disks.delay(node, delay));
+    for round in 0..3 {
+        // The responses are of another model, so the nodes learn nothing about the lengths of `MODEL`.
+        let request = TestRequest::chat(OTHER_MODEL).header("x-user", &format!("round-{round}"));
+        let request = request.simulate("tokens=1");
+        for response in join_all(cluster.running().map(|node| node.send(&request))).await {
+            response.expect(200);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_slow_cluster_serves_a_burst_that_its_budget_can_pay() {
+    // Together they take less than a third of the budget.
+    const REQUESTS: usize = 30;
+    for flush in [Duration::from_millis(300), Duration::from_secs(1)] {
+        let mock_provider =
+            MockProvider::start(&["--rate", "100", "--chunk-tokens", "4", "--tokens", "600"]).await;
+        let (cluster, disks) = start(&mock_provider, 60_000).await;
+        slow_down(&cluster, &disks, flush).await;
+        let nodes: Vec<_> = cluster.running().collect();
+        let request = chat("a").streamed();
+        let responses = join_all(nodes.iter().cycle().take(REQUESTS).map(|node| node.send(&request))).await;
+        for response in responses {
+            let response = response.expect(200);
+            let text = response.text();
+            assert!(text.contains(r#""finish_reason":"stop""#), "with flushes of {flush:?}: {text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_slow_cluster_keeps_growing_streams_within_the_limit() {
+    const LIMIT: u64 = 48_000;
+    let mock_provider =
+        MockProvider::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "30000"]).await;
+    let (cluster, disks) = start(&mock_provider, LIMIT).await;
+    let nodes: Vec<_> = cluster.running().collect();
+    // The nodes learn the model's output rate.
+    let short = chat("other").streamed().simulate("tokens=300");
+    for _ in 0..3 {
+        join_all(nodes.iter().map(|node| node.send(&short))).await;
+    }
+    slow_down(&cluster, &disks, Duration::from_millis(300)).await;
+    let earlier = output_tokens(&mock_provider).await;
+    let request = chat("a").streamed();
+    for response in join_all(nodes.iter().cycle().take(6).map(|node| node.send(&request))).await {
+        response.expect(200);
+    }
+    let generated = output_tokens(&mock_provider).await - earlier;
+    assert!((LIMIT * 3 / 4..=LIMIT).contains(&generated), "{generated} of {LIMIT}");
 }

@@ -95,8 +95,9 @@ const LONG_WAIT_DIVISOR: usize = 4;
 /// flushes. A request may have to wait for a batch in flight, a lease recall and a retry.
 const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 5);
 
-/// An extension may wait for the batch in flight and then for its own, and has a lead of at least a second.
-const MAX_LATENCY_TO_GROW: Duration = Duration::from_millis(400);
+/// The cluster is slow if a lease batch takes longer than this. A stream asks for an extension at least a second ahead,
+/// which is then too late.
+const SLOW_LATENCY: Duration = Duration::from_millis(400);
 
 impl Gateway {
     pub fn new(
@@ -140,9 +141,11 @@ impl Gateway {
         self.limits.admission_wait.unwrap_or_else(measured)
     }
 
-    /// Whether leases arrive fast enough to extend a reservation while its response streams.
-    pub(crate) fn can_grow_reservations(&self) -> bool {
-        self.member.wallet.latency() <= MAX_LATENCY_TO_GROW
+    /// How long a further lease may take to arrive, if the cluster is slow. A request for it waits for the batch in
+    /// flight and then for its own, and half a batch is the margin.
+    pub(crate) fn slow_lease_time(&self) -> Option<Duration> {
+        let latency = self.member.wallet.latency();
+        (latency > SLOW_LATENCY).then(|| latency * 5 / 2)
     }
 
     /// Whether a request that got no response from the cluster for `waited` should keep waiting. Unless this node had

@@ -99,6 +99,8 @@ pub(super) struct History {
     pub(super) tokens_in_flight: u64,
     /// Tokens that let a response continue while the cluster stalls.
     pub(super) lead_tokens: u64,
+    /// Tokens that the provider generates while a slow cluster grants a lease. Every growing reservation includes them.
+    pub(super) min_lead_tokens: u64,
     /// Whether the gateway sees all billed output and can stop it.
     pub(super) is_stoppable: bool,
     /// Whether recent requests have reserved far more of these budgets than they used. Such a request can take the quota
@@ -156,13 +158,13 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes
 }
 
 fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
-    let [p90, median] = [0, 1].map(|index| {
-        history.typical_lengths[index].unwrap_or(DEFAULT_LENGTHS[index]) + history.tokens_in_flight
+    let margin = history.tokens_in_flight.saturating_add(history.min_lead_tokens);
+    let [p90, median] = [0, 1]
+        .map(|index| history.typical_lengths[index].unwrap_or(DEFAULT_LENGTHS[index]).saturating_add(margin));
+    let further_lead = history.lead_tokens.saturating_sub(history.min_lead_tokens);
+    let with_lead = longest_affordable(p90..=p90.saturating_add(further_lead).saturating_add(1), |length| {
+        budgets.fits_share(length, LEAD_SHARE)
     });
-    let with_lead =
-        longest_affordable(p90..=p90.saturating_add(history.lead_tokens).saturating_add(1), |length| {
-            budgets.fits_share(length, LEAD_SHARE)
-        });
     let mut sizes = descending([with_lead, p90, median], max_length, OutputControl::Growing);
     sizes[0].is_generous = sizes[0].length > p90;
     // The last choice takes all that is unspent, including other nodes' leases, but no less than the median. It is tried
@@ -335,6 +337,7 @@ mod tests {
             ceiling: u64::MAX,
             tokens_in_flight: 10,
             lead_tokens: 0,
+            min_lead_tokens: 0,
             is_stoppable: false,
             has_large_reservations: false,
             has_loose_input: false,
@@ -400,6 +403,13 @@ mod tests {
             let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
             assert_eq!(decided(&demand, 0, Some(left))[0], (expected, Growing));
         }
+    }
+
+    #[test]
+    fn every_size_of_a_stream_covers_the_wait_for_a_slow_cluster() {
+        let history = Some(History { is_stoppable: true, min_lead_tokens: 500, ..history(true) });
+        let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
+        assert_eq!(decided(&demand, 0, Some(6_400))[..2], [(910, Growing), (610, Growing)]);
     }
 
     #[test]

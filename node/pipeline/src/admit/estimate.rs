@@ -44,6 +44,8 @@ const DEFAULT_TOOL_USES: u64 = 1;
 const COMPLETION_DEFAULT: u64 = 16;
 /// The provider is asked to count a prompt of uncertain size if its bound takes more than 1/N of a balance.
 const UNCERTAIN_SHARE: u64 = 8;
+/// In a slow cluster, a reservation can grow only if its min lead takes at most 1/N of each unspent budget.
+const MIN_LEAD_SHARE: u64 = 8;
 
 /// How well the size of the input is known.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -326,6 +328,7 @@ impl<'a> CostEstimate<'a> {
                 usage_stats.model.chunk_tokens() + 1,
             ),
             lead_tokens: lead_tokens(usage_stats.model.rate()),
+            min_lead_tokens: self.min_lead_tokens(),
             is_stoppable,
             has_large_reservations: self.has_large_reservations(),
             is_alone: self.is_alone(),
@@ -347,7 +350,30 @@ impl<'a> CostEstimate<'a> {
 
     /// Whether other requests have reserved far more than they use, for another reason than a slow cluster.
     pub(super) fn has_large_competitors(&self) -> bool {
-        self.routed.gateway.can_grow_reservations() && self.has_large_reservations()
+        self.can_grow() && self.has_large_reservations()
+    }
+
+    /// The output tokens that the model generates while a slow cluster grants a lease. Zero if the cluster is fast.
+    fn min_lead_tokens(&self) -> u64 {
+        let lease_time = self.routed.gateway.slow_lease_time().unwrap_or_default();
+        let lease_ms = u64::try_from(lease_time.as_millis()).unwrap_or(u64::MAX);
+        self.account.usage_stats.model.rate().saturating_mul(lease_ms).div_ceil(1_000)
+    }
+
+    /// Whether a reservation can be extended in time. A slow cluster prevents that only near the end of a budget.
+    pub(super) fn can_grow(&self) -> bool {
+        let min_lead = self.min_lead_tokens();
+        if min_lead == 0 {
+            return true;
+        }
+        let (Ok(without_lead), Ok(with_lead)) = (self.amounts(0), self.amounts(min_lead)) else {
+            return false;
+        };
+        self.account.shares.iter().enumerate().all(|(index, share)| {
+            let cost = with_lead[index].saturating_sub(without_lead[index]);
+            !bill::is_enforced(&share.budget)
+                || cost <= quota::unspent(&self.routed.gateway.member, share) / MIN_LEAD_SHARE
+        })
     }
 
     /// Whether no other request on this node has reserved or is waiting for the same budgets.
@@ -365,7 +391,7 @@ impl<'a> CostEstimate<'a> {
         let is_visible = self.account.facts.is_stoppable() && !self.prompt.request.has_hidden_output;
         is_visible
             && self.account.learned.is_empty() // Otherwise another model may serve, of which the facts say nothing.
-            && self.routed.gateway.can_grow_reservations()
+            && self.can_grow()
             && !self.is_full
             && !peek.background
             && (peek.stream || self.can_force_stream())
@@ -424,10 +450,10 @@ impl<'a> CostEstimate<'a> {
             .map(|(index, ..)| index)
     }
 
-    /// Until a model's output rate is known, it might send its whole response at once, too fast to be stopped. So its
-    /// output is capped at what the cluster has not spent.
-    fn cap_if_rate_unknown(&self, reserved: u64) -> Option<u64> {
-        if self.account.usage_stats.model.has_rate() {
+    /// Caps a growing response at what the cluster has not spent, if the gateway might stop it too late. A model whose
+    /// output rate is unknown might send its whole response at once, and a slow cluster refuses an extension late.
+    fn cap_of_growing_response(&self, reserved: u64) -> Option<u64> {
+        if self.account.usage_stats.model.has_rate() && self.routed.gateway.slow_lease_time().is_none() {
             return None;
         }
         let unspent = |share: &Share| {
@@ -458,7 +484,7 @@ impl<'a> CostEstimate<'a> {
         let bound = self.bound;
         let cap = match control {
             OutputControl::Capped => Some(length),
-            OutputControl::Growing => self.cap_if_rate_unknown(length),
+            OutputControl::Growing => self.cap_of_growing_response(length),
             OutputControl::Full => self.needs_cap().then_some(length),
         };
         let max_length = cap.unwrap_or(self.max_length);
@@ -467,6 +493,7 @@ impl<'a> CostEstimate<'a> {
         let growing = match control {
             OutputControl::Growing => {
                 let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
+                growing.wait_tokens = self.min_lead_tokens();
                 growing.expected = stream_lease::expect_growth(self, length);
                 growing.exhausted_budget = cap.and_then(|_| self.scarcest());
                 Some(growing)

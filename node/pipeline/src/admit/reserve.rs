@@ -268,8 +268,8 @@ impl PendingReservation<'_> {
         let Some(first) = sizes.first().copied().filter(is_growing) else { return StreamLease::Present };
         let lease =
             stream_lease::wait_for(self.routed, &self.estimate, first.length, self.final_deadline).await;
-        // If the cluster has become slow, a new decision would choose a cap and wait for a second, larger lease.
-        if lease == StreamLease::Arrived && self.routed.gateway.can_grow_reservations() {
+        // If the cluster has become too slow, a new decision would choose a cap and wait for a second, larger lease.
+        if lease == StreamLease::Arrived && self.estimate.can_grow() {
             *sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
         }
         lease

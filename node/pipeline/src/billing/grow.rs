@@ -49,6 +49,9 @@ pub(crate) struct ReservationGrowth {
     member: Arc<Member>,
     /// Keeps the leases ahead of the reservation while the response runs.
     pub(crate) expected: Option<ExpectedGrowth>,
+    /// The tokens that the provider generates while a slow cluster decides on an extension. The response waits for the
+    /// decision only if the budgets can pay for them.
+    pub(crate) wait_tokens: u64,
     /// The index of the exhausted budget among those that cover the request.
     pub(crate) exhausted_budget: Option<usize>,
     /// Whether the last extension failed because the cluster did not respond.
@@ -97,6 +100,7 @@ impl ReservationGrowth {
             grace: None,
             member,
             expected: None,
+            wait_tokens: 0,
             exhausted_budget: None,
             has_timed_out: false,
         }
@@ -212,7 +216,7 @@ impl ActiveReservation {
                 GrowthAction::Wait
                     if growing.is_extension_delayed(
                         account,
-                        &cost_between(growing.reserved(), growing.generated()),
+                        &cost_between(growing.reserved(), growing.generated() + growing.wait_tokens),
                     ) || reservation.is_extension_decided() =>
                 {
                     return Poll::Pending;
