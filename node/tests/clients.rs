@@ -19,7 +19,7 @@ use tollgate_harness::child::{Server, gateway};
 use tollgate_harness::manifest::stoppable;
 use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
 use tollgate_harness::python::{Script, Venv};
-use tollgate_harness::skip::{PYTHON, report_skip, skip};
+use tollgate_harness::skip::{PYTHON, skip};
 
 /// The backends' API key. `python/testbed.py` has the same value.
 const BACKEND_KEY: &str = "backend-key-of-the-gateway";
@@ -72,16 +72,11 @@ fn golden_pairs() {
     drive("published", "golden.py");
 }
 
-/// Opt-in: the OpenAPI document is not in the repository, and the generated requests take minutes.
+/// Requests generated from OpenAI's OpenAPI document. `TOLLGATE_TEST_OPENAPI` replaces the pinned document.
 #[test]
 fn openai_description() {
-    match std::env::var("TOLLGATE_TEST_OPENAPI") {
-        Ok(file) => drive_with("published", "openapi_cases.py", &[("TEST_OPENAPI", file.as_str())]),
-        Err(_) => report_skip(
-            "OpenAI's API description was not specified",
-            "TOLLGATE_TEST_OPENAPI=FILE, the description as JSON",
-        ),
-    }
+    let file = std::env::var("TOLLGATE_TEST_OPENAPI").unwrap_or_default();
+    drive_with("published", "openapi_cases.py", &[("TEST_OPENAPI", file.as_str())]);
 }
 
 #[test]
