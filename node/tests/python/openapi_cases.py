@@ -57,7 +57,8 @@ def tried(operation, mode, model):
     def send(one):
         if isinstance(one.body, dict) and isinstance(one.body.get("model"), str):
             one.body["model"] = model
-        answer = one.call(base_url=f"{GATEWAY}/v1", headers=HEADERS)
+        # A request for stored objects names its model in a header. Otherwise it would reach the backends that are down.
+        answer = one.call(base_url=f"{GATEWAY}/v1", headers={**HEADERS, "x-ai-eg-model": model})
         # Sound is no text.
         said = f"{operation.label} {one.body!r}\n{answer.status_code} {answer.content[:1000]!r}"
         assert answer.status_code < 500, said
