@@ -133,7 +133,7 @@ async fn compare(gateway: &Gateway, (model, secret, name, consumer, status): (&s
     for (index, (field, caller)) in
         callers.into_iter().enumerate().filter(|(at, one)| *at == 0 || !one.1.is_empty())
     {
-        let body = json!({"model": model, field: Some(caller).filter(|caller| !caller.is_empty())});
+        let body = json!({"model": model, field: (!caller.is_empty()).then_some(caller)});
         let told =
             gateway.admin.send(&TestRequest::post("/v1/explain", body.to_string())).await.expect(200).json();
         assert_eq!(told["refused"].is_null(), status == 200, "{body}: {told}");

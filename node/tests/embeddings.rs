@@ -175,7 +175,10 @@ async fn a_strict_budget_covers_the_whole_batch() {
     .await;
     let before = mock_provider.request_count(TITAN).await;
     let large = embed(TITAN, many(400));
-    let decided = async || Some(gateway.send(&large).await).filter(|response| response.status != 503);
+    let decided = async || {
+        let response = gateway.send(&large).await;
+        (response.status != 503).then_some(response)
+    };
     tollgate_harness::until("the cluster's decision", decided).await.expect(429);
     assert_eq!(mock_provider.request_count(TITAN).await, before, "not one part was sent");
 }

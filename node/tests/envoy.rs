@@ -158,8 +158,11 @@ async fn extra_labels_are_bounded_and_leave_room_for_other_consumers() {
     let line = gateway.logged(&gateway.send(&request("m", "bob", "a\"b")).await.expect(200)).await;
     assert_eq!(json!([line["tenant.id"], line["session.id"], line["status"]]), json!(["a\"b", "s-1", 200]));
     let own = r#"team="search",consumer="default/bob",tenant_id="a\"b""#;
-    let text =
-        until("bob's labels", async || Some(gateway.metrics().await).filter(|text| text.contains(own))).await;
+    let text = until("bob's labels", async || {
+        let text = gateway.metrics().await;
+        text.contains(own).then_some(text)
+    })
+    .await;
     assert!(text.contains(r#"team="search",consumer="default/ann",tenant_id="_other"} 50"#), "{text}");
     assert!(!text.contains("gen_ai_server_time_to_first_token"), "nothing was streamed");
     assert_eq!(text.matches("\ntollgate_refusals_total{").count(), 876);

@@ -108,7 +108,8 @@ async fn a_402_has_no_amount_that_looks_like_a_status() {
 async fn a_rate_limit_does_not_hide_a_spent_budget() {
     let (gateway, _upstream) = start().await;
     let is_final = async || {
-        Some(gateway.send(&TestRequest::chat("both")).await).filter(|response| response.status != 429)
+        let response = gateway.send(&TestRequest::chat("both")).await;
+        (response.status != 429).then_some(response)
     };
     // The rate limit refills after 59 s, which is later than this gives up.
     let response = until("the spend is reported", is_final).await.expect(402);

@@ -40,7 +40,8 @@ async fn data_directories_of_every_release_open() {
 
 pub(crate) fn faketime() -> Option<PathBuf> {
     if let Some(library) = std::env::var_os("TOLLGATE_TEST_FAKETIME") {
-        return Some(PathBuf::from(library)).filter(|library| library.exists());
+        let library = PathBuf::from(library);
+        return library.exists().then_some(library);
     }
     let per_architecture = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
     let directories = per_architecture.chain(["/usr/lib", "/usr/lib64"].map(PathBuf::from));

@@ -93,7 +93,10 @@ impl Setup {
 
     /// Sends a request until it is admitted, since budgets take a moment to reach the cluster.
     async fn served(&self, request: &TestRequest) -> TestResponse {
-        let served = async || Some(self.gateway.send(request).await).filter(is_complete);
+        let served = async || {
+            let found = self.gateway.send(request).await;
+            is_complete(&found).then_some(found)
+        };
         until("a complete response", served).await
     }
 }

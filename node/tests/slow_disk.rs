@@ -91,7 +91,10 @@ async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
     let budget = "unit: requests, limit: 9, window: {lifetime: true}";
     std::fs::write(&next, routes(MODEL) + &resource("Budget", "new", budget)).unwrap();
     std::fs::rename(next, gateway.file()).unwrap();
-    let served = async || Some(gateway.send(&chat("first")).await).filter(|response| response.status != 404);
+    let served = async || {
+        let response = gateway.send(&chat("first")).await;
+        (response.status != 404).then_some(response)
+    };
     until("the new route", served).await.expect(200);
 }
 
@@ -108,7 +111,8 @@ async fn a_node_whose_disk_stalls_spends_its_leases_and_is_not_ready() {
     let probe = until("the readiness probe to fail", async || {
         node.send(&request).await.expect(200);
         served += 1;
-        Some(node.admin.send(&TestRequest::get("/readyz")).await).filter(|probe| probe.status == 503)
+        let probe = node.admin.send(&TestRequest::get("/readyz")).await;
+        (probe.status == 503).then_some(probe)
     })
     .await;
     assert!(probe.text().contains("the disk is too slow"), "{probe:?}");

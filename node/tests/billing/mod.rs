@@ -53,12 +53,13 @@ impl Company {
 
     /// Sends a request, and returns its cost once the ledger has it.
     async fn call(&self, team: &str, request: TestRequest) -> i64 {
-        let before = totals(&self.gateway).await;
+        let (requests_before, cost_before) = totals(&self.gateway).await;
         self.gateway.send(&request.header("authorization", &format!("Bearer sk-{team}"))).await;
-        until("the ledger row", async || Some(totals(&self.gateway).await).filter(|now| now.0 > before.0))
-            .await
-            .1
-            - before.1
+        until("the ledger row", async || {
+            let (requests, cost) = totals(&self.gateway).await;
+            (requests > requests_before).then_some(cost - cost_before)
+        })
+        .await
     }
 }
 

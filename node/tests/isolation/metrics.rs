@@ -18,7 +18,8 @@ async fn invented_model_names_behind_a_wildcard_get_few_series() {
     }
     gateway.send(&signed("bob", TestRequest::chat("claude-test"))).await.expect(200);
     let metrics = until("a series for Bob's model, which its provider has confirmed", async || {
-        Some(gateway.metrics().await).filter(|text| text.contains("gen_ai_original_model=\"claude-test\""))
+        let text = gateway.metrics().await;
+        text.contains("gen_ai_original_model=\"claude-test\"").then_some(text)
     })
     .await;
     let labels = metrics.split("gen_ai_original_model=\"gpt-run-").skip(1);

@@ -60,7 +60,8 @@ impl Company {
     /// leader.
     async fn call(&self, index: usize, request: &TestRequest, status: u16) -> TestResponse {
         until("an answer", async || {
-            Some(self.node(index).send(request).await).filter(|response| response.status == status)
+            let response = self.node(index).send(request).await;
+            (response.status == status).then_some(response)
         })
         .await
     }

@@ -84,7 +84,8 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     let left =
         r#"tollgate_budget_left{budget="default/trial",bucket="everybody",unit="requests",kind="quota"} 9"#;
     let exported = until("what is left", async || {
-        Some(company.node(0).metrics().await).filter(|exported| exported.contains(left))
+        let exported = company.node(0).metrics().await;
+        exported.contains(left).then_some(exported)
     })
     .await;
     let words = |text: &str| -> Vec<String> {

@@ -87,8 +87,10 @@ async fn a_completion_window_has_a_discount() {
         for budget in [AMPLE, RATE_LIMIT] {
             let (_provider, gateway) = start("completed", budget).await;
             create(&gateway, "ann", request.clone()).await;
-            let has_usage =
-                async || Some(gateway.ledger_row(MODEL, 1).await).filter(|row| row["unknown_requests"] == 0);
+            let has_usage = async || {
+                let row = gateway.ledger_row(MODEL, 1).await;
+                (row["unknown_requests"] == 0).then_some(row)
+            };
             assert_eq!(
                 until("the usage", has_usage).await["cost_nano_usd"],
                 percent * 10_000,

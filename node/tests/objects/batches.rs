@@ -276,8 +276,10 @@ async fn a_batch_is_not_reported_missing_while_no_route_has_its_backend() {
     let renamed =
         manifest(&mock_provider, "").replace("name: one", "name: uno").replace("name: two", "name: dos");
     std::fs::write(gateway.file(), renamed).unwrap();
-    let has_failed =
-        async || Some(send(&gateway, "ann", get()).await).filter(|response| response.status != 200);
+    let has_failed = async || {
+        let response = send(&gateway, "ann", get()).await;
+        (response.status != 200).then_some(response)
+    };
     until("the new names", has_failed).await.expect(502);
     send(&gateway, "bob", get()).await.expect(404);
 }

@@ -207,7 +207,8 @@ async fn a_request_that_never_reached_the_provider_costs_nothing() {
     send(gateway, "app", &served.simulate("tokens=5000")).await.expect(200);
     let billed = bill(mock_provider).await;
     let recorded = until("the last response to be recorded", async || {
-        Some(number(&ledger(gateway, "app", 1).await["usage"]["total"])).filter(|total| *total >= billed)
+        let total = number(&ledger(gateway, "app", 1).await["usage"]["total"]);
+        (total >= billed).then_some(total)
     })
     .await;
     assert_eq!(recorded, billed);

@@ -165,9 +165,8 @@ async fn a_full_store_loses_its_oldest_content_or_refuses_requests() {
                     .filter(|_| response.status == 200)
                     .map(str::to_owned),
             );
-            Some(response).filter(|response| {
-                response.status == last_status && (last_status == 503 || served.len() >= 20)
-            })
+            let is_last = response.status == last_status && (last_status == 503 || served.len() >= 20);
+            is_last.then_some(response)
         })
         .await;
         assert_eq!(last.text().contains("default/all"), on_full == "Refuse", "{:.300}", last.text());

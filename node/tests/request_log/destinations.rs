@@ -34,7 +34,7 @@ async fn only_the_content_logs_with_export_are_copied() {
                 .read_to_string(&mut text)
                 .unwrap();
         }
-        Some(text).filter(|text| text.lines().count() >= 2)
+        (text.lines().count() >= 2).then_some(text)
     })
     .await;
     for line in lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()) {

@@ -86,8 +86,8 @@ async fn send(gateway: &Gateway, request: &TestRequest, status: u16) -> String {
 
 async fn record(gateway: &Gateway, id: &str) -> Value {
     until("the request's record", async || {
-        Some(gateway.admin_json(&format!("/v1/requests?id={id}")).await["requests"][0].take())
-            .filter(Value::is_object)
+        let found = gateway.admin_json(&format!("/v1/requests?id={id}")).await["requests"][0].take();
+        found.is_object().then_some(found)
     })
     .await
 }

@@ -37,7 +37,8 @@ fn revoke(gateway: &Gateway) {
 /// Waits until the ledger has the usage of `requests` requests, and checks that it has no others.
 async fn settled_row(gateway: &Gateway, model: &str, requests: u64) -> Value {
     let row = until("the turns to be settled", async || {
-        Some(gateway.ledger_row(model, requests).await).filter(|row| row["unknown_requests"] == 0)
+        let row = gateway.ledger_row(model, requests).await;
+        (row["unknown_requests"] == 0).then_some(row)
     })
     .await;
     assert_eq!(row["requests"], requests, "{row}");
