@@ -77,15 +77,16 @@ pub struct Gateway {
     pub queues: Arc<Queues>,
     pub lineage: Lineage,
     pub(crate) verdicts: VerdictCache,
-    /// For the prompts and responses of spans that are not exported yet.
+    /// The memory for the prompts and responses of spans that are not exported yet.
     pub(crate) span_memory: Allowance,
     pub key_sets: KeySetCache,
-    /// Created at its first use, because its key may be in the replicated state.
+    /// The cipher for object IDs. It is created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
     pub(crate) items: Arc<ItemStore>,
     pub started: Instant,
 }
 
+/// The max memory of the prompts and responses in spans that are not exported yet.
 const SPAN_CONTENT_BYTES: usize = 64 << 20;
 
 /// One in this many in-flight requests may wait a long time for quota.
@@ -93,7 +94,8 @@ const LONG_WAIT_DIVISOR: usize = 4;
 
 /// The default admission wait: a fixed time plus a number of lease batches, each of which takes two round trips and two
 /// flushes. A request may have to wait for a batch in flight, a lease recall and a retry.
-const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 5);
+const ADMISSION_BASE_WAIT: Duration = Duration::from_millis(250);
+const ADMISSION_WAIT_BATCHES: u32 = 5;
 
 /// The cluster is slow if a lease batch takes longer than this. A stream asks for an extension at least a second ahead,
 /// which is then too late.
@@ -136,7 +138,7 @@ impl Gateway {
     pub fn admission_wait(&self) -> Duration {
         let measured = || {
             let batch = (2 * self.member.node.round_trip()).max(self.member.wallet.latency());
-            ADMISSION_WAIT.0 + ADMISSION_WAIT.1 * batch
+            ADMISSION_BASE_WAIT + ADMISSION_WAIT_BATCHES * batch
         };
         self.limits.admission_wait.unwrap_or_else(measured)
     }

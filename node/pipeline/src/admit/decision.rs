@@ -22,7 +22,8 @@ use tollgate_ratelimit::unit::Amount;
 
 /// The p90 and median lengths assumed for an unknown model. They are small so that a small budget serves several requests at
 /// once; reservations grow as needed.
-const DEFAULT_LENGTHS: [u64; 2] = [64, 32];
+const DEFAULT_P90_LENGTH: u64 = 64;
+const DEFAULT_MEDIAN_LENGTH: u64 = 32;
 /// The Responses API rejects a lower cap, and a shorter response is useless.
 const MIN_CAP: u64 = 16;
 /// A capped response gets 1/N of the remaining budget, which leaves some for other requests.
@@ -88,8 +89,10 @@ pub(super) enum Limited {
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct History {
-    /// The p90 and median response lengths, once enough responses were seen.
-    pub(super) typical_lengths: [Option<u64>; 2],
+    /// The p90 response length, once enough responses were seen.
+    pub(super) p90_length: Option<u64>,
+    /// The median response length, once enough responses were seen.
+    pub(super) median_length: Option<u64>,
     /// The longest recent response.
     pub(super) longest: Option<u64>,
     pub(super) has_uniform_lengths: bool,
@@ -157,10 +160,11 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes
     }
 }
 
+/// The sizes for a response that the gateway can stop.
 fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
     let margin = history.tokens_in_flight.saturating_add(history.min_lead_tokens);
-    let [p90, median] = [0, 1]
-        .map(|index| history.typical_lengths[index].unwrap_or(DEFAULT_LENGTHS[index]).saturating_add(margin));
+    let p90 = history.p90_length.unwrap_or(DEFAULT_P90_LENGTH).saturating_add(margin);
+    let median = history.median_length.unwrap_or(DEFAULT_MEDIAN_LENGTH).saturating_add(margin);
     let further_lead = history.lead_tokens.saturating_sub(history.min_lead_tokens);
     let with_lead = longest_affordable(p90..=p90.saturating_add(further_lead).saturating_add(1), |length| {
         budgets.fits_share(length, LEAD_SHARE)
@@ -169,7 +173,7 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
     sizes[0].is_generous = sizes[0].length > p90;
     // The last choice takes all that is unspent, including other nodes' leases, but no less than the median. It is tried
     // even if it seems unaffordable, because only the leader's refusal is final.
-    let min = history.typical_lengths[1].unwrap_or(0).max(MIN_CAP);
+    let min = history.median_length.unwrap_or(0).max(MIN_CAP);
     let affordable = longest_affordable(min..=median, |length| budgets.can_afford(length, Balance::Unspent));
     if sizes.iter().all(|longer| longer.length > affordable) {
         sizes.push(ReservationSize {
@@ -181,6 +185,7 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
     sizes
 }
 
+/// The sizes for a response that cannot be stopped, or that competes with large reservations.
 fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
     let (min, safe) = min_and_safe_length(history, budgets);
     // The min length is tried even if it seems unaffordable, because only the leader's refusal is final.
@@ -208,7 +213,8 @@ fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reservat
 
 /// Returns the min length, which a budget must afford for a response to start, and the safe length.
 fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
-    let [p90, usual] = history.typical_lengths.map(|length| length.unwrap_or(0));
+    let p90 = history.p90_length.unwrap_or(0);
+    let usual = history.median_length.unwrap_or(0);
     let Some(longest) = history.longest else { return (usual, DEFAULT_SAFE_LENGTH) };
     if history.has_uniform_lengths {
         return (usual, longest.saturating_mul(2));
@@ -225,6 +231,7 @@ fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
     (mins.into_iter().find(is_small).unwrap_or(usual), safe)
 }
 
+/// Turns lengths into distinct sizes, longest first.
 fn descending<const N: usize>(
     lengths: [u64; N],
     max_length: u64,
@@ -331,7 +338,8 @@ mod tests {
     /// The median length is 100, the p90 400, and the longest 500.
     fn history(is_known: bool) -> History {
         History {
-            typical_lengths: [400, 100].map(|length| is_known.then_some(length)),
+            p90_length: is_known.then_some(400),
+            median_length: is_known.then_some(100),
             longest: is_known.then_some(500),
             has_uniform_lengths: false,
             ceiling: u64::MAX,
@@ -415,7 +423,8 @@ mod tests {
     #[test]
     fn responses_of_one_length_use_the_whole_budget() {
         let lengths = History {
-            typical_lengths: [Some(111), Some(100)],
+            p90_length: Some(111),
+            median_length: Some(100),
             longest: Some(111),
             has_uniform_lengths: true,
             ..history(true)

@@ -7,11 +7,14 @@
 //!     └─ next one, if the budget allows it ─┘
 //! ```
 
+mod activate;
 mod decision;
+mod denial;
 mod estimate;
 pub(crate) mod preview;
 mod prompt;
 pub(crate) mod reserve;
+mod sizing;
 mod stream_lease;
 
 use std::time::Instant;
@@ -30,7 +33,8 @@ use crate::call::plan::Routed;
 use crate::call::upstream_request::InputCounter;
 use crate::quota;
 use crate::refusal::Refusal;
-use reserve::{Denial, OtherCandidates, covers, reserve_for};
+use denial::Denial;
+use reserve::{OtherCandidates, covers, reserve_for};
 
 /// Takes a slot, and reserves for the first candidate whose budgets can pay for the call.
 pub(crate) async fn reserve(
@@ -40,9 +44,12 @@ pub(crate) async fn reserve(
 ) -> Result<Admission, Refusal> {
     let Routed { gateway, plan, call } = routed;
     let started = Instant::now();
-    plan.pinned.map_or(Ok(()), |pinned| plan.caller.authorize_backend(&plan.rule.candidates[pinned]))?;
-    let slot = call.kind.passes(Step::Slot).then(|| gateway.slots.take(call.memory.principal()));
-    let mut admission = Admission::new(routed, slot.transpose()?);
+    if let Some(pinned) = plan.pinned {
+        plan.caller.authorize_backend(&plan.rule.candidates[pinned])?;
+    }
+    let slot =
+        if call.kind.passes(Step::Slot) { Some(gateway.slots.take(call.memory.principal())?) } else { None };
+    let mut admission = Admission::new(routed, slot);
     if !call.kind.passes(Step::Budgets) {
         return Ok(admission);
     }
@@ -177,5 +184,5 @@ pub(crate) async fn scarce_budget(
             && bill::counts_output(&share.budget)
             && !has_headroom(amount, available(), DeliveryMode::NonStreaming)
     });
-    Ok(scarce.filter(|_| longest > cap))
+    Ok(if longest > cap { scarce } else { None })
 }

@@ -31,7 +31,7 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
         estimate.decide(Stage::Counted { max_length: u64::MAX }).last().map_or(0, |size| size.length);
     let amounts = estimate.amounts(smallest).map_err(refuse)?;
     let shares = &estimate.account.shares;
-    let can_pay = |&(share, amount): &(&Share, u64)| {
+    let can_pay = |share: &Share, amount: u64| {
         let unspent = quota::unspent(member, share).min(shares.budget_status(member, share).left());
         // A bounded budget also pays from this node's allowance. At least one unit is reserved.
         !bill::is_enforced(&share.budget)
@@ -40,9 +40,13 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     let parts = || shares.iter().zip(amounts.iter().copied());
     let has_alternative = |share: &Share| {
         let group = share.budget.alternative_group;
-        group.is_some() && parts().any(|other| other.0.budget.alternative_group == group && can_pay(&other))
+        group.is_some()
+            && parts()
+                .any(|(other, amount)| other.budget.alternative_group == group && can_pay(other, amount))
     };
-    let Some((share, amount)) = parts().find(|part| !can_pay(part) && !has_alternative(part.0)) else {
+    let Some((share, amount)) =
+        parts().find(|&(share, amount)| !can_pay(share, amount) && !has_alternative(share))
+    else {
         return Ok(());
     };
     let budget_status = shares.budget_status(member, share);

@@ -41,16 +41,22 @@ pub(super) struct Prompt {
 impl Prompt {
     pub(super) fn new(call: &Call, account: &Account) -> Self {
         let Call { peek, body, .. } = call;
-        if let reported @ Some(tokens) = call.session_tokens {
+        if let Some(tokens) = call.session_tokens {
             // Audio output is not counted as it arrives, so it is capped instead.
             let request = Bound { has_hidden_output: true, audio: TURN_AUDIO, ..Bound::from_input(tokens) };
-            return Self { request, body_bytes: body.len(), stored: Some(0), counted: None, reported };
+            return Self {
+                request,
+                body_bytes: body.len(),
+                stored: Some(0),
+                counted: None,
+                reported: Some(tokens),
+            };
         }
         // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
-        let needs_inspection =
+        let needs_parsing =
             || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);
         let request = match call.kind.endpoint() {
-            Some(endpoint) if needs_inspection() => {
+            Some(endpoint) if needs_parsing() => {
                 bound::bound_peeked(endpoint, peek, body, account.facts.images())
             }
             Some(_) => Bound::from_input(body.len() as u64),
@@ -102,9 +108,9 @@ impl Prompt {
             return reported.saturating_add(reported / PROVIDER_MARGIN);
         }
         let inline = self.text_tokens(model, account).saturating_add(self.best().attachments.tokens);
-        match self.stored.filter(|_| !self.best().has_references) {
-            Some(stored) => inline.saturating_add(stored),
-            None => inline.max(account.facts.context_window()),
+        match self.stored {
+            Some(stored) if !self.best().has_references => inline.saturating_add(stored),
+            Some(_) | None => inline.max(account.facts.context_window()),
         }
     }
 
@@ -127,10 +133,10 @@ impl Prompt {
 
     /// The local tokenizer's count, if it covers the whole prompt.
     pub(super) fn counted_tokens(&self) -> Option<u64> {
-        let is_only_text = |counted: &&Bound| {
-            !counted.has_references && !counted.is_continuation && counted.attachments.tokens == 0
-        };
-        self.counted.as_deref().filter(is_only_text).map(|counted| counted.input)
+        let counted = self.counted.as_deref()?;
+        let is_only_text =
+            !counted.has_references && !counted.is_continuation && counted.attachments.tokens == 0;
+        is_only_text.then_some(counted.input)
     }
 
     /// Whether the provider's count may be far below `max_tokens`.
@@ -146,6 +152,7 @@ impl Prompt {
             && (self.stored.is_none() || (best.has_references && !best.attachments.has_documents))
     }
 
+    /// The most exact measure of the contents so far.
     fn best(&self) -> &Bound {
         self.counted.as_deref().unwrap_or(&self.request)
     }

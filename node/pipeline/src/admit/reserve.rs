@@ -19,13 +19,13 @@ use tollgate_ratelimit::wallet::{RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
 use super::decision::{OutputControl, ReservationSize, ReservationSizes};
-use super::estimate::{CostEstimate, QUANTILES, Stage};
+use super::denial::Denial;
+use super::estimate::{CostEstimate, MEDIAN, Stage};
 use super::stream_lease::{self, StreamLease};
 use crate::billing::account::account;
 use crate::billing::active::ActiveReservation;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::InputCounter;
-use crate::gateway::Gateway;
 use crate::quota::wait::Wait;
 use crate::quota::{self, Remaining, Share};
 use crate::refusal::Refusal;
@@ -44,61 +44,9 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The further time that a request waits for other nodes to return their leases, before it accepts a lower cap.
 const RECALL_WAIT: Duration = Duration::from_secs(1);
 
-/// A failed reservation: the refusal, and whether to try another candidate.
-pub(crate) struct Denial {
-    pub(crate) refusal: Refusal,
-    pub(super) on_exhausted: OnExhausted,
-    /// The budget that refused.
-    pub(super) share: Option<Share>,
-}
-
-impl From<BudgetRefusal> for Denial {
-    fn from(refusal: BudgetRefusal) -> Self {
-        Refusal::from(refusal).into()
-    }
-}
-
-impl From<Refusal> for Denial {
-    fn from(refusal: Refusal) -> Self {
-        Self { refusal, on_exhausted: OnExhausted::Refuse, share: None }
-    }
-}
-
-impl Denial {
-    /// Records the denial for the budget warnings and the readiness probe.
-    pub(super) fn record(&self, gateway: &Gateway) {
-        if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
-        {
-            gateway.history.exhausted.record_refusal(share.local_bucket.name(), state.requested_and_left());
-        } else if matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { cause, .. }) if cause.is_lost_quorum())
-        {
-            gateway.member.wallet.record_unreachable();
-        }
-    }
-
-    /// Whether other requests have reserved the missing quota, so that waiting may help.
-    pub(super) fn is_temporary(&self) -> bool {
-        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Contended { .. }))
-    }
-
-    /// Turns an exhausted budget into a temporary refusal that suggests a retry after `wait`.
-    fn into_temporary(self, wait: Duration) -> Self {
-        if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = self.refusal {
-            return Self { refusal: BudgetRefusal::Contended { state, wait }.into(), ..self };
-        }
-        self
-    }
-
-    /// Whether the budget cannot pay this amount in the current window.
-    fn is_final(&self) -> bool {
-        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)))
-    }
-
-    /// Whether the cluster gave no decision, for example because of a timeout.
-    fn is_inconclusive(&self) -> bool {
-        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { .. }))
-    }
-}
+/// The result of an attempt to reserve. After its error, waiting or a smaller size may still succeed. A function that
+/// returns `Result<Attempt, Denial>` uses the outer error for a denial that is final.
+type Attempt = Result<Box<ActiveReservation>, Denial>;
 
 /// Whether another candidate could serve the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +78,9 @@ pub(crate) async fn reserve_for(
         if !pending.estimate.can_refine() {
             return Box::pin(pending.wait(last_denial, others)).await;
         }
-        contention = Some(last_denial).filter(Denial::is_temporary);
+        if last_denial.is_temporary() {
+            contention = Some(last_denial);
+        }
     }
     let count_started = Instant::now();
     Box::pin(pending.estimate.refine(counter)).await?;
@@ -141,7 +91,10 @@ pub(crate) async fn reserve_for(
         Ok(active) => Ok(active),
         // If the second attempt only timed out, the first refusal is more informative.
         Err(denial) => {
-            let last_denial = contention.filter(|_| denial.is_inconclusive()).unwrap_or(denial);
+            let last_denial = match contention {
+                Some(contention) if denial.is_inconclusive() => contention,
+                Some(_) | None => denial,
+            };
             Box::pin(pending.wait(last_denial, others)).await
         }
     }
@@ -189,13 +142,8 @@ struct PendingReservation<'a> {
 }
 
 impl PendingReservation<'_> {
-    /// Tries each reservation size in turn. The inner error means that none is available now, and the outer error is
-    /// final.
-    async fn try_all(
-        &mut self,
-        others: OtherCandidates,
-        mut deadline: Instant,
-    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
+    /// Tries each reservation size in turn.
+    async fn try_all(&mut self, others: OtherCandidates, mut deadline: Instant) -> Result<Attempt, Denial> {
         self.estimate.update_bound();
         let mut may_start_small = !self.estimate.has_large_reservations();
         let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
@@ -306,7 +254,9 @@ impl PendingReservation<'_> {
             sizes.retain(|next| next.length < size.length);
             sizes
         };
-        if let Some(reads) = outdated_reads.filter(|_| !decide().is_empty()) {
+        if let Some(reads) = outdated_reads
+            && !decide().is_empty()
+        {
             tokio::time::sleep(READ_DELAY * reads).await;
         }
         decide()
@@ -316,7 +266,7 @@ impl PendingReservation<'_> {
     fn is_provisional(&self, denial: &Denial) -> bool {
         let is_final = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
         let is_unknown =
-            self.estimate.limits_output() && self.estimate.account.usage_stats.length(QUANTILES[1]).is_none();
+            self.estimate.limits_output() && self.estimate.account.usage_stats.length(MEDIAN).is_none();
         is_final && is_unknown && denial.share.as_ref().is_some_and(|share| share.local_bucket.is_held())
     }
 
@@ -350,7 +300,7 @@ impl PendingReservation<'_> {
 
             // After a timeout, the request queues again at once, because a pause could miss the next batch of leases.
             let has_timed_out = last_denial.is_inconclusive() && attempt_started.elapsed() >= MIN_TIMEOUT;
-            // The ledger has just reported contention, so waiting requests do not each query it again. They retry
+            // The leader has just reported contention, so waiting requests do not each query it again. They retry
             // against this node's leases, which regain the quota that other requests release.
             if should_fail_over
                 || wait.elapsed() >= max_wait
@@ -370,13 +320,8 @@ impl PendingReservation<'_> {
         }
     }
 
-    /// Reserves the cost of a response of `size`, and waits for it until `until`. After the inner error, a smaller size
-    /// may still succeed.
-    async fn reserve(
-        &mut self,
-        size: ReservationSize,
-        mut until: Instant,
-    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
+    /// Reserves the cost of a response of `size`, and waits for it until `until`.
+    async fn reserve(&mut self, size: ReservationSize, mut until: Instant) -> Result<Attempt, Denial> {
         let mut refreshed = false;
         loop {
             let amounts = self.estimate.amounts(size.length)?;
@@ -395,7 +340,7 @@ impl PendingReservation<'_> {
                 self.estimate.reload_account()?;
                 refreshed = true;
             } else if !refreshed && quota::has_switched(&self.routed.gateway.member, &self.estimate.account) {
-                // The node has switched to another ledger.
+                // The node has switched between the global wallet and the regional one.
                 self.estimate.reload_account()?;
                 refreshed = true;
                 until = Instant::now() + self.routed.gateway.admission_wait();
@@ -446,11 +391,12 @@ impl PendingReservation<'_> {
         self.estimate.account.shares.iter().filter(|share| group(share) == Some(refused_group)).count() > 1
     }
 
+    /// Translates the wallet's refusal of `amount`.
     fn denial(
         &self,
         Refused { part: index, reason: refusal_reason }: Refused,
         amount: Amount,
-    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
+    ) -> Result<Attempt, Denial> {
         let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
             return Err(BudgetRefusal::Unavailable { budget: None, cause: Unavailable::JournalFailed }.into());
         };

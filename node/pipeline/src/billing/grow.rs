@@ -168,7 +168,8 @@ impl ReservationGrowth {
         let new_tokens = tokens.saturating_sub(self.progress.tokens);
         let events = stats.output_events.saturating_sub(self.events).max(1);
         if stats.output_events > self.events {
-            self.output_times = Some((self.output_times.map_or(now, |(first, _)| first), now));
+            let first = self.output_times.map_or(now, |(first, _)| first);
+            self.output_times = Some((first, now));
         }
         self.events = stats.output_events;
         self.progress.tokens += new_tokens;
@@ -224,12 +225,13 @@ impl ActiveReservation {
                 GrowthAction::Wait | GrowthAction::Truncate => {
                     // Without a refusal from the cluster, attribute the truncation to the budget whose local bucket is too
                     // small.
-                    let pending = growing.pending.as_ref().filter(|_| growing.exhausted_budget.is_none());
-                    let find_exhausted = |pending: &PendingExtension| {
+                    if growing.exhausted_budget.is_none()
+                        && let Some(pending) = &growing.pending
+                    {
                         let mut parts = account.shares.iter().zip(&pending.amounts);
-                        parts.position(|(share, amounts)| share.local_bucket.avail(now) < *amounts)
-                    };
-                    growing.exhausted_budget = pending.and_then(find_exhausted).or(growing.exhausted_budget);
+                        growing.exhausted_budget =
+                            parts.position(|(share, amount)| share.local_bucket.avail(now) < *amount);
+                    }
                     growing.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
                 }
                 GrowthAction::Reserve(target_tokens) => {

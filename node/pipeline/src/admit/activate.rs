@@ -1,0 +1,117 @@
+//! Turns a granted reservation into the state that keeps the response within it.
+
+use std::sync::Arc;
+
+use tollgate_cluster::wallet::Reservation;
+use tollgate_ratelimit::unit::Amount;
+
+use super::decision::{Amounts, OutputControl, ReservationSize, longest_affordable};
+use super::estimate::CostEstimate;
+use super::stream_lease;
+use crate::billing::active::{ActiveReservation, Features};
+use crate::billing::bill;
+use crate::billing::grow::ReservationGrowth;
+use crate::quota::{self, Share};
+
+impl CostEstimate<'_> {
+    /// Combines a granted reservation with the state that enforces it.
+    pub(super) fn activate(
+        &self,
+        reservation: Reservation,
+        ReservationSize { length, control, .. }: ReservationSize,
+    ) -> ActiveReservation {
+        let account = Arc::clone(&self.account);
+        let bound = self.bound;
+        let cap = match control {
+            OutputControl::Capped => Some(length),
+            OutputControl::Growing => self.cap_of_growing_response(length),
+            OutputControl::Full => self.needs_cap().then_some(length),
+        };
+        let max_length = cap.unwrap_or(self.max_length).saturating_mul(bound.outputs);
+        let reserved = length.saturating_mul(bound.outputs);
+        let member = &self.routed.gateway.member;
+        let growing = match control {
+            OutputControl::Growing => {
+                let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
+                growing.wait_tokens = self.min_lead_tokens();
+                growing.expected = stream_lease::expect_growth(self, length);
+                if cap.is_some() {
+                    growing.exhausted_budget = self.scarcest();
+                }
+                Some(growing)
+            }
+            OutputControl::Capped | OutputControl::Full if self.limits_output() => {
+                let mut capped = ReservationGrowth::capped(member, reserved, &account.usage_stats);
+                if control == OutputControl::Capped {
+                    capped.exhausted_budget = self.scarcest();
+                }
+                Some(capped)
+            }
+            OutputControl::Capped | OutputControl::Full => None,
+        };
+        let request = &self.prompt.request;
+        let facts = account.facts;
+        let unlimited = self.routed.call.peek.output_cap.unwrap_or(facts.max_output());
+        let may_reason = facts.may_hide_reasoning() && self.generating_endpoint().is_some();
+        let max_hidden_output = if self.limits_output() { reserved } else { unlimited };
+        ActiveReservation {
+            reservation,
+            bound,
+            choices: request.choices,
+            length: reserved,
+            max_hidden_output: may_reason.then_some(max_hidden_output),
+            cap,
+            growing,
+            typical_input: self.prompt.typical_tokens(),
+            typical_audio_ms: request.audio.typical_ms,
+            counted_input: self.prompt.counted_tokens(),
+            features: Features {
+                is_full: self.is_full,
+                has_unknown_input: self.counts_usage() && self.prompt.is_unknown(),
+                is_background: self.routed.call.peek.background,
+                is_thread: request.is_thread,
+                has_hosted_tools: !request.hosted.is_empty(),
+                has_other_models: request.other_models().next().is_some(),
+            },
+            account,
+        }
+    }
+
+    /// The index of the budget with the smallest balance relative to the cost of a max-length response.
+    fn scarcest(&self) -> Option<usize> {
+        let amounts = self.amounts(self.max_length).ok()?;
+        let shares = &self.account.shares;
+        let scarcity = |index: &usize| {
+            let remaining = quota::remaining_uncached(&self.routed.gateway.member, &shares[*index]).amount;
+            u128::from(amounts[*index]) * 1_000 / (u128::from(remaining) + 1)
+        };
+        (0..amounts.len()).filter(|index| bill::is_enforced(&shares[*index].budget)).max_by_key(scarcity)
+    }
+
+    /// Caps a growing response at what the cluster has not spent, if the gateway might stop it too late. A model whose
+    /// output rate is unknown might send its whole response at once, and a slow cluster refuses an extension late.
+    fn cap_of_growing_response(&self, reserved: u64) -> Option<u64> {
+        if self.account.usage_stats.model.has_rate() && self.routed.gateway.slow_lease_time().is_none() {
+            return None;
+        }
+        let unspent = |share: &Share| {
+            if bill::is_enforced(&share.budget) {
+                quota::unspent(&self.routed.gateway.member, share)
+            } else {
+                Amount::MAX
+            }
+        };
+        let balances: Amounts = self.account.shares.iter().map(unspent).collect();
+        let can_afford = |length| {
+            self.amounts(length)
+                .unwrap_or_default()
+                .iter()
+                .zip(&balances)
+                .all(|(amount, balance)| amount <= balance)
+        };
+        if can_afford(self.max_length) {
+            return None;
+        }
+        Some(longest_affordable(reserved..=self.max_length, can_afford))
+    }
+}
