@@ -1,8 +1,8 @@
 //! The request pipeline. A protocol turns its wire format into [`call::Call`]s, and the [`driver`] runs the steps:
 //!
 //! ```text
-//! accept → authenticate → inspect → authorize → route → guard    → admit → queue  → translate → send ⇄ relay → settle
-//!  body     key or JWT     extAuth   limitedTo   rule    Guardrails reserve capacity dialect     backend bytes   ledger
+//! accept → authenticate → ext_auth → authorize → route → guard → admit → queue → translate → send ⇄ relay → settle
+//! body     key or JWT     extAuth    limitedTo   rule    content budgets waiting dialect     backend        ledger
 //! ```
 //!
 //! The steps are private. They import the shared types, such as `call` and `billing`, and not each other. Only `relay`
@@ -21,11 +21,11 @@ pub mod capacity;
 mod content;
 mod detach;
 pub mod driver;
+mod ext_auth;
 pub mod gateway;
 pub mod guardrails;
 pub mod headers;
 pub mod history;
-mod inspect;
 pub mod jobs;
 pub mod objects;
 pub mod peer;

@@ -21,7 +21,7 @@ use crate::call::{Call, Ingress, MODEL_HEADER};
 use crate::objects::ids::{BackendId, Origin};
 use crate::refusal::Refusal;
 use crate::send::account::AccountClient;
-use crate::{authorize, inspect, objects};
+use crate::{authorize, ext_auth, objects};
 
 /// The rules that a call could use.
 #[derive(Clone, Copy)]
@@ -53,8 +53,8 @@ impl Ingress<'_> {
         while let Some(first) = rules.first().cloned() {
             let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
             let group = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
-            if let Some(limit) = inspect::max_body_bytes(first.access.as_ref()) {
-                if let Err(too_large) = inspect::check_declared_size(call, limit) {
+            if let Some(limit) = ext_auth::max_body_bytes(first.access.as_ref()) {
+                if let Err(too_large) = ext_auth::check_declared_size(call, limit) {
                     refusal.get_or_insert(too_large);
                     continue;
                 }
@@ -152,7 +152,7 @@ impl Ingress<'_> {
         // A service that reads no bodies has allowed all that it can see when the upload started.
         let external = rule.access.as_ref().and_then(|access| access.external.as_ref());
         if let Some(settings) = external.filter(|settings| settings.max_body_bytes.is_some()) {
-            self.inspect(settings, call).await?;
+            self.ask_ext_auth(settings, call).await?;
         }
         let is_forwarded =
             |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;

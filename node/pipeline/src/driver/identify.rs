@@ -12,7 +12,7 @@ use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
-use crate::inspect::{self, HeaderChanges};
+use crate::ext_auth::{self, HeaderChanges};
 use crate::refusal::Refusal;
 use crate::{route, sessions};
 
@@ -45,7 +45,7 @@ pub(super) async fn caller(
     ingress.assign(call, consumer)?;
     let external = matched.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
     let changes = match &external {
-        Some(settings) => Some(Box::pin(ingress.inspect(settings, call)).await?),
+        Some(settings) => Some(Box::pin(ingress.ask_ext_auth(settings, call)).await?),
         None => None,
     };
     auth.remove_credentials(config, call);
@@ -142,7 +142,7 @@ impl Ingress<'_> {
             let mut result = authenticate::verify(self, access.as_ref(), scope, call).await;
             let external = access.as_ref().and_then(|access| access.external.as_ref());
             if let Some(settings) = external.filter(|_| result.is_ok() && check == ExternalCheck::Now) {
-                result = inspect::check(self, settings, &call.without_body()).await.and(result);
+                result = ext_auth::check(self, settings, &call.without_body()).await.and(result);
             }
             match result {
                 Ok(auth) => return Ok(auth.identity),
@@ -166,12 +166,16 @@ impl Ingress<'_> {
     }
 
     /// Asks the external authorization service, after reading the body if the service wants it.
-    pub(super) async fn inspect(self, settings: &ExtAuth, call: &mut Call) -> Result<HeaderChanges, Refusal> {
+    pub(super) async fn ask_ext_auth(
+        self,
+        settings: &ExtAuth,
+        call: &mut Call,
+    ) -> Result<HeaderChanges, Refusal> {
         if let Some(limit) = settings.max_body_bytes {
-            inspect::check_declared_size(call, limit)?;
+            ext_auth::check_declared_size(call, limit)?;
             self.read_body(call).await?;
         }
-        inspect::check(self, settings, call).await
+        ext_auth::check(self, settings, call).await
     }
 
     /// Refuses an unknown client before its call takes memory or CPU.

@@ -46,7 +46,7 @@ use crate::gateway::Gateway;
 use crate::refusal::Refusal;
 use crate::relay::unmetered::Unmetered;
 use crate::relay::{ResponseBody, respond};
-use crate::{accept, admit, authorize, inspect, queue, route};
+use crate::{accept, admit, authorize, ext_auth, queue, route};
 use guard::Guarding;
 use identify::Identified;
 
@@ -92,7 +92,7 @@ impl Ingress<'_> {
         Ok(())
     }
 
-    /// Runs the steps that can refuse a call for what it is: authenticate, inspect, authorize and route. A model call
+    /// Runs the steps that can refuse a call for what it is: authenticate, `ext_auth`, authorize and route. A model call
     /// also passes its Guardrails and ContentLogs here, and any other call before it is admitted.
     pub async fn authorize(
         self,
@@ -155,7 +155,7 @@ impl Authorized {
         let State { call, plan, .. } = &mut *self.0;
         let is_same =
             Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.written_model();
-        if is_same && inspect::max_body_bytes(plan.rule.access.as_ref()).is_none() {
+        if is_same && ext_auth::max_body_bytes(plan.rule.access.as_ref()).is_none() {
             call.set_content(new)?;
             plan.caller.consumer.authenticated().map(|known| call.resolve_alias(known)).transpose()?;
             plan.terms = call.peek.terms;

@@ -1,4 +1,4 @@
-//! Inspect: shows a call to the service of a policy's `extAuth`, and applies its decision.
+//! External authorization: shows a call to the service of a policy's `extAuth`, and applies its decision.
 
 use std::sync::Arc;
 
