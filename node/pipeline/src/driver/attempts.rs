@@ -37,7 +37,9 @@ struct Failure {
 /// client would retry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Relevance {
+    /// The request cannot be translated for the backend, or paid for there.
     Unfit,
+    /// The client would not retry after this error.
     Final,
     RetryableAtFallback,
     RetryableAtPrimary,
@@ -67,20 +69,24 @@ pub(super) async fn run<E: Exchange>(
         let is_invalid =
             role == Role::Primary && matches!(error.cause, Cause::Request | Cause::ContextOverflow);
         let is_conclusive = is_invalid || error.is_past_deadline();
-        let failure = earlier
-            .filter(|earlier| {
-                !is_conclusive && earlier.candidate != candidate && earlier.relevance > relevance
-            })
-            .unwrap_or_else(|| Box::new(Failure { candidate, relevance, error }));
+        let hides_this_error = |earlier: &Failure| {
+            !is_conclusive && earlier.candidate != candidate && earlier.relevance > relevance
+        };
+        let failure = match earlier {
+            Some(earlier) if hides_this_error(&earlier) => earlier,
+            _ => Box::new(Failure { candidate, relevance, error }),
+        };
         if next == Next::End {
             if failure.candidate != candidate {
                 exchange.report_earlier(failure.candidate, &failure.error);
             }
             return Err(failure.error);
         }
+
         earlier = Some(failure);
         if next.adds_load() {
-            Box::pin(tokio::time::sleep(MAX_BACKOFF.mul_f64(0.5 + rand::random::<f64>() / 2.0))).await;
+            let jitter = 0.5 + rand::random::<f64>() / 2.0;
+            Box::pin(tokio::time::sleep(MAX_BACKOFF.mul_f64(jitter))).await;
         }
     }
 }

@@ -45,7 +45,8 @@ impl AccountClient {
         if !jobs::are_supported(&self.gateway) {
             Err(Unavailable::UpgradePending.into())
         } else if self.has_client_credentials() {
-            let message = "a batch cannot use your own provider key, because the gateway could not read its usage later";
+            let message = "a batch cannot use your own provider key, \
+                           because the gateway could not read its usage later";
             Err(Refusal::Malformed(Malformed::new(message)))
         } else {
             Ok(())
@@ -61,14 +62,18 @@ impl Admitted {
         BatchCost(cost): BatchCost,
         context: &RequestContext,
     ) -> Result<Bytes, Refusal> {
-        let what = JobSpec {
+        let spec = JobSpec {
             kind: JobKind::Batch,
             endpoint: submission.endpoint,
             owner: Some(submission.origin.owner),
         };
-        let job = Job::new(&self.state.gateway, what, &cost, context);
+        let job = Job::new(&self.state.gateway, spec, &cost, context);
         // The submission must end even if the client disconnects. It keeps the slot, so a draining node waits for it.
-        let submitted = tokio::spawn(async move { (submission.run(job, cost).await, self).0 });
+        let submitted = tokio::spawn(async move {
+            let result = submission.run(job, cost).await;
+            drop(self);
+            result
+        });
         submitted.await.unwrap_or_else(|_| Err(Unavailable::Draining.into()))
     }
 }

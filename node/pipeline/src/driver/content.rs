@@ -21,19 +21,22 @@ impl State {
     /// The ContentLogs that cover the call and have its request in their sample.
     pub(super) fn select_recorder(&self, request_id: &str) -> Option<Recorder> {
         let Self { gateway, call, plan, .. } = self;
-        // The ID is random, so all parts of a request agree, and a smaller sample lies within a larger one.
-        let draw = request_id
-            .get(request_id.len().saturating_sub(8)..)
-            .and_then(|digits| u32::from_str_radix(digits, 16).ok());
+        if !self.has_content_logs() {
+            return None;
+        }
+
+        let percentile = sample_percentile(request_id);
         let applies = |policy: &&Arc<ContentLog>| {
-            draw.unwrap_or(0) % 100 < policy.sample_percent.into() && self.is_within(&policy.coverage)
+            percentile < policy.sample_percent.into() && self.is_within(&policy.coverage)
         };
-        let all = plan.config.snapshot.quota.content_logs.iter().filter(|_| self.has_content_logs());
-        let policies =
-            Some(all.filter(applies).cloned().collect::<Vec<_>>()).filter(|policies| !policies.is_empty())?;
+        let policies: Vec<_> =
+            plan.config.snapshot.quota.content_logs.iter().filter(applies).cloned().collect();
+        if policies.is_empty() {
+            return None;
+        }
         let consumer = plan.caller.consumer.name();
         let known = plan.caller.consumer.authenticated();
-        let endpoint = call.kind.endpoint().filter(|_| call.kind != Kind::Realtime);
+        let endpoint = if call.kind == Kind::Realtime { None } else { call.kind.endpoint() };
         let header = Header {
             request_id: request_id.to_owned(),
             consumer: consumer.to_owned(),
@@ -56,23 +59,29 @@ impl State {
     ) -> Result<(), Refusal> {
         let Some(mut recorder) = self.select_recorder(context.request_id()) else { return Ok(()) };
         if context.span.is_some() && recorder.policies.iter().any(|policy| !policy.spans.is_empty()) {
-            recorder.span = Some((
-                Arc::clone(context.pending_check.get_or_insert_default()),
-                self.gateway.span_memory.clone(),
-            ));
+            let check = Arc::clone(context.pending_check.get_or_insert_default());
+            recorder.span = Some((check, self.gateway.span_memory.clone()));
         }
         context.has_content |= recorder.request(body)?;
         self.recorder = Some(Arc::new(recorder));
         Ok(())
     }
 
-    /// It is short enough for a header, and is known even if no budget needs it, so that `pseudonymize` finds it.
+    /// The end user for a record's header, truncated to fit. It is read from the body even if no budget needs it, so
+    /// that `pseudonymize` finds the record.
     fn end_user(&self) -> Option<String> {
         let known = self.plan.caller.consumer.authenticated().filter(|known| known.trusted_for_end_users)?;
         let mut name = known.end_user.clone().or_else(|| crate::authenticate::end_user(known, &self.call))?;
         name.truncate(name.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
         Some(name)
     }
+}
+
+/// A number from 0 to 99, from the last digits of a request's random ID. All parts of a request get the same number, and
+/// a smaller sample lies within a larger one.
+fn sample_percentile(request_id: &str) -> u32 {
+    let last_digits = request_id.get(request_id.len().saturating_sub(8)..).unwrap_or_default();
+    u32::from_str_radix(last_digits, 16).unwrap_or(0) % 100
 }
 
 impl Authorized {

@@ -66,8 +66,11 @@ impl DryRun {
 
     /// What the client would get, unless the request would go upstream.
     pub fn refusal(&self) -> Option<&Refusal> {
-        let unpaid = || self.verdicts[self.deciding?].as_ref().err().map(|(refusal, _)| refusal);
-        self.refusal.as_ref().or_else(unpaid)
+        if let Some(refusal) = &self.refusal {
+            return Some(refusal);
+        }
+        let (refusal, _) = self.verdicts[self.deciding?].as_ref().err()?;
+        Some(refusal)
     }
 
     async fn serve(
@@ -88,6 +91,7 @@ impl DryRun {
         self.session.clone_from(&caller.session);
         self.headers.clone_from(&call.headers);
         self.model.clone_from(&call.peek.model);
+
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
         state.select_guard(&[], context)?;
@@ -119,6 +123,7 @@ fn arrive<'a>(
             Ingress { gateway, config, listener: config.snapshot.find_listener(port, &sample.host) };
         arrivals.push((ingress, sample.accept(ingress, port)?));
     }
+    // `false` sorts before `true`, and the first of equal keys wins.
     let best = arrivals
         .into_iter()
         .min_by_key(|(ingress, call)| (route::find(config, call).is_none(), ingress.listener.is_none()));

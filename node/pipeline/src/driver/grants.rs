@@ -63,20 +63,16 @@ impl Ingress<'_> {
             }
             match self.grant(call, group, wanted, context).await {
                 Ok(grant) => grants.extend(grant),
-                Err(error) => _ = refusal.get_or_insert(error),
+                Err(error) => {
+                    refusal.get_or_insert(error);
+                }
             }
         }
+
         if grants.is_empty() {
             self.authenticate(call, ExternalCheck::Skipped).await?;
-            // A refusal by one rule would tell a known client that the object exists.
-            if let Some(
-                refusal @ (Refusal::ExternalAuthFailed { .. }
-                | Refusal::ExternalAuthDenied { .. }
-                | Refusal::JwksUnavailable { .. }
-                | Refusal::Forbidden { scope: Forbidden::Backend, .. }
-                | Refusal::TooLarge { .. }
-                | Refusal::Full(_)),
-            ) = refusal
+            if let Some(refusal) = refusal
+                && may_be_shown(&refusal)
             {
                 return Err(refusal);
             }
@@ -96,29 +92,25 @@ impl Ingress<'_> {
         let Identified { caller, .. } = identify::caller(self, &mut call, context).await?;
         call.body = Bytes::new();
         self.assign(head, caller.consumer.authenticated())?;
+
         // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
         let routes = &self.config.snapshot.routes;
         let matching = self.listener.map(|id| routes.rules_of_host(id, &call.host, Some(&call.headers)));
         let matching: hashbrown::HashSet<usize> = matching.iter().flatten().map(|rule| rule.index).collect();
         granted.retain(|rule| matching.contains(&rule.index));
-        let suitable =
-            granted.iter().flat_map(|rule| &rule.candidates).filter(|one| (wanted.is_suitable)(one));
+
         if call.kind != Kind::Lookup {
-            suitable.map(|candidate| caller.authorize_backend(candidate)).reduce(Result::or).transpose()?;
+            // The caller needs the right to use at least one of the suitable backends.
+            let candidates = granted.iter().flat_map(|rule| &rule.candidates);
+            let suitable = candidates.filter(|candidate| (wanted.is_suitable)(candidate));
+            let verdicts = suitable.map(|candidate| caller.authorize_backend(candidate));
+            verdicts.reduce(Result::or).unwrap_or(Ok(()))?;
         }
         granted.retain(|rule| authorize::may_use(&self.config.snapshot, &caller, rule, &call));
         let Some(rule) = granted.first().cloned() else { return Ok(None) };
-        let gateway = Arc::clone(self.gateway);
         let plan = Plan::new(Arc::clone(self.config), rule, caller);
-        Ok(Some(Authorized(Box::new(State {
-            gateway,
-            call,
-            plan,
-            http: None,
-            granted,
-            guarding: Guarding::Unselected,
-            recorder: None,
-        }))))
+        let state = State { granted, ..State::new(self.gateway, call, plan) };
+        Ok(Some(Authorized(Box::new(state))))
     }
 
     /// Authorizes a part of the resumable upload `id`. The SDKs send no key with it, so the ID is the credential, as it
@@ -138,22 +130,28 @@ impl Ingress<'_> {
         let mut rules = rules_with(self, &call.host, has_upload);
         remove_other_tenants(self, call, Some(origin.account.backend), &mut rules).await;
         let rule = rules.into_iter().next().ok_or_else(unknown)?;
+
         network::check_certificate(self, call)?;
         let is_checkable =
             |access: &&Access| access.authorization.as_ref().is_some_and(|rules| rules.need_no_credential());
         if let Some(access) = rule.access.as_deref().filter(is_checkable) {
             network::check_rules(access, call, &Authentication::default())?;
         }
+
         // The ID does not tell the consumer's name, so an owner's uploads have a share of their own.
         let principal = self.gateway.principals.get(&origin.owner.to_hex());
-        call.connection.take().map_or(Ok(()), |connection| connection.claim(&principal))?;
+        if let Some(connection) = call.connection.take() {
+            connection.claim(&principal)?;
+        }
         call.memory.assign(&principal)?;
         call.is_authenticated = true;
+
         // A service that reads no bodies has allowed all that it can see when the upload started.
         let external = rule.access.as_ref().and_then(|access| access.external.as_ref());
         if let Some(settings) = external.filter(|settings| settings.max_body_bytes.is_some()) {
             self.ask_ext_auth(settings, call).await?;
         }
+
         let is_forwarded =
             |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;
         let headers = call.headers.iter().filter(|(name, _)| is_forwarded(name));
@@ -161,14 +159,13 @@ impl Ingress<'_> {
         let pinned = objects::candidate_of(cipher, &rule, origin.account);
         let plan = Plan { pinned, ..Plan::new(Arc::clone(self.config), rule, Caller::new(None)) };
         let call = Call { kind: Kind::UploadPart, headers, ..call.without_body() };
-        let gateway = Arc::clone(self.gateway);
-        let guarding = Guarding::Unselected;
-        let mut state =
-            State { gateway, call, plan, http: None, granted: Vec::new(), guarding, recorder: None };
-        let (query, named) = query.split_once(UPLOAD_PARAMETER).unwrap_or((&query, ""));
-        state.guarding = Guarding::Selected(
-            state.select_guard(&named.split(',').collect::<Vec<_>>(), context)?.map(Arc::new),
-        );
+        let mut state = State::new(self.gateway, call, plan);
+
+        // The part passes the same Guardrails as the request that started the upload.
+        let (query, names) = query.split_once(UPLOAD_PARAMETER).unwrap_or((&query, ""));
+        let names: Vec<&str> = names.split(',').collect();
+        let guard = state.select_guard(&names, context)?;
+        state.guarding = Guarding::Selected(guard.map(Arc::new));
         Ok((Authorized(Box::new(state)), origin, query.to_owned()))
     }
 }
@@ -212,10 +209,15 @@ impl Admitted {
                 let is_new = objects::api(&candidate.backend).serves(dialect)
                     && plan.caller.may_use(candidate)
                     && seen.insert(&candidate.backend.name);
-                let Some(upstream) = plan.config.upstream(candidate).filter(|_| is_new) else { continue };
-                for key in
-                    upstream.auth.keys.as_ref().map_or_else(|| vec![0], |keys| keys.numbers().collect())
-                {
+                if !is_new {
+                    continue;
+                }
+                let Some(upstream) = plan.config.upstream(candidate) else { continue };
+                let key_numbers = match &upstream.auth.keys {
+                    Some(keys) => keys.numbers().collect(),
+                    None => vec![0],
+                };
+                for key in key_numbers {
                     accounts.push(AccountClient {
                         rule: Arc::clone(rule),
                         ..AccountClient::new(gateway, plan, call, index, key)
@@ -225,6 +227,19 @@ impl Admitted {
         }
         accounts
     }
+}
+
+/// Whether a known client may see why a rule refused it. Other refusals would tell it that the object exists.
+fn may_be_shown(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::ExternalAuthFailed { .. }
+            | Refusal::ExternalAuthDenied { .. }
+            | Refusal::JwksUnavailable { .. }
+            | Refusal::Forbidden { scope: Forbidden::Backend, .. }
+            | Refusal::TooLarge { .. }
+            | Refusal::Full(_)
+    )
 }
 
 /// The rules of the request's host that have a suitable candidate.
@@ -251,6 +266,7 @@ pub(crate) async fn remove_other_tenants(
     if !rules.iter().any(|rule| tenants.has_route(&rule.route)) {
         return;
     }
+
     let identity = ingress.authenticate(call, ExternalCheck::Skipped).await;
     let tenant = identity.ok().flatten().map(|record| record.consumer).filter(|consumer| consumer.is_tenant);
     let of_model = named_model(call).zip(listener).and_then(|(model, listener)| {

@@ -25,8 +25,10 @@ pub(super) const UPLOAD_PARAMETER: &str = "&tollgate_guardrails=";
 /// The Guardrails of a call.
 #[derive(Default)]
 pub(super) enum Guarding {
+    /// The Guardrails that cover the call have not been looked up yet.
     #[default]
     Unselected,
+    /// The result of the lookup, which is `None` if no Guardrail covers the call.
     Selected(Option<Arc<Guard>>),
 }
 
@@ -44,15 +46,18 @@ impl State {
             Some(McpEndpoint::Servers(route)) if call.kind == Kind::McpMessage => &route.rules[..],
             _ => std::slice::from_ref(&plan.rule),
         };
-        rules.iter().any(|rule| {
-            let candidates = rule.candidates.iter().enumerate();
-            candidates.filter(|(index, _)| plan.pinned.is_none_or(|pinned| pinned == *index)).any(
-                |(_, candidate)| {
-                    let request = BudgetRequest { rule, candidate, ..self.routed().budget_request(0) };
-                    coverage.includes(&plan.config.snapshot.quota, &request)
-                },
-            )
-        })
+        for rule in rules {
+            for (index, candidate) in rule.candidates.iter().enumerate() {
+                if plan.pinned.is_some_and(|pinned| pinned != index) {
+                    continue;
+                }
+                let request = BudgetRequest { rule, candidate, ..self.routed().budget_request(0) };
+                if coverage.includes(&plan.config.snapshot.quota, &request) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// The Guardrails that cover the call, and those that are `named`.
@@ -73,14 +78,14 @@ impl State {
         if covering.is_empty() {
             return Ok(None);
         }
+
         let has_services =
             covering.iter().flat_map(|guardrail| &guardrail.rules).any(|rule| rule.service.is_some());
         let consumer = &plan.caller.consumer;
-        let services = has_services.then(|| {
-            Services::new((gateway, &plan.config), consumer, &call.peek.model, context.request_id())
-        });
-        let mut guard =
-            Guard::new(covering, Masks::new(&gateway.cipher().mask_secret(), &consumer.owner()), services)?;
+        let services = has_services
+            .then(|| Services::new(gateway, &plan.config, consumer, &call.peek.model, context.request_id()));
+        let masks = Masks::new(&gateway.cipher().mask_secret(), &consumer.owner());
+        let mut guard = Guard::new(covering, masks, services)?;
         guard.has_fixed_size = call.kind == Kind::UploadPart;
         Ok(Some(guard))
     }
@@ -100,22 +105,27 @@ impl State {
     /// Checks the call's own body, and masks it.
     pub(super) async fn guard_body(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
         let reads_request = self.request_guard(context)?.is_some();
-        if self.call.kind == Kind::Http && !self.open_http_body(context).await? || !reads_request {
+        let is_http = self.call.kind == Kind::Http;
+        let is_readable = if is_http { self.open_http_body(context).await? } else { true };
+        if !is_readable || !reads_request {
             return Ok(());
         }
         let body = self.call.body.clone();
         let content_type = guardrails::content_type(&self.call.headers).to_owned();
-        let is_form = self.call.peek.form.is_some() || self.call.kind == Kind::Http;
-        let format = if self.call.kind == Kind::Http { Format::Foreign } else { Format::API };
-        let format = if is_form { format.unless_form(&content_type) } else { format };
+        let format = if is_http {
+            Format::Foreign.unless_form(&content_type)
+        } else if self.call.peek.form.is_some() {
+            Format::API.unless_form(&content_type)
+        } else {
+            Format::API
+        };
         if let Some(masked) = self.inspect(&body, format, context).await? {
             let call = &mut self.call;
             call.memory.grow(masked.len())?;
             call.peek.reread_form(&content_type, &masked).map_err(Refusal::Malformed)?;
-            call.headers
-                .get_mut(header::CONTENT_LENGTH)
-                .into_iter()
-                .for_each(|length| *length = HeaderValue::from(masked.len()));
+            if let Some(length) = call.headers.get_mut(header::CONTENT_LENGTH) {
+                *length = HeaderValue::from(masked.len());
+            }
             call.rewrite_body(masked);
         }
         Ok(())
@@ -142,13 +152,17 @@ impl State {
         Ok(!is_opaque)
     }
 
+    /// Passes `body` through the call's Guardrails. Returns the new body if they have masked anything.
     async fn inspect(
         &mut self,
         body: &[u8],
         format: Format<'_>,
         context: &mut RequestContext,
     ) -> Result<Option<Bytes>, Refusal> {
-        let Some(guard) = self.request_guard(context)?.filter(|_| !body.is_empty()) else { return Ok(None) };
+        let Some(guard) = self.request_guard(context)? else { return Ok(None) };
+        if body.is_empty() {
+            return Ok(None);
+        }
         let _memory = self.call.memory_to_parse(body)?;
         let result = guard.inspect(Phase::Request, body, format).await;
         context.guardrails.extend(&guard.take_results());
@@ -206,11 +220,12 @@ impl Admitted {
         let is_download = call.kind == Kind::ObjectRead
             && ["/content", "/results", ":download"].iter().any(|end| call.uri.path().ends_with(end));
         // The responses of a batch arrive as a download.
-        let of_download =
-            is_download.then(|| state.select_recorder(context.request_id())).flatten().map(Arc::new);
-        context.has_content |= of_download.is_some();
-        let recorder = of_download.as_ref().or(state.recorder.as_ref());
+        let download_recorder =
+            if is_download { state.select_recorder(context.request_id()).map(Arc::new) } else { None };
+        context.has_content |= download_recorder.is_some();
+        let recorder = download_recorder.as_ref().or(state.recorder.as_ref());
         let recorder = recorder.map(|recorder| Box::new(recorder.response(state.guard().cloned())));
+
         let protocol = match call.kind {
             Kind::Http => Protocol::Http,
             Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
@@ -233,8 +248,8 @@ impl Admitted {
 
     /// What the ID of a resumable upload must add to the provider's query, because its parts name no caller.
     pub fn upload_parameters(&self) -> String {
-        let names =
-            |guard: &Arc<Guard>| guard.guardrails.iter().map(|one| &*one.name).collect::<Vec<_>>().join(",");
-        self.state.guard().map(|guard| UPLOAD_PARAMETER.to_owned() + &names(guard)).unwrap_or_default()
+        let Some(guard) = self.state.guard() else { return String::new() };
+        let names: Vec<&str> = guard.guardrails.iter().map(|guardrail| &*guardrail.name).collect();
+        format!("{UPLOAD_PARAMETER}{}", names.join(","))
     }
 }

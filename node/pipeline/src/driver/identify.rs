@@ -39,28 +39,35 @@ pub(super) async fn caller(
         (auth, matched) = Box::pin(authenticate_for_rule(ingress, call)).await?;
         context.original_model.clone_from(&call.peek.model);
     }
+
     let consumer = auth.identity.as_ref().map(|record| &record.consumer);
     // From here on, a refusal is logged with its consumer.
     context.consumer = Some(consumer.cloned().map_or(Consumer::Anonymous, Consumer::Authenticated));
     ingress.assign(call, consumer)?;
+
     let external = matched.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
     let changes = match &external {
         Some(settings) => Some(Box::pin(ingress.ask_ext_auth(settings, call)).await?),
         None => None,
     };
     auth.remove_credentials(config, call);
-    changes.inspect(|changes| changes.apply(&mut call.headers));
+    if let Some(changes) = changes {
+        changes.apply(&mut call.headers);
+    }
     if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
         let before = matched.take();
         let after = route::find(config, call);
         let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
-        if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
+        if let Some(after) = &after
+            && before.as_ref().map(scope) != Some(scope(after))
+        {
             tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
             return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
         }
         matched = after;
     }
-    context.read_attributes(&call.headers); // They may be claims.
+
+    context.read_attributes(&call.headers); // The headers may now hold claims.
     let mut caller = auth.into_caller();
 
     context.api_key.clone_from(&caller.api_key);
@@ -83,15 +90,10 @@ pub(super) async fn find_session(
     call: &Call,
 ) {
     if config.snapshot.quota.uses_sessions() || gateway.history.sessions.is_some() {
-        caller.session = Some(
-            Box::pin(sessions::resolve(
-                &gateway.lineage,
-                &gateway.member,
-                caller.consumer.name(),
-                &call.headers,
-            ))
-            .await,
-        );
+        let consumer = caller.consumer.name();
+        let session =
+            Box::pin(sessions::resolve(&gateway.lineage, &gateway.member, consumer, &call.headers)).await;
+        caller.session = Some(session);
     }
 }
 
@@ -141,7 +143,10 @@ impl Ingress<'_> {
         for access in requirements {
             let mut result = authenticate::verify(self, access.as_ref(), scope, call).await;
             let external = access.as_ref().and_then(|access| access.external.as_ref());
-            if let Some(settings) = external.filter(|_| result.is_ok() && check == ExternalCheck::Now) {
+            if let Some(settings) = external
+                && result.is_ok()
+                && check == ExternalCheck::Now
+            {
                 result = ext_auth::check(self, settings, &call.without_body()).await.and(result);
             }
             match result {
@@ -161,7 +166,7 @@ impl Ingress<'_> {
             self.authenticate(call, ExternalCheck::Skipped).await
         {
             context.consumer = Some(Consumer::Authenticated(consumer));
-            context.api_key = Some(key).filter(|key| !key.is_empty());
+            context.api_key = if key.is_empty() { None } else { Some(key) };
         }
     }
 
@@ -199,7 +204,9 @@ impl Ingress<'_> {
             return Ok(());
         }
         let principal = self.gateway.principals.get(consumer.map_or(ANONYMOUS, |known| &known.full_name));
-        connection.map_or(Ok(()), |connection| connection.claim(&principal))?;
+        if let Some(connection) = connection {
+            connection.claim(&principal)?;
+        }
         Ok(call.memory.assign(&principal)?)
     }
 

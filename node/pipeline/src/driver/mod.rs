@@ -121,15 +121,8 @@ impl Ingress<'_> {
         authorize::check(&caller, matched.rule(), &call)?;
         let plan = route::plan(self, caller, &matched, &mut call).await?;
         let http = if let Matched::Http(found) = matched { Some(found) } else { None };
-        Ok(Authorized(Box::new(State {
-            gateway: Arc::clone(self.gateway),
-            call,
-            plan,
-            http,
-            granted: Vec::new(),
-            guarding: Guarding::Unselected,
-            recorder: None,
-        })))
+        let state = State { http, ..State::new(self.gateway, call, plan) };
+        Ok(Authorized(Box::new(state)))
     }
 }
 
@@ -153,19 +146,21 @@ impl Authorized {
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
         let State { call, plan, .. } = &mut *self.0;
-        let is_same =
+        let is_same_route =
             Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.written_model();
-        if is_same && ext_auth::max_body_bytes(plan.rule.access.as_ref()).is_none() {
+        let ext_auth_reads_body = ext_auth::max_body_bytes(plan.rule.access.as_ref()).is_some();
+        if is_same_route && !ext_auth_reads_body {
             call.set_content(new)?;
-            plan.caller.consumer.authenticated().map(|known| call.resolve_alias(known)).transpose()?;
+            if let Some(consumer) = plan.caller.consumer.authenticated() {
+                call.resolve_alias(consumer)?;
+            }
             plan.terms = call.peek.terms;
             authorize::check(&plan.caller, &plan.rule, call)?;
-            // A session passes its events through guardrails of its own.
-            return if call.kind == Kind::Realtime {
-                Ok(())
-            } else {
-                Box::pin(self.0.pass_prompt(context)).await
-            };
+            // A Realtime session passes its events through Guardrails of its own.
+            if call.kind != Kind::Realtime {
+                Box::pin(self.0.pass_prompt(context)).await?;
+            }
+            return Ok(());
         }
         let mut next = head.without_body().of_kind(call.kind);
         next.listener = ingress.listener;
@@ -190,7 +185,8 @@ impl Authorized {
         }))
     }
 
-    /// Reads the body, and takes it. It and one copy stay counted until the call ends.
+    /// Reads the body, and takes it out of the call. The memory of the body and of one copy stays counted until the call
+    /// ends.
     pub async fn take_body(&mut self) -> Result<Bytes, Refusal> {
         self.0.read_body().await?;
         let call = &mut self.0.call;
@@ -255,6 +251,19 @@ async fn take_turn(
 }
 
 impl State {
+    /// The state of a call that has a plan, and has not passed its Guardrails or ContentLogs.
+    fn new(gateway: &Arc<Gateway>, call: Call, plan: Plan) -> Self {
+        Self {
+            gateway: Arc::clone(gateway),
+            call,
+            plan,
+            http: None,
+            granted: Vec::new(),
+            guarding: Guarding::Unselected,
+            recorder: None,
+        }
+    }
+
     fn routed(&self) -> Routed<'_> {
         Routed { gateway: &self.gateway, plan: &self.plan, call: &self.call }
     }
@@ -268,6 +277,7 @@ impl State {
             Err(Refusal::Budget(_) | Refusal::NoBackend { .. }) if avoids_primaries => {}
             reserved => return reserved,
         }
+
         context.failed_attempts.clear();
         self.plan.affinity.ignores_health = true;
         let reserved = Box::pin(admit::reserve(self.routed(), token_count::count_input, context)).await;

@@ -56,11 +56,14 @@ impl Admitted {
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
         let steps = self.response_steps(context);
-        // Guardrails read events, and make the list afterwards.
-        self.state.call.peek.as_list &= steps.guard.is_none();
+        if steps.guard.is_some() {
+            // Guardrails read events. If the client wants a JSON list instead, they build it afterwards.
+            self.state.call.peek.as_list = false;
+        }
         steps.apply(self.forward(context).await).await
     }
 
+    /// Runs the attempts in a future that owns the call, so that they can outlive the client's request.
     async fn forward(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
         let Self { state, mut admission } = self;
         let Kind::Model(endpoint) = state.call.kind else { return Err(route::not_found(&state.call)) };
@@ -87,20 +90,24 @@ impl Admitted {
                 };
                 let output = attempts::run(&mut call, failover).await.map_err(|error| error.refusal);
                 drop(call);
+
                 context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
                 let mut relayed = Self { state, admission }.relay(output, &mut context);
-                if let Some(write) = relayed.as_mut().ok().and_then(|relayed| relayed.unwritten.take()) {
+                if let Ok(relayed) = &mut relayed
+                    && let Some(write) = relayed.unwritten.take()
+                {
                     let _stored_by_the_next_checkpoint = write.grouped().await;
                 }
                 (relayed.map(|relayed| relayed.response), context)
             }
         });
+
         let forwarding = Forwarding { future: Some(future), client, was_sent };
         if let Some(stream) = stream {
             return waiting::respond(forwarding, stream, has_default_timeouts, context).await;
         }
-        let response;
-        (response, *context) = forwarding.await;
+        let (response, returned_context) = forwarding.await;
+        *context = returned_context;
         response
     }
 
@@ -118,13 +125,21 @@ impl Admitted {
         let (scope, involvement) = *objects;
         let output = output.map_err(|refusal| scope.explain(refusal))?;
         let candidate = admission.candidate;
+
+        // The provider does not know the items of a translated response, so the gateway stores them.
         let has_own_items = call.kind == Kind::Model(Endpoint::Responses) && output.key.is_none();
         let owner = scope.owner_with(plan.rule.objects.sharing);
-        let recorder = has_own_items.then(|| Recorder::new(&gateway.items, owner, &call.body)).flatten();
-        let handover = output.key.filter(|_| call.peek.background).map(|key| -> Handover {
+        let recorder = if has_own_items { Recorder::new(&gateway.items, owner, &call.body) } else { None };
+
+        let mut handover: Option<Handover> = None;
+        if call.peek.background
+            && let Some(key) = output.key
+        {
             let poller = Poller::new(AccountClient::new(gateway, plan, call, candidate, key), &scope);
-            Box::new(move |admission, stats, request| poller.spawn(admission, stats, request))
-        });
+            handover =
+                Some(Box::new(move |admission, stats, request| poller.spawn(admission, stats, request)));
+        }
+
         let rewriter = match (involvement, output.key) {
             (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
                 scope.for_model_response(&plan.rule.candidates[candidate], key, own_ids)
@@ -156,6 +171,7 @@ impl<'a> ModelCall<'a> {
                 Entry { routed: self.routed, client: failover.client, has_fallback: failover.has_untried() };
             picker_headers = Box::pin(take_turn(entry, self.admission, self.context)).await?;
         }
+
         self.context.begin_attempt(&plan.rule, index, &call.peek.model);
         self.admission.start_attempt();
         // A background response continues without the client, and can be polled only by its ID.
@@ -170,21 +186,26 @@ impl<'a> ModelCall<'a> {
         Ok((ModelRequest::new(self.routed, index, &call.body, self.admission.request_options()), tracking))
     }
 
-    /// For a stream, waits for the first output.
+    /// Sends one request of the current attempt. For a stream, waits for the first output.
     async fn request(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
         let (request, tracking) = self.attempt.as_mut().expect("the attempt has begun");
         let attempt = Attempt::new(failover, self.endpoint, self.context.request_id(), tracking);
         let target = upstream_request::target(attempt.candidate(), &attempt.model, request.options());
-        // Splitting embedding inputs lists and copies them.
-        let may_split = (self.endpoint == Endpoint::Embeddings)
-            .then(|| attempt.call.memory.more(attempt.call.body.len()));
-        let _parts = may_split.transpose().map_err(|full| AttemptError::permanent(full.into()))?;
+
+        // Splitting the inputs of an embeddings request copies them, so the copies need memory too.
+        let _parts_memory = if self.endpoint == Endpoint::Embeddings {
+            let permit = attempt.call.memory.more(attempt.call.body.len());
+            Some(permit.map_err(|full| AttemptError::permanent(full.into()))?)
+        } else {
+            None
+        };
         let mut response = match exchange::parts(self.endpoint, &attempt.call.body, &target) {
             _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
             Ok(None) => request.send(&attempt).await?,
             Ok(Some(parts)) => Box::pin(attempt.call_in_parts(&parts)).await?,
             Err(error) => return Err(AttemptError::permanent(Refusal::Untranslatable(error))),
         };
+
         match response.processor.mode() {
             Mode::Gather => response = Box::pin(attempt.gather(response, self.admission)).await?,
             Mode::Stream => response = attempt.await_output(response, self.admission).await?,
@@ -213,25 +234,30 @@ impl<'a> ModelCall<'a> {
             self.observe(headers);
         }
         let throttle = self.attempt.as_ref().and_then(|(_, tracking)| tracking.throttle.get());
-        if let Some(throttle) = throttle.filter(|_| !self.admission.turns.is_empty() && error.spent.is_none())
+        if let Some(throttle) = throttle
+            && error.spent.is_none()
         {
-            let pauses = self.admission.turns.iter_mut().map(|turn| turn.record_throttle(*throttle));
-            if pauses.filter(|is_paused| *is_paused).count() > 0 {
+            let mut is_any_paused = false;
+            for turn in &mut self.admission.turns {
+                is_any_paused |= turn.record_throttle(*throttle);
+            }
+            if is_any_paused {
                 error.cause = Cause::Throttled;
             }
         }
         error
     }
 
+    /// Tells the admission which key the attempt used and whether it spilled over, because both affect the bill.
     fn record_delivery(&mut self) {
-        if let Some((_, Tracking { key, has_spilled, .. })) = &mut self.attempt {
-            self.admission.delivery = Delivery {
-                key: Some(*key.get_mut()).filter(|key| *key > 0),
-                has_spilled: *has_spilled.get_mut(),
-            };
+        if let Some((_, tracking)) = &mut self.attempt {
+            let key = *tracking.key.get_mut();
+            let has_spilled = *tracking.has_spilled.get_mut();
+            self.admission.delivery = Delivery { key: (key > 0).then_some(key), has_spilled };
         }
     }
 
+    /// Ends the current attempt, and adds its retries and the backend's request ID to the request's record.
     fn record_attempt(&mut self) {
         self.record_delivery();
         if let Some((_, tracking)) = self.attempt.take() {
@@ -246,14 +272,8 @@ impl Exchange for ModelCall<'_> {
 
     async fn send(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
         if self.attempt.is_none() {
-            self.attempt = Some(self.begin_attempt(failover).await.map_err(|refusal| {
-                let cause = if let Refusal::NoCapacity(lack) = &refusal {
-                    if lack.reason == Reason::Spilled { Cause::Spilled } else { Cause::Request }
-                } else {
-                    Cause::Backend
-                };
-                AttemptError::new(refusal, cause)
-            })?);
+            let attempt = self.begin_attempt(failover).await.map_err(unstarted_attempt)?;
+            self.attempt = Some(attempt);
         }
         let response = self.request(failover).await.map_err(|error| self.observe_failure(error))?;
         self.observe(&response.headers);
@@ -285,6 +305,16 @@ impl Exchange for ModelCall<'_> {
             None
         };
     }
+}
+
+/// The error of an attempt that got no reservation or no capacity.
+fn unstarted_attempt(refusal: Refusal) -> AttemptError {
+    let cause = if let Refusal::NoCapacity(lack) = &refusal {
+        if lack.reason == Reason::Spilled { Cause::Spilled } else { Cause::Request }
+    } else {
+        Cause::Backend
+    };
+    AttemptError::new(refusal, cause)
 }
 
 impl Drop for ModelCall<'_> {

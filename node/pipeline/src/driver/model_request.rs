@@ -58,13 +58,14 @@ impl<'a> ModelRequest<'a> {
         };
         match attempt.request(addressed, &mut self.unsent).await {
             Ok(response) => {
-                self.unknown_path.as_ref().inspect(|_| upstream.mark_chat_only(attempt.gateway.elapsed_ms()));
+                if self.unknown_path.is_some() {
+                    upstream.mark_chat_only(attempt.gateway.elapsed_ms());
+                }
                 Ok(response)
             }
-            // If Chat Completions is unknown too, either the model is, or the backend is not a model server.
-            Err(error) => {
-                Err(self.unknown_path.take_if(|_| error.is_unknown_path()).map_or(error, |first| *first))
-            }
+            // If Chat Completions is unknown too, the client gets the error for the API that it requested.
+            Err(error) if error.is_unknown_path() => Err(self.first_error_or(error)),
+            Err(error) => Err(error),
         }
     }
 
@@ -74,7 +75,9 @@ impl<'a> ModelRequest<'a> {
         if let Next::Cap(cap) = next {
             self.options.output_cap = Some(cap);
         } else if next == Next::FewerFields {
-            self.upstream().inspect(|upstream| upstream.capabilities.record_rejected(error.rejected_fields));
+            if let Some(upstream) = self.upstream() {
+                upstream.capabilities.record_rejected(error.rejected_fields);
+            }
             self.options.rejected_fields = self.options.rejected_fields.union(error.rejected_fields);
         } else if next == Next::ChatApi {
             self.unknown_path = Some(Box::new(AttemptError { remedy: None, ..error }));
@@ -99,8 +102,16 @@ impl<'a> ModelRequest<'a> {
             // Another backend may support the feature that this one lacks.
             let cause =
                 if matches!(refusal, Refusal::Untranslatable(_)) { Cause::Backend } else { Cause::Request };
-            self.unknown_path.take().map_or_else(|| AttemptError::new(refusal, cause), |first| *first)
+            self.first_error_or(AttemptError::new(refusal, cause))
         })
+    }
+
+    /// The error for the requested API if Chat Completions was tried in its place, and otherwise `error`.
+    fn first_error_or(&mut self, error: AttemptError) -> AttemptError {
+        match self.unknown_path.take() {
+            Some(first) => *first,
+            None => error,
+        }
     }
 
     fn upstream(&self) -> Option<&'a Upstream> {

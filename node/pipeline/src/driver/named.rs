@@ -38,6 +38,7 @@ pub(super) async fn caller(
         Err(refusal) => refusal,
     };
     call.headers.remove(header::AUTHORIZATION);
+
     let rule = route::find(config, call);
     let consumers = &config.snapshot.quota.consumers;
     let policy_keys = rule.as_ref().and_then(Matched::access).and_then(|access| access.api_keys.as_ref());
@@ -49,14 +50,20 @@ pub(super) async fn caller(
     let takes_tokens =
         policy_keys.is_none() && (looks_up_keys || matches!(refusal, Refusal::BadToken { .. }));
     let identity = match named {
-        Named::Key(key) if looks_up_keys => check(key).map(|()| key.clone())?,
+        Named::Key(key) if looks_up_keys => {
+            check(key)?;
+            key.clone()
+        }
         Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => keyless(consumer),
         Named::Consumer(consumer) if looks_up_keys => {
-            let own = consumers.keys_of(consumer);
-            own.map(check).reduce(Result::or).unwrap_or(Err(refusal)).map(|()| keyless(consumer))?
+            // One usable key is enough.
+            let verdicts = consumers.keys_of(consumer).map(check);
+            verdicts.reduce(Result::or).unwrap_or(Err(refusal))?;
+            keyless(consumer)
         }
         Named::Key(_) | Named::Consumer(_) => return Err(refusal),
     };
+
     if call.resolve_alias(&identity.consumer)? {
         return Box::pin(caller(ingress, named, call, context)).await;
     }

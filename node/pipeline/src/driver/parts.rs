@@ -43,7 +43,9 @@ impl Attempt<'_> {
                     responses.push((index, (*processor, body)));
                     first.get_or_insert((status, headers, deadline, idle_timeout));
                 }
-                Err(error) => _ = failure.get_or_insert(error),
+                Err(error) => {
+                    failure.get_or_insert(error);
+                }
             }
             if length > MAX_JOINED_BYTES {
                 failure.get_or_insert_with(|| self.join_error("the joined response is too large"));
@@ -52,6 +54,7 @@ impl Attempt<'_> {
                 in_flight.extend(unsent.next().map(send));
             }
         }
+
         responses.sort_by_key(|(index, _)| *index);
         if let Some(error) = failure {
             let typical_input = |index: usize| Bound::default().typical_input(parts[index].len());
@@ -60,6 +63,7 @@ impl Attempt<'_> {
                 .map(|(index, (processor, _))| meter::count(processor.stats(), typical_input(*index)).usage);
             return Err(AttemptError { spent: spent.reduce(Usage::plus).map(Box::new), ..error });
         }
+
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =
             responses.into_iter().map(|(_, result)| result).collect();
         let (processor, body) =

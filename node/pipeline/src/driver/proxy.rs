@@ -49,27 +49,34 @@ impl Admitted {
             let entry =
                 Entry { routed: self.state.routed(), client: &ClientLink::default(), has_fallback: false };
             let picker_headers = Box::pin(take_turn(entry, &mut self.admission, context)).await?;
-            picker_headers.inspect(|own| own.write(&mut headers));
+            if let Some(picker_headers) = picker_headers {
+                picker_headers.write(&mut headers);
+            }
         }
         context.begin_attempt(&rule, self.admission.candidate, "");
         let upgrade = self.state.call.upgrade.take();
-        upgrade.as_ref().inspect(|upgrade| upgrade.write_headers(&mut headers));
+        if let Some(upgrade) = &upgrade {
+            upgrade.write_headers(&mut headers);
+        }
         let (mut response, in_flight) = self.send_to_endpoint(path, headers).await?;
+
         let status = response.status();
         let mut headers = HeaderMap::with_capacity(response.headers().len() + 2);
         headers
             .extend(hop::end_to_end(response.headers()).map(|(name, value)| (name.clone(), value.clone())));
+
         // Only a response of unknown length can last for ever, and an anonymous client has no key to lose.
         let State { gateway, plan, .. } = &*self.state;
         let is_endless =
             status == StatusCode::SWITCHING_PROTOCOLS || response.body().size_hint().exact().is_none();
         let revoked = (is_endless && plan.caller.consumer.authenticated().is_some()).then(|| -> Revoked {
-            Box::pin(
-                Watch::new(&plan.caller, plan.config.revision, Watched::Call)
-                    .until_revoked(Arc::clone(gateway)),
-            )
+            let watch = Watch::new(&plan.caller, plan.config.revision, Watched::Call);
+            Box::pin(watch.until_revoked(Arc::clone(gateway)))
         });
-        let body = if let Some(upgrade) = upgrade.filter(|_| status == StatusCode::SWITCHING_PROTOCOLS) {
+
+        let body = if let Some(upgrade) = upgrade
+            && status == StatusCode::SWITCHING_PROTOCOLS
+        {
             upgrade.write_headers(&mut headers);
             Unmetered::Tunnel(Tunnel::new(upgrade, hyper::upgrade::on(&mut response), in_flight, revoked))
         } else {
@@ -85,6 +92,7 @@ impl Admitted {
         Ok(response)
     }
 
+    /// Chooses one of the backend's endpoints, and sends the call there.
     async fn send_to_endpoint(
         &mut self,
         path: &str,
@@ -100,6 +108,7 @@ impl Admitted {
         }
         let upstream =
             config.upstream(candidate).ok_or_else(|| unreachable("its configuration is invalid"))?;
+
         // A pool's endpoint is chosen by the prompt, so the body is buffered.
         if upstream.is_pool() {
             self.state.read_body().await?;
@@ -120,6 +129,8 @@ impl Admitted {
                 SelectionError::NoEndpoints => no_endpoint(),
             })?;
         let endpoint = selection.next().ok_or_else(|| unreachable("it has no address"))?;
+
+        // A client can make a request fail by stalling its body, and that must not count against the endpoint.
         let is_arriving = unread.as_ref().is_some_and(|unread| !unread.is_end_stream());
         let blame = if is_arriving { Blame::ConnectFailure } else { Blame::AnyFailure };
         let mut request = Request::new(unread.map_or_else(|| buffered.into(), UpstreamBody::Streaming));

@@ -16,6 +16,7 @@ use tollgate_api::peek::Peek;
 use tollgate_crds::{Candidate, ResourceName};
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
+use tollgate_upstream::keys::ApiKeyPool;
 
 use super::attempts::{self, Exchange};
 use super::session_guard::SessionGuard;
@@ -70,14 +71,16 @@ pub struct RealtimeLink {
     pub(super) guarding: SessionGuard,
 }
 
-/// Shows that a client's event has passed the driver. Sending one needs it.
+/// Proof that a client's event has passed the driver. [`RealtimeLink::send`] requires it.
 pub struct Cleared(());
 
 /// The connection to the provider has failed.
 pub struct LinkLost;
 
 /// An admitted response. If it is dropped after `start`, an estimate is charged.
-pub struct RealtimeTurn(SettlementGuard);
+pub struct RealtimeTurn {
+    settlement: SettlementGuard,
+}
 
 /// The attempts to open a session.
 struct Handshake<'a> {
@@ -111,36 +114,33 @@ impl Authorized {
                 "the Realtime API needs a backend with OpenAI's API, and this model's route has none";
             return Err(Refusal::Untranslatable(Untranslatable::at("model", message)));
         }
+
         TurnSize::SMALLEST.apply(&mut self.0.call);
         let Admitted { state, mut admission } = self.admit(context).await?;
+
         let client = ClientLink::default();
         let failover = Failover::new(state.routed(), &client, admission.candidate, admission.skipped.clone());
         let mut handshake = Handshake { state: &state, protocol, admission: &mut admission, context };
-        let socket = attempts::run(&mut handshake, failover).await.map_err(|error| {
-            // The failure that the client gets is the outcome, not a failover.
-            let message = error.refusal.to_string();
-            if let Some(outcome) =
-                context.failed_attempts.iter().rposition(|failed| failed.message == message)
-            {
-                context.failed_attempts.remove(outcome);
+        let socket = match attempts::run(&mut handshake, failover).await {
+            Ok(socket) => socket,
+            Err(error) => {
+                remove_from_failovers(&error.refusal, context);
+                return Err(error.refusal);
             }
-            error.refusal
-        })?;
+        };
         let candidate = &state.plan.rule.candidates[admission.candidate];
         let backend_model = candidate.model(&state.call.peek.model).into_owned();
         let mut guarding = SessionGuard::default();
         guarding.update(&state, context)?;
         context.has_content = guarding.recorder.is_some();
+        let price = admission.active.as_ref().and_then(|active| active.account.price.as_ref());
+        let is_timed = price.is_some_and(|price| price.per_audio_minute.is_some());
         Ok(RealtimeLink {
             guarding,
             backend: candidate.backend.name.clone(),
             backend_model,
             delivery: admission.delivery,
-            is_timed: admission
-                .active
-                .iter()
-                .filter_map(|active| active.account.price.as_ref())
-                .any(|price| price.per_audio_minute.is_some()),
+            is_timed,
             socket,
             read_buffer: state.call.memory.sibling(),
             write_buffer: state.call.memory.sibling(),
@@ -149,37 +149,67 @@ impl Authorized {
     }
 }
 
+/// Removes the failure that the client gets from the failed attempts, because it is logged as the outcome.
+fn remove_from_failovers(refusal: &Refusal, context: &mut RequestContext) {
+    let message = refusal.to_string();
+    if let Some(index) = context.failed_attempts.iter().rposition(|failed| failed.message == message) {
+        context.failed_attempts.remove(index);
+    }
+}
+
+impl<'a> Handshake<'a> {
+    /// Moves the reservation to the candidate at `index`, and opens a WebSocket with one of its keys.
+    async fn open(&mut self, index: usize) -> Result<ProviderSocket, Refusal> {
+        let State { gateway, call, plan, .. } = self.state;
+        let rule = &plan.rule;
+        let candidate = &rule.candidates[index];
+        admit::switch_candidate(self.admission, self.state.routed(), index, token_count::count_input).await?;
+        self.context.begin_attempt(rule, index, &call.peek.model);
+
+        let model = candidate.model(&call.peek.model);
+        let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
+        let key = self
+            .keys(index)
+            .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
+            .map_or(0, |key| key.number());
+        self.admission.delivery.key = Some(key);
+        let account = AccountClient::new(gateway, plan, call, index, key);
+
+        let remaining =
+            rule.request_timeout.map(|timeout| timeout.saturating_sub(self.context.started.elapsed()));
+        let timeout = remaining.into_iter().chain(rule.attempt_timeout).min();
+        let path = path.map_err(Refusal::Untranslatable)?;
+        account.open_websocket(&path, timeout).await
+    }
+
+    /// Blames the API key if the backend has refused it and has another usable one. Otherwise blames the backend.
+    fn cause_of(&self, refusal: &Refusal, index: usize) -> Cause {
+        let is_about_key = if let Refusal::Upstream { status, .. } = refusal {
+            matches!(*status, StatusCode::PAYMENT_REQUIRED | StatusCode::TOO_MANY_REQUESTS)
+        } else {
+            matches!(refusal, Refusal::CredentialRejected { .. })
+        };
+        let now_ms = self.state.gateway.elapsed_ms();
+        let has_other_key =
+            self.keys(index).is_some_and(|keys| keys.has_multiple() && !keys.all_paused(REALTIME, now_ms));
+        if is_about_key && has_other_key { Cause::Key } else { Cause::Backend }
+    }
+
+    /// The API keys of the candidate at `index`.
+    fn keys(&self, index: usize) -> Option<&'a Arc<ApiKeyPool>> {
+        let plan = &self.state.plan;
+        plan.config.upstream(&plan.rule.candidates[index])?.auth.keys.as_ref()
+    }
+}
+
 impl Exchange for Handshake<'_> {
     type Output = ProviderSocket;
 
     async fn send(&mut self, failover: &Failover<'_>) -> Result<ProviderSocket, AttemptError> {
-        let State { gateway, call, plan, .. } = self.state;
-        let index = failover.index;
-        let rule = &plan.rule;
-        let candidate = &plan.rule.candidates[index];
-        let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
-        let open = async {
-            admit::switch_candidate(self.admission, self.state.routed(), index, token_count::count_input)
-                .await?;
-            self.context.begin_attempt(&plan.rule, index, &call.peek.model);
-            let model = candidate.model(&call.peek.model);
-            let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
-            let key = keys
-                .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
-                .map_or(0, |key| key.number());
-            self.admission.delivery.key = Some(key);
-            let account = AccountClient::new(gateway, plan, call, index, key);
-            let remaining =
-                rule.request_timeout.map(|timeout| timeout.saturating_sub(self.context.started.elapsed()));
-            let timeout = remaining.into_iter().chain(rule.attempt_timeout).min();
-            account.open_websocket(&path.map_err(Refusal::Untranslatable)?, timeout).await
-        };
-        open.await.map_err(|refusal| {
-let is_about_key = matches!(refusal, Refusal::CredentialRejected { .. })
-|| matches!(&refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 402 | 429));
-let has_other_key = keys.is_some_and(|keys| keys.has_multiple() && !keys.all_paused(REALTIME, gateway.elapsed_ms()));
-AttemptError::new(refusal, if is_about_key && has_other_key { Cause::Key } else { Cause::Backend })
-})
+        self.open(failover.index).await.map_err(|refusal| {
+            let cause = self.cause_of(&refusal, failover.index);
+            AttemptError::new(refusal, cause)
+        })
     }
 
     /// A handshake has no body that could be changed.
@@ -200,7 +230,7 @@ impl RealtimeLink {
         self.latest.call().peek.written_model()
     }
 
-    /// The same, unless that is an alias of the consumer.
+    /// The model's name after the consumer's aliases are resolved.
     pub fn routed_model(&self) -> &str {
         &self.latest.call().peek.model
     }
@@ -231,7 +261,9 @@ impl RealtimeLink {
         let next = session_content(self.model(), event);
         let result = self.latest.authorize_next(ingress, handshake, next, context).await;
         self.latest = self.latest.fork(); // Releases the event.
-        result.and_then(|()| self.pin()).map(|_| Cleared(()))
+        result?;
+        self.pin()?;
+        Ok(Cleared(()))
     }
 
     /// Checks that the client may still use the session's model and backend, and may send `event`. The event is empty if
@@ -251,7 +283,8 @@ impl RealtimeLink {
         }
         self.latest = ingress.authorize(call, context).await?.fork();
         self.pin()?;
-        self.guarding.update(&self.latest.0, context).map(|()| Cleared(()))
+        self.guarding.update(&self.latest.0, context)?;
+        Ok(Cleared(()))
     }
 
     /// Reserves for one response to the event that was just authorized.
@@ -264,13 +297,17 @@ impl RealtimeLink {
         let index = self.pin()?;
         let mut turn = self.latest.fork();
         size.apply(&mut turn.0.call);
+
+        // If a budget is nearly exhausted, the response is capped so that less has to be reserved.
         let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
-        turn.0.call.peek.output_cap = scarce.map(|_| MAX_CAP).or(size.output_tokens);
+        turn.0.call.peek.output_cap = if scarce.is_some() { Some(MAX_CAP) } else { size.output_tokens };
         let Admitted { state, mut admission } = turn.admit(context).await?;
         admission.delivery = self.delivery;
-        scarce.inspect(|budget| admission.record_cap(*budget));
+        if let Some(budget) = scarce {
+            admission.record_cap(budget);
+        }
         context.begin_attempt(&state.plan.rule, index, &state.call.peek.model);
-        Ok(RealtimeTurn(SettlementGuard::new(admission, None, context.take())))
+        Ok(RealtimeTurn { settlement: SettlementGuard::new(admission, None, context.take()) })
     }
 
     /// Forwards a client's event.
@@ -281,7 +318,9 @@ impl RealtimeLink {
     /// Stops a response, or the current one.
     pub async fn cancel(&mut self, response_id: Option<&str>) -> Result<(), LinkLost> {
         let mut event = json!({"type": "response.cancel"});
-        response_id.inspect(|id| event["response_id"] = (*id).into());
+        if let Some(id) = response_id {
+            event["response_id"] = id.into();
+        }
         self.write(event.to_string()).await
     }
 
@@ -294,9 +333,12 @@ impl RealtimeLink {
     pub async fn next(&mut self) -> Result<Message, LinkLost> {
         let message = self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)?;
         self.read_buffer.grow_anyway(message.len().saturating_sub(self.read_buffer.amount()));
-        let masked =
-            message.to_text().ok().and_then(|text| self.socket.redactor.mask_message(text.as_bytes()));
-        Ok(masked.map_or(message, |masked| Message::text(String::from_utf8_lossy(&masked).into_owned())))
+        if let Ok(text) = message.to_text()
+            && let Some(masked) = self.socket.redactor.mask_message(text.as_bytes())
+        {
+            return Ok(Message::text(String::from_utf8_lossy(&masked).into_owned()));
+        }
+        Ok(message)
     }
 
     pub async fn close(&mut self) {
@@ -309,16 +351,19 @@ impl RealtimeLink {
         if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(LinkLost) }
     }
 
-    /// Finds the session's backend in the latest rule.
+    /// Pins the latest plan to the session's backend, and returns that candidate's index. Fails if the rule no longer
+    /// has the backend, or if the caller may no longer use it.
     fn pin(&mut self) -> Result<usize, Refusal> {
         let State { call, plan, .. } = &mut *self.latest.0;
         plan.pinned = plan.rule.candidates.iter().position(|candidate| {
             candidate.backend.name == self.backend && candidate.model(&call.peek.model) == self.backend_model
         });
-        let reason = "the route no longer has it; open a new connection";
-        let pinned =
-            plan.pinned.ok_or_else(|| Refusal::Unreachable { backend: self.backend.to_string(), reason })?;
-        plan.caller.authorize_backend(&plan.rule.candidates[pinned]).map(|()| pinned)
+        let Some(pinned) = plan.pinned else {
+            let reason = "the route no longer has it; open a new connection";
+            return Err(Refusal::Unreachable { backend: self.backend.to_string(), reason });
+        };
+        plan.caller.authorize_backend(&plan.rule.candidates[pinned])?;
+        Ok(pinned)
     }
 }
 
@@ -330,57 +375,60 @@ pub fn session_content(model: &str, event: Bytes) -> CallContent {
 impl RealtimeTurn {
     /// Records that the provider has the request. Returns the max output tokens, if a budget limits them.
     pub fn start(&mut self, size: TurnSize) -> Option<u64> {
-        let context = self.0.context();
+        let context = self.settlement.context();
         context.started = Instant::now();
         context.status = StatusCode::OK;
-        let admission = self.0.admission.as_mut()?;
+        let admission = self.settlement.admission.as_mut()?;
         admission.start_attempt();
         let reserved = admission.max_output()?;
         if size.output_tokens.is_some() || reserved <= MAX_CAP {
             return Some(reserved);
         }
-        (!admission.covers_longest_response()).then_some(MAX_CAP)
+        // The API accepts no higher cap, so the response is either capped lower or not at all.
+        if admission.covers_longest_response() { None } else { Some(MAX_CAP) }
     }
 
     pub const fn context(&self) -> &RequestContext {
-        &self.0.context
+        &self.settlement.context
     }
 
     pub fn context_mut(&mut self) -> &mut RequestContext {
-        self.0.context()
+        self.settlement.context()
     }
 
     /// Who pays for responses that the provider starts by itself and that cannot be admitted.
     pub fn payer(&self, gateway: &Arc<Gateway>) -> Option<Payer> {
-        Payer::of(gateway, self.0.admission()?, self.context())
+        Payer::of(gateway, self.settlement.admission()?, self.context())
     }
 
     /// Releases a reservation that was never used.
     pub fn release(mut self) {
-        self.0.context().take().discard();
+        self.settlement.context().take().discard();
     }
 
     /// Ends a turn for which the provider created no response. It costs nothing.
     pub fn reject(mut self) {
-        self.0.admission.iter_mut().for_each(|admission| admission.fail_attempt(AttemptState::Rejected));
-        let context = self.0.context();
+        if let Some(admission) = &mut self.settlement.admission {
+            admission.fail_attempt(AttemptState::Rejected);
+        }
+        let context = self.settlement.context();
         context.status = StatusCode::BAD_REQUEST;
         context.end = EndReason::Refused("upstream_error");
     }
 
     /// Records that the response is cancelled because it has reached its reservation.
     pub fn record_truncation(&mut self) {
-        let exhausted = self.0.admission().map(Admission::exhausted_budget).unwrap_or_default();
-        self.0.context().record_truncation(exhausted);
+        let exhausted = self.settlement.admission().map(Admission::exhausted_budget).unwrap_or_default();
+        self.settlement.context().record_truncation(exhausted);
     }
 
     /// Charges the response.
     pub fn settle(mut self, stats: &ResponseStats, timing: OutputTiming, end: EndReason) {
-        let context = self.0.context();
+        let context = self.settlement.context();
         if context.end != EndReason::Truncated {
             context.end = end;
         }
         context.is_abandoned = false; // `end` says so already, and a truncation takes precedence.
-        self.0.finish_with(stats, timing);
+        self.settlement.finish_with(stats, timing);
     }
 }

@@ -39,6 +39,7 @@ impl Sample {
         call.kind = Kind::Model(Endpoint::ChatCompletions);
         call.host.clone_from(&self.host);
         call.body = body;
-        call.set_peek(peek).map(|()| call)
+        call.set_peek(peek)?;
+        Ok(call)
     }
 }

@@ -1,4 +1,5 @@
-//! Passes the events of a Realtime session through its Guardrails and ContentLogs, which follow the configuration.
+//! Passes the events of a Realtime session through its Guardrails and ContentLogs. A session can outlast a
+//! configuration, so both are selected again whenever the configuration changes.
 
 use std::sync::Arc;
 
@@ -15,54 +16,58 @@ use crate::content::{Recorder, ResponseRecorder};
 use crate::guardrails::{EventFilter, Guard};
 use crate::refusal::Refusal;
 
-/// The Guardrails of a session.
+/// The Guardrails and ContentLogs that cover a session.
 #[derive(Default)]
 pub(super) struct SessionGuard {
-    /// That of the configuration which they are from.
+    /// The configuration revision that `guard` and `recorder` were selected from.
     revision: u64,
+    /// `None` if no Guardrail covers the session.
     pub(super) guard: Option<Arc<Guard>>,
-    /// Keeps an earlier `guard` until no text is open.
+    /// Checks the provider's events. After `guard` changes, this filter keeps the old one until its texts have ended.
     output: Option<EventFilter<Utf8Bytes>>,
     /// The handshake's ID, under which all of the session's content is recorded.
     request_id: Option<String>,
+    /// `None` if no ContentLog covers the session.
     pub(super) recorder: Option<Arc<Recorder>>,
-    /// The provider's events since the last response ended.
+    /// Collects the provider's events of the current response. It writes them to the ContentLogs when it is dropped.
     response: Option<ResponseRecorder>,
 }
 
+/// The `type` field of a client's event.
 #[derive(serde::Deserialize)]
-struct Typed<'a> {
+struct EventType<'a> {
     r#type: &'a str,
 }
 
 impl SessionGuard {
     /// Selects the Guardrails again if the configuration has changed. The session keeps its masked values.
     pub(super) fn update(&mut self, state: &State, context: &RequestContext) -> Result<(), Refusal> {
-        if self.revision != state.plan.config.revision {
-            let mut next = state.select_guard(&[], context)?;
-            if let Some((next, last)) = next.as_mut().zip(self.guard.as_ref()) {
-                next.masks = Arc::clone(&last.masks);
-            }
-            self.revision = state.plan.config.revision;
-            self.guard = next.map(Arc::new);
-            let request_id = self.request_id.get_or_insert_with(|| context.request_id().to_owned());
-            self.recorder = state.select_recorder(request_id).map(Arc::new);
+        if self.revision == state.plan.config.revision {
+            return Ok(());
         }
+
+        let mut new_guard = state.select_guard(&[], context)?;
+        if let Some(new_guard) = &mut new_guard
+            && let Some(old_guard) = &self.guard
+        {
+            new_guard.masks = Arc::clone(&old_guard.masks);
+        }
+        self.revision = state.plan.config.revision;
+        self.guard = new_guard.map(Arc::new);
+
+        let request_id = self.request_id.get_or_insert_with(|| context.request_id().to_owned());
+        self.recorder = state.select_recorder(request_id).map(Arc::new);
         Ok(())
     }
 
     /// Records a client's event, unless it is audio.
-    fn record_input(&self, event: Utf8Bytes) -> Result<Utf8Bytes, Refusal> {
-        let is_audio = || {
-            serde_json::from_str::<Typed<'_>>(&event)
-                .is_ok_and(|typed| typed.r#type == "input_audio_buffer.append")
-        };
-        self.recorder
-            .as_ref()
-            .filter(|_| !is_audio())
-            .map(|recorder| recorder.request(event.as_bytes()))
-            .transpose()?;
-        Ok(event)
+    fn record_input(&self, event: &str) -> Result<(), Refusal> {
+        if let Some(recorder) = &self.recorder
+            && !is_input_audio(event)
+        {
+            recorder.request(event.as_bytes())?;
+        }
+        Ok(())
     }
 
     /// Records the provider's events without audio, in the format of server-sent events.
@@ -73,15 +78,21 @@ impl SessionGuard {
             if deltas.audio.is_none() {
                 let response = self.response.get_or_insert_with(|| recorder.response(None));
                 response.guard.clone_from(&self.guard);
-                response.push(format!("data: {}\n\n", event.replace(['\n', '\r'], " ")).as_bytes());
+                let one_line = event.replace(['\n', '\r'], " ");
+                response.push(format!("data: {one_line}\n\n").as_bytes());
             }
-            self.response.take_if(|_| deltas.ends.iter().any(|end| matches!(end, Ending::All)));
+
+            let ends_response = deltas.ends.iter().any(|end| matches!(end, Ending::All));
+            if ends_response {
+                // Dropping the recorder writes the response to the ContentLogs.
+                self.response = None;
+            }
         }
     }
 }
 
 impl RealtimeLink {
-    /// Returns a client's event as the provider may get it.
+    /// Checks, masks and records a client's event. Returns the event to send to the provider.
     pub async fn guard_input(
         &mut self,
         ingress: Ingress<'_>,
@@ -91,22 +102,34 @@ impl RealtimeLink {
     ) -> Result<Utf8Bytes, Refusal> {
         let SessionGuard { guard, recorder, .. } = &self.guarding;
         let quota = &ingress.config.snapshot.quota;
-        let has_any = guard.is_some()
-            || recorder.is_some()
-            || !quota.guardrails.is_empty()
-            || !quota.content_logs.is_empty();
-        if has_any && self.guarding.revision != ingress.config.revision {
+        let was_covered = guard.is_some() || recorder.is_some();
+        let may_be_covered = !quota.guardrails.is_empty() || !quota.content_logs.is_empty();
+        let is_outdated = self.guarding.revision != ingress.config.revision;
+        if is_outdated && (was_covered || may_be_covered) {
+            // Authorizing the session again also selects its Guardrails and ContentLogs.
             self.authorize(ingress, handshake, Bytes::new(), context).await?;
         }
-        let Some(guard) = self.guarding.guard.as_ref().filter(|guard| guard.reads(Phase::Request)) else {
-            return self.guarding.record_input(event);
-        };
-        let masked = guard.inspect(Phase::Request, event.as_bytes(), Format::API).await;
-        let masked = masked.inspect_err(|_| context.guardrails.extend(&guard.take_results()))?;
-        self.guarding.record_input(masked.map_or(event, |masked| text(&masked)))
+
+        let mut event = event;
+        if let Some(guard) = &self.guarding.guard
+            && guard.reads(Phase::Request)
+        {
+            match guard.inspect(Phase::Request, event.as_bytes(), Format::API).await {
+                Ok(Some(masked)) => event = text(&masked),
+                Ok(None) => {}
+                Err(refusal) => {
+                    context.guardrails.extend(&guard.take_results());
+                    return Err(refusal);
+                }
+            }
+        }
+
+        self.guarding.record_input(&event)?;
+        Ok(event)
     }
 
-    /// Takes a provider's event, and adds those that the client may now get to `ready`, also before a refusal.
+    /// Checks and records a provider's event. The filter may hold an event back, so this appends any number of events
+    /// to `ready`. The client must get them even if the result is a refusal.
     pub async fn guard_output(
         &mut self,
         event: Utf8Bytes,
@@ -114,26 +137,36 @@ impl RealtimeLink {
     ) -> Result<(), Refusal> {
         let SessionGuard { guard, output, .. } = &mut self.guarding;
         if output.as_ref().is_none_or(EventFilter::is_idle) {
-            *output = guard.clone().filter(|guard| guard.reads(Phase::Response)).map(EventFilter::new);
+            let response_guard = guard.as_ref().filter(|guard| guard.reads(Phase::Response));
+            *output = response_guard.cloned().map(EventFilter::new);
         }
-        let before = ready.len();
+
+        let first_new = ready.len();
         let mut result = Ok(());
         if let Some(filter) = output {
             result = filter.push(event.clone(), event.into()).await;
-            ready.extend(
-                std::iter::from_fn(|| filter.pop()).map(|(event, new)| new.map_or(event, |new| text(&new))),
-            );
+            while let Some((original, changed)) = filter.pop() {
+                ready.push(changed.map_or(original, |changed| text(&changed)));
+            }
         } else {
             ready.push(event);
         }
-        self.guarding.record_output(&ready[before..]);
+
+        self.guarding.record_output(&ready[first_new..]);
         result
     }
 
-    /// Moves the results since the last call to a turn's record.
+    /// Moves the Guardrails' results that have not been reported yet into the record of a turn.
     pub fn record_guardrails(&self, context: &mut RequestContext) {
-        self.guarding.guard.iter().for_each(|guard| context.guardrails.extend(&guard.take_results()));
+        if let Some(guard) = &self.guarding.guard {
+            context.guardrails.extend(&guard.take_results());
+        }
     }
+}
+
+fn is_input_audio(event: &str) -> bool {
+    serde_json::from_str::<EventType<'_>>(event)
+        .is_ok_and(|event| event.r#type == "input_audio_buffer.append")
 }
 
 fn text(event: &[u8]) -> Utf8Bytes {

@@ -33,19 +33,26 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
             (Endpoint::Responses, Schema::OpenAi | Schema::AzureOpenAi)
                 | (Endpoint::Messages, Schema::Anthropic | Schema::GcpAnthropic)
         );
-        let (endpoint, body) = is_native.then(|| bound::counting_request(endpoint, &routed.call.body))??;
+        if !is_native {
+            return None;
+        }
+
+        let (endpoint, body) = bound::counting_request(endpoint, &routed.call.body)?;
         let mut call = routed.call.without_body().of_kind(Kind::Model(endpoint));
-        call.set_content(CallContent { peek: tollgate_api::peek::peek(endpoint, &body).ok()?, body }).ok()?;
+        let peek = tollgate_api::peek::peek(endpoint, &body).ok()?;
+        call.set_content(CallContent { body, peek }).ok()?;
+
+        // Only this candidate's count is of use, so all others are marked as tried.
         let tried = routed.plan.rule.candidates.iter().map(|_| true).collect();
         let client = ClientLink::default();
         let failover = Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried);
         let tracking = Tracking::default();
         let attempt = Attempt::new(&failover, endpoint, "", &tracking);
         let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_part(&call.body)).await.ok()?.ok()?;
+
         let Content::Complete(body) = response.content else { return None };
-        serde_json::from_slice::<serde_json::Value>(&body.concat()).ok()?["input_tokens"]
-            .as_u64()
-            .filter(|tokens| *tokens > 0)
+        let count: serde_json::Value = serde_json::from_slice(&body.concat()).ok()?;
+        count["input_tokens"].as_u64().filter(|tokens| *tokens > 0)
     })
 }
 
@@ -76,7 +83,9 @@ impl Attempt<'_> {
         let memory = self.call.memory_to_parse(&body).map_err(AttemptError::permanent)?;
         // The largest bodies take about a second to tokenize, which must not block other requests.
         let task = compute::run(self.plan.caller.consumer.name(), move || {
-            (exchange::estimate(endpoint, &body, &model), memory).0
+            let estimate = exchange::estimate(endpoint, &body, &model);
+            drop(memory);
+            estimate
         });
         let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
         let (processor, body) =
@@ -85,19 +94,14 @@ impl Attempt<'_> {
             (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
             (ESTIMATED_HEADER, HeaderValue::from_static("true")),
         ]);
-        let content = Content::Complete(vec![body]);
-        let status = StatusCode::OK;
-        let deadline = self.tracking.deadline;
-        let idle_timeout = None;
-        let truncated_by = None;
         Ok(ModelResponse {
-            status,
+            status: StatusCode::OK,
             headers,
             processor: Box::new(processor),
-            content,
-            deadline,
-            idle_timeout,
-            truncated_by,
+            content: Content::Complete(vec![body]),
+            deadline: self.tracking.deadline,
+            idle_timeout: None,
+            truncated_by: None,
             key: None,
             guards: None,
         })

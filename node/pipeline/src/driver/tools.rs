@@ -19,7 +19,7 @@ impl Authorized {
     /// they match a model's.
     pub fn select_tool(&mut self, servers: &ToolServers, index: usize, tool: &str) {
         let State { call, plan, .. } = &mut *self.0;
-        plan.rule = Arc::clone(&servers.0.rules[index]);
+        plan.rule = Arc::clone(&servers.route().rules[index]);
         call.kind = Kind::ToolCall;
         tool.clone_into(&mut call.peek.model);
     }

@@ -65,9 +65,11 @@ impl Watch {
         sleep(POLL_INTERVAL).await;
         let config = gateway.config.latest();
         let is_listener = self.watched == Watched::Listener;
-        if config.revision == self.revision && !(is_listener && self.checked.elapsed() >= EXPIRY_INTERVAL) {
+        let may_have_expired = is_listener && self.checked.elapsed() >= EXPIRY_INTERVAL;
+        if config.revision == self.revision && !may_have_expired {
             return Verdict::Unchanged;
         }
+
         self.revision = config.revision;
         self.checked = Instant::now();
         match Box::pin(self.authenticate(gateway, &config)).await {
@@ -79,8 +81,8 @@ impl Watch {
                 Verdict::Unchanged
             }
             Ok(None) => Verdict::Unrouted,
-            Ok(Some(renewed)) if renewed.0.consumer.owner() == self.consumer.owner() => {
-                Verdict::Renewed(Box::new(renewed))
+            Ok(Some((caller, matched))) if caller.consumer.owner() == self.consumer.owner() => {
+                Verdict::Renewed(Box::new((caller, matched)))
             }
             Ok(_) | Err(_) => Verdict::Revoked,
         }
@@ -90,8 +92,13 @@ impl Watch {
     pub(super) async fn until_revoked(mut self, gateway: Arc<Gateway>) {
         loop {
             match self.next(&gateway).await {
-                Verdict::Renewed(renewed) if renewed.0.authorize(renewed.1.rule(), "").is_err() => return,
-                Verdict::Unchanged | Verdict::Renewed(_) => {}
+                Verdict::Unchanged => {}
+                Verdict::Renewed(renewed) => {
+                    let (caller, matched) = *renewed;
+                    if caller.authorize(matched.rule(), "").is_err() {
+                        return;
+                    }
+                }
                 Verdict::Unrouted | Verdict::Revoked => return,
             }
         }

@@ -100,7 +100,8 @@ impl Guard {
 
 impl Services {
     pub(crate) fn new(
-        (gateway, config): (&Arc<Gateway>, &Arc<ActiveConfig>),
+        gateway: &Arc<Gateway>,
+        config: &Arc<ActiveConfig>,
         consumer: &Consumer,
         model: &str,
         request_id: &str,

@@ -29,7 +29,8 @@ pub async fn run(
     (phase, text): (Phase, &str),
     node: Option<(&Arc<Gateway>, &Arc<ActiveConfig>)>,
 ) -> Trial {
-    let services = node.map(|node| Services::new(node, &Consumer::Anonymous, "", "guardrail-test"));
+    let services = node
+        .map(|(gateway, config)| Services::new(gateway, config, &Consumer::Anonymous, "", "guardrail-test"));
     let guard = match Guard::new(vec![Arc::clone(guardrail)], Masks::new(b"", ""), services) {
         Ok(guard) => guard,
         Err(invalid) => {
