@@ -13,10 +13,16 @@ pub(crate) fn check(caller: &Caller, rule: &Rule, call: &Call) -> Result<(), Ref
     if !call.kind.passes(Step::ModelLimit) {
         return caller.authorize_route(rule);
     }
-    caller
-        .authorize(rule, &call.peek.model)
-        .or_else(|_| caller.authorize(rule, call.peek.written_model()))?;
-    if let (Kind::Model(endpoint) | Kind::BatchLine(endpoint), true) = (call.kind, caller.limits_models()) {
+
+    // The caller may be allowed the model, or the alias that it wrote.
+    if caller.authorize(rule, &call.peek.model).is_err() {
+        caller.authorize(rule, call.peek.written_model())?;
+    }
+
+    // The body can name further models, such as fallbacks.
+    if let Kind::Model(endpoint) | Kind::BatchLine(endpoint) = call.kind
+        && caller.limits_models()
+    {
         let request = bound::bound_peeked(endpoint, &call.peek, &call.body, ImageRule::UNKNOWN);
         request.other_models().try_for_each(|model| caller.authorize(rule, model))?;
     }
@@ -25,6 +31,9 @@ pub(crate) fn check(caller: &Caller, rule: &Rule, call: &Call) -> Result<(), Ref
 
 /// Whether a call that names no model may use `rule`, because the caller may use some model through it.
 pub(crate) fn may_use(snapshot: &Snapshot, caller: &Caller, rule: &Rule, call: &Call) -> bool {
+    if caller.authorize_route(rule).is_err() {
+        return false;
+    }
     let allows = |model: &str| caller.authorize(rule, model).is_ok();
     let is_routed = |model: &str| {
         let found = call
@@ -32,6 +41,10 @@ pub(crate) fn may_use(snapshot: &Snapshot, caller: &Caller, rule: &Rule, call: &
             .and_then(|id| snapshot.routes.find_including_protected(id, &call.host, model, &call.headers));
         found.is_some_and(|found| found.index == rule.index)
     };
+    if rule.models.iter().any(|model| allows(model)) {
+        return true;
+    }
+
     // A rule may match a regular expression, so two patterns cannot be intersected. A name that both match is proof
     // enough: one made from an allowed pattern, or one from the catalog.
     let has_example = || {
@@ -40,12 +53,11 @@ pub(crate) fn may_use(snapshot: &Snapshot, caller: &Caller, rule: &Rule, call: &
         patterns.any(|pattern| ["", "0"].iter().any(|text| is_example(&pattern.replace('*', text))))
             || !snapshot.wildcard_models(rule, is_example).is_empty()
     };
-    // A lookup checks each model that it returns.
-    let has_wildcard_model = || call.kind == Kind::Lookup || !caller.limits_models() || has_example();
-    let mut aliases =
-        caller.consumer.authenticated().into_iter().flat_map(|known| known.model_aliases.iter());
-    caller.authorize_route(rule).is_ok()
-        && (rule.models.iter().any(|model| allows(model))
-            || (rule.any_model && has_wildcard_model())
-            || aliases.any(|(alias, model)| allows(alias) && is_routed(model)))
+    // A lookup needs no proof, because it checks each model that it returns.
+    if rule.any_model && (call.kind == Kind::Lookup || !caller.limits_models() || has_example()) {
+        return true;
+    }
+
+    let Some(consumer) = caller.consumer.authenticated() else { return false };
+    consumer.model_aliases.iter().any(|(alias, model)| allows(alias) && is_routed(model))
 }

@@ -33,7 +33,7 @@ pub(crate) struct ResponseRecorder {
 }
 
 impl Recorder {
-    /// Returns whether any ContentLog has taken it.
+    /// Records a request's body. Returns whether any ContentLog has taken it, and fails if a required one is full.
     pub(crate) fn request(&self, body: &[u8]) -> Result<bool, Refusal> {
         let is_full =
             |policy: &&Arc<ContentLog>| policy.is_required && !self.store.has_room(policy, body.len());
@@ -43,6 +43,7 @@ impl Recorder {
         Ok(self.record(Direction::Request, body, Extent::Whole))
     }
 
+    /// Starts to collect a response. `guard` masks the values that it has restored for the client.
     pub(crate) fn response(self: &Arc<Self>, guard: Option<Arc<Guard>>) -> ResponseRecorder {
         // Vectors would fill the store.
         let extent =
@@ -60,30 +61,41 @@ impl Recorder {
         self.policies.iter().map(|policy| policy.max_bytes).max().unwrap_or(0)
     }
 
+    /// Hands a body to each ContentLog and to the span. Returns whether any ContentLog has taken it.
     fn record(&self, direction: Direction, body: &[u8], extent: Extent) -> bool {
         let kept = &body[..body.len().min(self.max_bytes())];
-        let (body, extent) = match std::str::from_utf8(kept).map_err(|error| error.error_len()) {
-            Err(Some(_)) => (Bytes::new(), Extent::Omitted),
-            Ok(_) | Err(None) => (
-                Bytes::copy_from_slice(kept),
-                if kept.len() < body.len() { Extent::Truncated } else { extent },
-            ),
+        // An error without a length only means that the last character is cut off.
+        let is_binary = std::str::from_utf8(kept).is_err_and(|error| error.error_len().is_some());
+        let extent = if is_binary {
+            Extent::Omitted
+        } else if kept.len() < body.len() {
+            Extent::Truncated
+        } else {
+            extent
         };
-        if let Some((check, memory)) = self.span.as_ref().filter(|(_, memory)| memory.has_room(body.len())) {
+        let body = if is_binary { Bytes::new() } else { Bytes::copy_from_slice(kept) };
+
+        if let Some((check, memory)) = &self.span
+            && memory.has_room(body.len())
+        {
             check.with_content(|content| {
                 content.conventions = self.policies.iter().flat_map(|policy| policy.spans.clone()).collect();
                 content.endpoint = self.endpoint;
                 content.memory.push(memory.take(body.len()));
-                *(if direction == Direction::Request {
-                    &mut content.request
+                if direction == Direction::Request {
+                    content.request = body.clone();
                 } else {
-                    &mut content.response
-                }) = body.clone();
+                    content.response = body.clone();
+                }
             });
         }
+
         let header = Header { time_ms: clock::unix_ms(), direction, extent, ..self.header.clone() };
-        self.policies.iter().filter(|policy| self.store.push(policy, header.clone(), body.clone())).count()
-            > 0
+        let mut is_taken = false;
+        for policy in &self.policies {
+            is_taken |= self.store.push(policy, header.clone(), body.clone());
+        }
+        is_taken
     }
 }
 
@@ -103,6 +115,7 @@ impl ResponseRecorder {
 
 impl Drop for ResponseRecorder {
     fn drop(&mut self) {
+        // The buffer's share is released first, because the store counts its own copy.
         self.memory = self.recorder.store.memory.take(0);
         let masked = self.guard.as_ref().and_then(|guard| guard.without_restored(&self.body));
         if !self.body.is_empty() || self.extent != Extent::Whole {

@@ -54,7 +54,6 @@ pub(crate) async fn check(
 ) -> Result<HeaderChanges, Refusal> {
     let body = match settings.max_body_bytes {
         None => Bytes::new(),
-
         Some(limit) if call.body.len() > limit => return Err(Refusal::TooLarge { limit }),
         Some(_) => call.body.clone(),
     };
@@ -101,13 +100,15 @@ async fn ask(
         Err(reason) => {
             let service = &settings.backends[0].name;
             tracing::warn!(%service, fails_open = settings.fails_open, "external authorization failed: {reason}");
+            if !settings.fails_open {
+                return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
+            }
             // A client must not be able to set the headers that normally come from the service.
             let remove = match &settings.protocol {
                 tollgate_crds::ExtAuthProtocol::Http { response_headers, .. } => response_headers.clone(),
                 tollgate_crds::ExtAuthProtocol::Grpc { .. } => Vec::new(),
             };
-            let changes = settings.fails_open.then(|| HeaderChanges { remove, ..HeaderChanges::default() });
-            changes.ok_or(Refusal::ExternalAuthFailed { status: settings.error_status })
+            Ok(HeaderChanges { remove, ..HeaderChanges::default() })
         }
     }
 }

@@ -92,29 +92,35 @@ impl History {
             }),
         })
         .map_err(HistoryError::Archive)?;
-        let start = |(webhook, rule)| spikes::start(cluster.clone(), Arc::clone(&archiver), webhook, rule);
+
+        let mut sessions = None;
+        if let Some(webhook) = &webhook
+            && let Some(rule) = spike_rule
+        {
+            let started = spikes::start(cluster.clone(), Arc::clone(&archiver), Arc::clone(webhook), rule);
+            sessions = Some(started.map_err(HistoryError::Warnings)?);
+        }
+        let exported = match export {
+            Some(export) => Some(export.start(Arc::clone(&archiver)).map_err(HistoryError::Export)?),
+            None => None,
+        };
+        let incidents = Incidents::start(&data).map_err(HistoryError::Incidents)?;
+        let latest_snapshot = move || latest.latest().snapshot.clone();
+        let checks = daily::start(Arc::clone(&archiver), webhook.clone(), latest_snapshot)
+            .map_err(HistoryError::Warnings)?;
+        let exhausted = warn::start(cluster.clone(), webhook).map_err(HistoryError::Warnings)?;
+        let is_detailed = follow_format(member);
         Ok(Self {
-            sessions: webhook
-                .clone()
-                .zip(spike_rule)
-                .map(start)
-                .transpose()
-                .map_err(HistoryError::Warnings)?,
-            exported: export
-                .map(|export| export.start(Arc::clone(&archiver)))
-                .transpose()
-                .map_err(HistoryError::Export)?,
-            incidents: Incidents::start(&data).map_err(HistoryError::Incidents)?,
-            checks: daily::start(Arc::clone(&archiver), webhook.clone(), move || {
-                latest.latest().snapshot.clone()
-            })
-            .map_err(HistoryError::Warnings)?,
-            exhausted: warn::start(cluster.clone(), webhook).map_err(HistoryError::Warnings)?,
-            is_detailed: follow_format(member),
-            archiver,
             cluster,
+            archiver,
             requests,
+            incidents,
             content,
+            checks,
+            sessions,
+            exhausted,
+            exported,
+            is_detailed,
         })
     }
 
@@ -128,7 +134,8 @@ impl History {
         Pseudonymizer::new(&self.cluster.node().object_key(), person)
     }
 
-    /// Removes a person from this node's files, after the segments were replaced. Returns the number of their incidents.
+    /// Removes a person from this node's files, after the segments were replaced. Returns the number of their
+    /// incidents.
     pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, HistoryError> {
         let changed = self.incidents.pseudonymize(names).map_err(HistoryError::Incidents)?;
         self.archiver.wait_for_deletion().map(|()| changed).map_err(HistoryError::Archive)
@@ -154,11 +161,8 @@ impl History {
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
             LedgerRequest::Content(id, offset) => return self.content_chunk(&id, offset).unwrap_or_default(),
             LedgerRequest::HasContent(id) => {
-                json!(
-                    self.content_chunk(&id, 0)
-                        .map(|chunk| !chunk.is_empty())
-                        .map_err(|error| error.to_string())
-                )
+                let has_content = self.content_chunk(&id, 0).map(|chunk| !chunk.is_empty());
+                json!(has_content.map_err(|error| error.to_string()))
             }
             LedgerRequest::Requests(search) => json!(self.requests.search(&search, clock::unix_ms())),
             LedgerRequest::Checks => json!(self.checks.summaries()),
@@ -206,6 +210,7 @@ impl LogSetup {
     }
 }
 
+/// Returns a flag that a background task sets once the cluster's data format allows all ledger columns.
 fn follow_format(member: &Member) -> Arc<AtomicBool> {
     let mut changes = member.node.events().changes();
     let replica = member.node.replica().clone();

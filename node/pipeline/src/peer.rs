@@ -48,7 +48,8 @@ pub enum PeerRequest {
     Session(String),
 }
 
-/// Asks a node for some of its items. The result is a JSON object that maps IDs to items, and the reply is one page of it.
+/// Asks a node for some of its items. The result is a JSON object that maps IDs to items, and the reply is one page of
+/// it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ItemQuery {
     pub owners: Vec<[u8; 8]>,

@@ -97,7 +97,8 @@ impl Pool {
     /// Takes one unit. Without a principal, only the pool's limit applies.
     pub fn take(self: &Arc<Self>, principal: Option<&Principal>) -> Result<Permit, Full> {
         let mut permit = Permit { pool: Arc::clone(self), principal: principal.cloned(), amount: 0 };
-        permit.grow(1).map(|()| permit)
+        permit.grow(1)?;
+        Ok(permit)
     }
 
     fn allows(&self, held: usize, used: usize) -> bool {
@@ -124,7 +125,8 @@ impl Permit {
     /// Another permit of the same pool and principal, for `amount`.
     pub fn more(&self, amount: usize) -> Result<Self, Full> {
         let mut permit = self.sibling();
-        permit.grow(amount).map(|()| permit)
+        permit.grow(amount)?;
+        Ok(permit)
     }
 
     /// The same amount again, for work that outlives the holder of this permit.
@@ -158,13 +160,17 @@ impl Permit {
         if released > 0 {
             self.amount -= released;
             self.pool.used.fetch_sub(released, Ordering::Relaxed);
-            self.held().inspect(|held| _ = held.fetch_sub(released, Ordering::Relaxed));
+            if let Some(held) = self.held() {
+                held.fetch_sub(released, Ordering::Relaxed);
+            }
         }
     }
 
     /// Counts the permit for `principal` from now on. If that fails, it counts for nobody.
     pub(crate) fn assign(&mut self, principal: &Principal) -> Result<(), Full> {
-        self.held().inspect(|held| _ = held.fetch_sub(self.amount, Ordering::Relaxed));
+        if let Some(held) = self.held() {
+            held.fetch_sub(self.amount, Ordering::Relaxed);
+        }
         let counter = &principal.0[self.pool.resource as usize];
         let held = counter.fetch_add(self.amount, Ordering::Relaxed) + self.amount;
         let result = if self.amount == 0 { Ok(()) } else { self.check(Some(held), self.pool.used()) };
@@ -179,6 +185,7 @@ impl Permit {
         self.principal.as_ref()
     }
 
+    /// The counter of what this permit's principal holds of the pool.
     fn held(&self) -> Option<&AtomicUsize> {
         self.principal.as_ref().map(|principal| &principal.0[self.pool.resource as usize])
     }
@@ -194,9 +201,12 @@ impl Permit {
         let pool = &*self.pool;
         let fits =
             |held: Option<usize>, used| used <= pool.limit && held.is_none_or(|held| pool.allows(held, used));
-        let shortage = if fits(held, used) {
+        if fits(held, used) {
             return Ok(());
-        } else if self.amount > 1 && !fits(held.map(|_| self.amount), self.amount) {
+        }
+
+        let fits_alone = fits(held.map(|_| self.amount), self.amount);
+        let shortage = if self.amount > 1 && !fits_alone {
             Shortage::Never { needed: self.amount }
         } else if used > pool.limit {
             Shortage::Node
@@ -247,11 +257,13 @@ impl fmt::Display for Full {
             }
             Shortage::Share => write!(
                 f,
-                "you have reached your share of this node's limit of {limit} {unit}; try again when some of your requests have ended"
+                "you have reached your share of this node's limit of {limit} {unit}; \
+                 try again when some of your requests have ended"
             ),
             Shortage::Never { needed } => write!(
                 f,
-                "this request and its copies need {needed} bytes, which is more than one caller's share of this node's {limit} {unit}"
+                "this request and its copies need {needed} bytes, \
+                 which is more than one caller's share of this node's {limit} {unit}"
             ),
         }
     }
@@ -280,7 +292,9 @@ mod tests {
         ];
         for (who, amount, shortage, why) in steps {
             let mut permit = pool.empty_permit();
-            who.inspect(|who| permit.assign(&principals.get(who)).unwrap());
+            if let Some(who) = who {
+                permit.assign(&principals.get(who)).unwrap();
+            }
             assert_eq!(permit.grow(amount).err().map(|full| full.shortage), shortage, "{why}");
             permits.push(permit);
         }

@@ -34,6 +34,14 @@ pub(crate) struct Entry<'a> {
     pub(crate) has_fallback: bool,
 }
 
+/// A request that waits in the queue of one Capacity.
+struct Place<'a> {
+    claim: &'a Claim<'a>,
+    priority: i32,
+    queue: &'a SharedQueue,
+    waiting: Waiting,
+}
+
 /// A request's place in one Capacity, for a dry run.
 pub struct Preview {
     pub capacity: Arc<str>,
@@ -59,24 +67,24 @@ pub(crate) async fn enter(
     for claim in claims {
         let capacity = claim.capacity;
         let class = claim.capacity.settings.class(&claim.flow);
-        let (priority, objective) = requested_priority(
-            &call.headers,
-            (quota, &candidate.backend),
-            (class.priority, claim.objective),
-        )?;
+        let (priority, objective) =
+            requested_priority(&call.headers, quota, &candidate.backend, class.priority, claim.objective)?;
         let queue = gateway.queues.open(&claim, candidate, &candidate.model(&call.peek.model));
-        let pool = upstream
-            .and_then(tollgate_upstream::Upstream::pool_gauge)
-            .filter(|_| capacity.settings.is_learned());
+        let pool = match upstream {
+            Some(upstream) if capacity.settings.is_learned() => upstream.pool_gauge(),
+            _ => None,
+        };
         let bytes = call.body.len().max(MIN_REQUEST_BYTES);
         let request = Request { flow: claim.flow.clone(), priority, counting: claim.counting, size, bytes };
+
         let mut waiting = queue.enqueue(pool, request);
         let turn = if let Some(turn) = waiting.take_turn() {
             telemetry::record(&capacity.name, &class.name, Outcome::Admitted, None);
             turn
         } else {
             admission.release_reservation();
-            Box::pin(wait(entry, (&claim, priority), (&queue, waiting), context)).await?
+            let place = Place { claim: &claim, priority, queue: &queue, waiting };
+            Box::pin(wait(entry, place, context)).await?
         };
         admission.turns.push(turn);
         if tollgate_crds::is_pool(&candidate.backend) {
@@ -97,7 +105,7 @@ pub(crate) fn preview(
         let capacity = claim.capacity;
         let class = claim.capacity.settings.class(&claim.flow);
         let (priority, _) =
-            requested_priority(&call.headers, (quota, &candidate.backend), (class.priority, None))?;
+            requested_priority(&call.headers, quota, &candidate.backend, class.priority, None)?;
         let queue = gateway.queues.find(&claim, candidate, &candidate.model(&call.peek.model));
         let unused = || Status { per_minute: capacity.settings.per_minute, ..Status::default() };
         Ok(Preview {
@@ -111,6 +119,7 @@ pub(crate) fn preview(
     claims(routed, index).into_iter().map(preview).collect()
 }
 
+/// The Capacities that cover the call at this candidate.
 fn claims(routed @ Routed { plan, call, .. }: Routed<'_>, candidate: usize) -> Vec<Claim<'_>> {
     // A client's own provider account has its own limits.
     let is_exempt = !call.kind.passes(Step::Capacity)
@@ -118,6 +127,7 @@ fn claims(routed @ Routed { plan, call, .. }: Routed<'_>, candidate: usize) -> V
     if is_exempt { Vec::new() } else { plan.config.snapshot.quota.claims(&routed.budget_request(candidate)) }
 }
 
+/// The request's tokens, as a provider counts them toward its rate limits.
 fn size(Routed { call, .. }: Routed<'_>, admission: &Admission) -> Size {
     let (Kind::Model(endpoint), Some(active)) = (call.kind, &admission.active) else {
         return Size { input: bound::Bound::default().typical_input(call.body.len()), max_output: None };
@@ -134,10 +144,10 @@ fn size(Routed { call, .. }: Routed<'_>, admission: &Admission) -> Size {
     }
 }
 
+/// Waits for the request's turn, until it times out, is evicted or spills over to another backend.
 async fn wait(
     Entry { routed: Routed { plan, .. }, client, has_fallback }: Entry<'_>,
-    (claim, priority): (&Claim<'_>, i32),
-    (queue, mut waiting): (&Arc<SharedQueue>, Waiting),
+    Place { claim, priority, queue, mut waiting }: Place<'_>,
     context: &mut RequestContext,
 ) -> Result<Turn, Refusal> {
     let capacity = claim.capacity;
@@ -152,6 +162,7 @@ async fn wait(
         let gets_slot = has_unused_slot && found.obstacle == Some(Obstacle::Concurrency);
         limit = if gets_slot { SLOT_GRACE } else { Duration::ZERO };
     }
+
     let behind = found
         .behind
         .as_ref()
@@ -165,6 +176,7 @@ async fn wait(
         before,
         since: Some(Instant::now()),
     }));
+
     let mut gauge = telemetry::Waiting::start(record);
     client.is_queued.store(true, Ordering::Relaxed);
     let result =
@@ -173,16 +185,17 @@ async fn wait(
     drop(waiting);
     record.before = record.duration();
     record.since = None;
-    let reason;
-    (gauge.outcome, reason) = match result {
+
+    let reason = match result {
         Some(Ok(turn)) => {
             gauge.outcome = Outcome::Waited;
             return Ok(turn);
         }
-        _ if spills => (Outcome::Spilled, Reason::Spilled),
-        Some(Err(_evicted)) => (Outcome::Refused, Reason::QueueFull),
-        None => (Outcome::Refused, Reason::TimedOut),
+        _ if spills => Reason::Spilled,
+        Some(Err(_evicted)) => Reason::QueueFull,
+        None => Reason::TimedOut,
     };
+    gauge.outcome = if spills { Outcome::Spilled } else { Outcome::Refused };
     let retry_after = Duration::from_millis(status(queue, claim, priority).clears_in_ms.max(1));
     let capacity = Arc::clone(&capacity.name);
     let limit = record.limit;

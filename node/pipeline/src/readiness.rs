@@ -18,16 +18,13 @@ impl Gateway {
         let config = self.config.latest();
         let wallet = &self.member.wallet;
         let has_strict_budgets = || {
-            config
-                .snapshot
-                .quota
-                .budgets
-                .all()
-                .any(|kept| kept.budget.enforcement == Enforcement::Strict && kept.budget.is_listed())
+            let mut budgets = config.snapshot.quota.budgets.all();
+            budgets.any(|kept| kept.budget.enforcement == Enforcement::Strict && kept.budget.is_listed())
         };
         if self.slots.used() >= self.slots.limit() {
             return Readiness::NotReady("at the limit of concurrent requests".to_owned());
-        } else if let Some(failure) = self.member.failure() {
+        }
+        if let Some(failure) = self.member.failure() {
             return Readiness::NotReady(failure);
         }
         match (self.member.partition_reason(), wallet.refusing()) {

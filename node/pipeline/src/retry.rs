@@ -92,7 +92,8 @@ pub(crate) enum Next {
     Key,
     /// A new attempt at the same backend, at once.
     Again,
-    /// The same after a backoff. It adds to the backend's load, so a policy or the node's retry budget must allow it.
+    /// A new attempt after a backoff. It adds to the backend's load, so a policy or the node's retry budget must allow
+    /// it.
     AgainLater,
     Backend(usize),
     LargerContext(usize),
@@ -255,9 +256,14 @@ impl Retries {
         let retry = self.retry(cause, alternatives);
         if has_policy {
             // A policy says which errors fail over, and its maximum is never exceeded.
-            untried.filter(|_| !is_rejected).or(avoided).or(deferred).or(retry).filter(|_| has_more)
+            if !has_more {
+                return None;
+            }
+            let untried = if is_rejected { None } else { untried };
+            untried.or(avoided).or(deferred).or(retry)
         } else {
-            untried.filter(|_| has_more).or(deferred).or(retry).or(avoided)
+            let untried = if has_more { untried } else { None };
+            untried.or(deferred).or(retry).or(avoided)
         }
     }
 
@@ -280,7 +286,9 @@ impl Retries {
     /// Keeps the current candidate's retry if `next` leaves that candidate. A primary's retry has precedence.
     fn defer_retry(&mut self, cause: Cause, next: Next, alternatives: Alternatives) {
         let Alternatives { current, role, .. } = alternatives;
-        self.deferred.take_if(|deferred| *deferred == next);
+        if self.deferred == Some(next) {
+            self.deferred = None;
+        }
         let Some(retry) = self.retry(cause, alternatives) else { return };
         self.has_retried_primary |= role == Role::Primary && retry.adds_load();
         if next.candidate().is_some() && (role == Role::Primary || self.deferred.is_none()) {

@@ -15,7 +15,7 @@ use crate::peer::PeerRequest;
 
 /// These name the whole run: Envoy AI Gateway's header, and that of Claude Code, whose subagents share it.
 const RUN_HEADERS: [&str; 2] = ["agent-session-id", "x-claude-code-session-id"];
-/// Those of Codex, its former ones, and those of opencode.
+/// The headers that name an agent's own session: the current and the former ones of Codex, and those of opencode.
 const SESSION_HEADERS: [&str; 6] =
     ["session-id", "thread-id", "session_id", "conversation_id", "x-session-id", "x-session-affinity"];
 /// What a Codex subagent calls its parent by.
@@ -81,12 +81,15 @@ pub(crate) fn named(lineage: &Lineage, consumer: &str, headers: &HeaderMap) -> O
     let is_known = |name: &str| {
         RUN_HEADERS.iter().chain(&SESSION_HEADERS).chain(&PARENT_HEADERS).any(|known| *known == name)
     };
-    headers.keys().find(|name| is_known(name.as_str()))?;
+    if !headers.keys().any(|name| is_known(name.as_str())) {
+        return None;
+    }
     let find = |names: &[&str]| find(consumer, headers, names);
     let of_parent = || find(&PARENT_HEADERS).map(|parent| lineage.run_of(&parent).unwrap_or(parent));
     find(&RUN_HEADERS).or_else(of_parent).or_else(|| find(&SESSION_HEADERS))
 }
 
+/// The ID in the first of the headers `names` that has a value, prefixed with the consumer.
 fn find(consumer: &str, headers: &HeaderMap, names: &[&str]) -> Option<Arc<str>> {
     let value = names.iter().find_map(|name| headers.get(*name).filter(|value| !value.is_empty()))?;
     Some(scoped(consumer, value.as_bytes()))

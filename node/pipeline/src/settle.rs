@@ -94,16 +94,19 @@ impl SettlementGuard {
         timing: OutputTiming,
     ) -> Option<PendingWrite> {
         let mut admission = self.admission.take()?;
-        if let Some(handover) = self.handover.take().filter(|_| stats.in_background) {
+        if let Some(handover) = self.handover.take()
+            && stats.in_background
+        {
             self.context.cost_nano_usd = admission.take_cost();
             handover(admission, stats.clone(), &self.context);
             return None;
         }
+
         let mut counted = admission.count(stats);
-        let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
-        let write;
-        (self.context.cost_nano_usd, write) =
-            admission.settle(&mut counted, stats, timing).unwrap_or_default();
+        let is_complete = self.context.end == EndReason::Complete;
+        let capped_by = if is_complete { admission.capped_by(&counted) } else { None };
+        let (cost, write) = admission.settle(&mut counted, stats, timing).unwrap_or_default();
+        self.context.cost_nano_usd = cost;
         drop(admission);
         if let Some(exhausted) = capped_by {
             self.context.record_truncation(exhausted);
@@ -144,7 +147,6 @@ fn costs(stats: &ResponseStats, context: &RequestContext) -> Vec<(String, Result
 /// A response that is being metered.
 pub(crate) struct Metered {
     pub(crate) response: ModelResponse,
-
     pub(crate) timing: OutputTiming,
 }
 
@@ -164,7 +166,7 @@ impl Metered {
     }
 }
 
-/// Whether a tool call is charged. A call that ends undecided is.
+/// Whether a tool call is charged. A call that ends without a decision is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Charge {
     Due,

@@ -81,11 +81,13 @@ impl ReportedHealth {
 fn open_breakers(breakers: &Breakers) -> BTreeMap<String, u64> {
     let mut open = BTreeMap::new();
     for (name, breaker) in &*breakers.lock().unwrap_or_else(PoisonError::into_inner) {
-        open.extend(breaker.open_until().map(|until_ms| (name.clone(), until_ms)));
+        if let Some(until_ms) = breaker.open_until() {
+            open.insert(name.clone(), until_ms);
+        }
         for (model, breaker) in breaker.models.all() {
-            open.extend(
-                breaker.open_until().map(|until_ms| (format!("{name}{MODEL_SEPARATOR}{model}"), until_ms)),
-            );
+            if let Some(until_ms) = breaker.open_until() {
+                open.insert(format!("{name}{MODEL_SEPARATOR}{model}"), until_ms);
+            }
         }
     }
     open

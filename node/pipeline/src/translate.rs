@@ -40,8 +40,9 @@ pub(crate) fn prepare(
     } else {
         exchange::without_betas(body, beta_flags(&call.headers).filter(is_removed))
     };
+
     let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
-    let mut memory = is_decoded.then(|| call.memory_to_parse(&body)).transpose()?;
+    let mut memory = if is_decoded { Some(call.memory_to_parse(&body)?) } else { None };
     let upstream =
         exchange::prepare(endpoint, &client, &body, &call.peek, &target).map_err(Refusal::Untranslatable)?;
     if let Some(memory) = &mut memory {
@@ -58,8 +59,10 @@ pub(crate) fn prepare(
     {
         headers.insert(MODEL_HEADER, value);
     }
-    if call.headers.contains_key(FORWARDED_FOR) {
-        headers.extend(call.remote.forwarded_for(&call.headers).map(|chain| (FORWARDED_FOR, chain)));
+    if call.headers.contains_key(FORWARDED_FOR)
+        && let Some(chain) = call.remote.forwarded_for(&call.headers)
+    {
+        headers.append(FORWARDED_FOR, chain);
     }
     complete_headers(&mut headers, upstream.headers, candidate, &call.headers)?;
     credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;

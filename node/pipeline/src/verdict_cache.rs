@@ -15,6 +15,7 @@ const OVERHEAD_BYTES: usize = 128;
 /// A hash of the service, the caller, the phase and the text.
 pub(crate) type Key = [u8; 32];
 
+/// The findings of recently checked texts. The least recently used are dropped first.
 pub(crate) struct VerdictCache(Mutex<Entries>);
 
 struct Entries {
@@ -31,13 +32,16 @@ impl Default for VerdictCache {
 impl VerdictCache {
     pub(crate) fn get(&self, key: &Key) -> Option<Vec<Finding>> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.by_key.get(key).filter(|(at, _)| at.elapsed() < TTL).map(|(_, findings)| findings.clone())
+        let (inserted, findings) = entries.by_key.get(key)?;
+        (inserted.elapsed() < TTL).then(|| findings.clone())
     }
 
     pub(crate) fn insert(&self, key: Key, findings: Vec<Finding>) {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.bytes += size(&findings);
-        entries.bytes -= entries.by_key.put(key, (Instant::now(), findings)).map_or(0, |(_, old)| size(&old));
+        if let Some((_, replaced)) = entries.by_key.put(key, (Instant::now(), findings)) {
+            entries.bytes -= size(&replaced);
+        }
         while entries.bytes > MAX_BYTES
             && let Some((_, (_, oldest))) = entries.by_key.pop_lru()
         {

@@ -31,8 +31,8 @@ pub(crate) struct Rest {
     deadline: Instant,
 }
 
-/// Reads the first chunk, unless the body has been read. That is usually all of it, and is not copied. Otherwise the rest
-/// is returned, so that the client can be authenticated before it occupies more memory.
+/// Reads the first chunk, unless the body has been read. That is usually all of it, and is not copied. Otherwise the
+/// rest is returned, so that the client can be authenticated before it occupies more memory.
 pub(crate) async fn begin(call: &mut Call, max_bytes: usize) -> Result<Option<Rest>, Refusal> {
     let Some(body) = call.unread_body.take() else { return Ok(None) };
     // Other bodies are forwarded with their encoding.

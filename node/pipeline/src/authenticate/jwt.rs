@@ -96,12 +96,10 @@ pub(super) fn consumer_of_token<'c>(
     name: &str,
     subject: &str,
 ) -> Option<&'c Arc<tollgate_crds::Consumer>> {
-    let consumer = config
-        .snapshot
-        .quota
-        .consumers
-        .by_subject(name, subject)
-        .filter(|_| !name.contains(char::is_control));
+    if name.contains(char::is_control) {
+        return None;
+    }
+    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
     consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
 }
 
@@ -117,8 +115,11 @@ fn identity(
     let subject = token.subject().map_err(token_refusal)?;
     let consumer = consumer_of_token(config, issuer, token.issuer(), subject);
     let consumer = consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
-    if let Some(known) = consumer.map(Arc::clone).map(keyless_identity).or(of_key) {
-        return Ok(known);
+    if let Some(consumer) = consumer {
+        return Ok(keyless_identity(Arc::clone(consumer)));
+    }
+    if let Some(of_key) = of_key {
+        return Ok(of_key);
     }
     let person = person_identity(config, issuer, token)?;
     Ok(person.unwrap_or_else(|| subject_identity(config, issuer, subject)))
@@ -143,10 +144,9 @@ fn person_identity(
             "a claim that the SignIn needs is missing or invalid, or the e-mail address is not verified";
         Refusal::BadToken { reason }
     })?;
-    person::consumer(&config.snapshot, sign_in, &person)
-        .map_err(|error| Refusal::BadToken { reason: error.reason() })
-        .map(keyless_identity)
-        .map(Some)
+    let consumer = person::consumer(&config.snapshot, sign_in, &person)
+        .map_err(|error| Refusal::BadToken { reason: error.reason() })?;
+    Ok(Some(keyless_identity(consumer)))
 }
 
 /// Creates an identity for a JWT subject that matches no Consumer.

@@ -1,4 +1,5 @@
-//! Authenticate: verifies the client's credentials. Budgets and the ledger use only the identity that this step verified.
+//! Authenticate: verifies the client's credentials. Budgets and the ledger use only the identity that this step
+//! verified.
 //!
 //! The credentials are then removed from the call, so that they never reach an upstream.
 
@@ -52,7 +53,9 @@ struct Realm<'a> {
 impl Authentication {
     /// Removes the client's credentials from the call.
     pub(crate) fn remove_credentials(&self, config: &ActiveConfig, Call { headers, uri, .. }: &mut Call) {
-        self.sources.iter().for_each(|source| remove_credential(source, &mut *headers, &mut *uri));
+        for source in &self.sources {
+            remove_credential(source, headers, uri);
+        }
         remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
     }
 
@@ -78,7 +81,7 @@ pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consum
     consumer
 }
 
-/// The end user that the body names. A tenant's starts with its namespace.
+/// The end user that the body names. If the consumer is a tenant, the name is prefixed with its namespace.
 pub(crate) fn end_user(consumer: &tollgate_crds::Consumer, call: &Call) -> Option<String> {
     let name = call.kind.endpoint().and_then(|_| call.peek.end_user(&call.body))?;
     Some(if consumer.is_tenant { format!("{}/{name}", consumer.name.namespace) } else { name.into_owned() })
@@ -121,23 +124,19 @@ pub(crate) async fn verify(
     let mut auth = Authentication::default();
     let certificate = network::check_certificate(ingress, call)?;
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
+
     if let Some(access) = access {
         let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _, csrf: _ } = &**access;
         if let Some(keys) = api_keys {
             authenticate_policy_key(Realm { config, scope }, keys, &finder, &mut auth)?;
         }
         if let Some(tokens) = jwt {
-            Box::pin(authenticate_jwt(
-                &gateway.key_sets,
-                Realm { config, scope },
-                tokens,
-                &finder,
-                &mut auth,
-            ))
-            .await?;
+            let realm = Realm { config, scope };
+            Box::pin(authenticate_jwt(&gateway.key_sets, realm, tokens, &finder, &mut auth)).await?;
         }
         network::check_rules(access, call, &auth)?;
     }
+
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
         let (identity, source) = match (authenticate_consumer(gateway, config, &finder).await, certificate) {
             (Ok((identity, source)), _) => (identity, Some(source)),
@@ -154,6 +153,7 @@ pub(crate) async fn verify(
         auth.identity = Some(identity);
         auth.sources.extend(source);
     }
+
     if let Some(identity) = &auth.identity {
         check_identity(config, identity, call)?;
     }
@@ -199,7 +199,8 @@ fn keyless_identity(consumer: Arc<tollgate_crds::Consumer>) -> KeyRecord {
     KeyRecord { consumer, key: "".into(), not_after_s: None, allowlist: None }
 }
 
-/// Authenticates a Consumer by API key, by a token from `tollgate token`, or by a JWT from an issuer that any policy defines.
+/// Authenticates a Consumer by API key, by a token from `tollgate token`, or by a JWT from an issuer that any policy
+/// defines.
 async fn authenticate_consumer(
     gateway: &Gateway,
     config: &ActiveConfig,
@@ -210,17 +211,17 @@ async fn authenticate_consumer(
         Ok(found) => return Ok(found),
         Err(refusal) => refusal,
     };
+
     for source in default_sources() {
         if let Some(token) = finder.find(source).filter(|text| text.starts_with(TokenKind::Model.prefix())) {
             return Ok((authenticate_person(gateway, config, &token)?, source.clone()));
         }
     }
+
     let name = header::AUTHORIZATION;
     let prefix = "Bearer ";
-    let text = finder.header(&name, prefix);
-    let Some((text, token)) = text.and_then(|text| Some((text, Token::parse(text).ok()?))) else {
-        return Err(refusal);
-    };
+    let Some(text) = finder.header(&name, prefix) else { return Err(refusal) };
+    let Ok(token) = Token::parse(text) else { return Err(refusal) };
     for issuer in quota.issuers.find(token.issuer()) {
         match Box::pin(verify_jwt(&gateway.key_sets, issuer, text)).await {
             Ok(token) => {

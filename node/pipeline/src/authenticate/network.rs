@@ -24,9 +24,10 @@ pub(crate) fn check_certificate<'a>(
     let Some(listener) = ingress.listener.map(|id| &ingress.config.snapshot.listeners[id]) else {
         return Ok(None);
     };
-    let Some(validation) = listener.client_validation.as_ref().filter(|_| call.remote.peer.is_some()) else {
-        return Ok(None);
-    };
+    let Some(validation) = &listener.client_validation else { return Ok(None) };
+    if call.remote.peer.is_none() {
+        return Ok(None); // A dry run has no connection.
+    }
     let refuse = |reason: &str| Err(Refusal::BadCertificate { reason: reason.to_owned() });
     match call.remote.certificate.as_deref() {
         Some(certificate) if certificate.is_valid(validation) => {
@@ -50,18 +51,18 @@ impl VerifiedCertificate<'_> {
         without_key: Refusal,
     ) -> Result<KeyRecord, Refusal> {
         let Self { gateway, certificate: ClientCertificate { names, .. } } = self;
-        match (names.iter().find_map(|name| consumers.by_certificate(gateway, name)), without_key) {
-            // SDKs insist on sending some key.
-            (Some(consumer), Refusal::NoKey | Refusal::UnknownKey) => {
-                Ok(keyless_identity(Arc::clone(consumer)))
-            }
-            (None, Refusal::NoKey | Refusal::UnknownKey) => Err(Refusal::BadCertificate {
-                reason: format!(
-                    "no Consumer has any of the names {names:?} for the Gateway {gateway}, and there is no valid API key"
-                ),
-            }),
-            (_, refusal) => Err(refusal),
+        // An unknown key is ignored, because SDKs insist on sending some key.
+        if !matches!(without_key, Refusal::NoKey | Refusal::UnknownKey) {
+            return Err(without_key);
         }
+        let Some(consumer) = names.iter().find_map(|name| consumers.by_certificate(gateway, name)) else {
+            let reason = format!(
+                "no Consumer has any of the names {names:?} for the Gateway {gateway}, \
+                 and there is no valid API key"
+            );
+            return Err(Refusal::BadCertificate { reason });
+        };
+        Ok(keyless_identity(Arc::clone(consumer)))
     }
 }
 
@@ -92,7 +93,8 @@ pub(crate) fn check_rules(access: &Access, call: &Call, auth: &Authentication) -
 pub(super) fn check_address(identity: &KeyRecord, call: &Call) -> Result<(), Refusal> {
     let KeyRecord { consumer, key, allowlist, .. } = identity;
     let address = call.remote.address.to_canonical();
-    if [&consumer.allowlist].into_iter().chain(allowlist.as_deref()).all(|list| list.allows_address(address))
+    if consumer.allowlist.allows_address(address)
+        && allowlist.as_ref().is_none_or(|of_key| of_key.allows_address(address))
     {
         return Ok(());
     }

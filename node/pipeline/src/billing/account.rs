@@ -17,23 +17,24 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     let hour = clock::unix_hour(clock::unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
     let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
+    let account = quota::account(&gateway.member, &plan.config, &facts, row).map_err(refusal_for)?;
+
     let backend = &facts.candidate.backend;
     let is_client_paid = credentials::client_key(backend, &call.headers).is_some()
         || credentials::client_aws_keys(backend, &call.headers).is_ok_and(|keys| keys.is_some());
-    let account = quota::account(&gateway.member, &plan.config, &facts, row);
-    account
-        .map(|account| if is_client_paid { Arc::new(account.for_client(backend)) } else { account })
-        .map_err(|error| {
-            Refusal::Budget(match error {
-                LocalBucketError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
-                LocalBucketError::NoSession { budget } => BudgetRefusal::NoSession { budget },
-                LocalBucketError::NotInLedger { budget } => {
-                    BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
-                }
-                LocalBucketError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
-                LocalBucketError::TooManyBuckets { .. } => {
-                    BudgetRefusal::Unavailable { budget: None, cause: Unavailable::BucketLimit }
-                }
-            })
-        })
+    Ok(if is_client_paid { Arc::new(account.for_client(backend)) } else { account })
+}
+
+fn refusal_for(error: LocalBucketError) -> Refusal {
+    Refusal::Budget(match error {
+        LocalBucketError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
+        LocalBucketError::NoSession { budget } => BudgetRefusal::NoSession { budget },
+        LocalBucketError::NotRegistered { budget } => {
+            BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
+        }
+        LocalBucketError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
+        LocalBucketError::TooManyBuckets { .. } => {
+            BudgetRefusal::Unavailable { budget: None, cause: Unavailable::BucketLimit }
+        }
+    })
 }

@@ -71,7 +71,9 @@ impl ActiveReservation {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
                 let is_new = !counted.contains(local_bucket.name());
                 self.reservation.prepay(part, u64::from(is_new));
-                counted.extend(is_new.then(|| local_bucket.name().clone()));
+                if is_new {
+                    counted.push(local_bucket.name().clone());
+                }
             }
         }
     }
@@ -89,18 +91,24 @@ impl ActiveReservation {
         stats: &ResponseStats,
         silence: Duration,
     ) {
-        let usage = &mut counted.usage;
         let has_final_output = stats.complete && (stats.usage.is_some() || stats.details.audio_ms.is_some());
         if self.features.is_full && !has_final_output {
-            return *counted = self.worst_case();
-        } else if stats.in_background && self.features.is_background {
+            *counted = self.worst_case();
+            return;
+        }
+
+        let usage = &mut counted.usage;
+        if stats.in_background && self.features.is_background {
             usage.output = self.length; // A background response may use its whole reservation.
             counted.certainty = Certainty::Unknown;
-        } else if let Some(growing) =
-            self.growing.as_ref().filter(|growing| !growing.is_capped() && !stats.stopped)
+        } else if let Some(growing) = &self.growing
+            && !growing.is_capped()
+            && !stats.stopped
         {
             usage.output = growing.generated().min(growing.reserved()).max(usage.output);
-        } else if let (Some(max), false) = (self.max_hidden_output, stats.complete) {
+        } else if let Some(max) = self.max_hidden_output
+            && !stats.complete
+        {
             usage.output = usage.output.saturating_add(self.generated_in(silence)).min(max).max(usage.output);
         }
         usage.total = usage.input.saturating_add(usage.output);
@@ -144,29 +152,33 @@ impl ActiveReservation {
         let MeteredUsage { usage, certainty, .. } = counted;
         // The output rate is valid even for a truncated response.
         if let Some(ms) = self.growing.as_ref().and_then(ReservationGrowth::output_duration_ms) {
-            usage_stats
-                .model
-                .record_rate(usage_stats.model.tokens(stats.output_bytes).max(stats.output_events), ms);
+            let tokens = usage_stats.model.tokens(stats.output_bytes).max(stats.output_events);
+            usage_stats.model.record_rate(tokens, ms);
         }
         if *certainty != Certainty::Reported || usage.output == 0 {
             return;
         }
+
         // Every Anthropic message has an ID, but only a thread can be continued from it.
-        if let Some(id) =
-            stats.response_id.as_ref().filter(|id| self.features.is_thread || !id.starts_with("msg"))
+        if let Some(id) = &stats.response_id
+            && (self.features.is_thread || !id.starts_with("msg"))
         {
             usage_stats.record_conversation(id, usage.total);
         }
+
         // A response that reached its cap gives only a lower bound on the length.
         let length = usage.output / self.choices.max(1);
         usage_stats.record_length(request_bytes, length, self.reached_cap(usage.output));
         usage_stats.model.record_chunks(usage.output, stats.output_events);
         usage_stats.model.record_density(usage.output.saturating_sub(usage.reasoning), stats.output_bytes);
+
         let searches = stats.searches.billed;
         if self.features.has_hosted_tools {
-            usage_stats
-                .record_tool_uses(searches.web.max(searches.files).max(stats.details.calls.len() as u64));
-        } else if let Some(counted) = self.counted_input.filter(|_| searches.web == 0) {
+            let uses = searches.web.max(searches.files).max(stats.details.calls.len() as u64);
+            usage_stats.record_tool_uses(uses);
+        } else if let Some(counted) = self.counted_input
+            && searches.web == 0
+        {
             usage_stats.model.record_input_tokens(usage.input, counted);
         }
     }

@@ -78,8 +78,8 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// Switches to the batch prices of `model`. OpenAI, Azure, Anthropic and Google charge half, according to their batch
-    /// guides. Only Anthropic's says that this includes cached input.
+    /// Switches to the batch prices of `model`. OpenAI, Azure, Anthropic and Google charge half, according to their
+    /// batch guides. Only Anthropic's says that this includes cached input.
     pub(crate) fn for_batch(self, model: &str) -> Self {
         let is_half_price =
             matches!(self.candidate.backend.schema, Schema::GcpVertexAi | Schema::AzureOpenAi)
@@ -99,7 +99,10 @@ impl<'a> Bill<'a> {
 
     /// The factor of OpenAI's discount for a completion window, unless the price has a tier of that name.
     fn window_factor(&self, price: &Price) -> Option<Factor> {
-        let percent = self.terms.tier.window_percent().filter(|_| !price.has_term(self.terms.tier))?;
+        let percent = self.terms.tier.window_percent()?;
+        if price.has_term(self.terms.tier) {
+            return None;
+        }
         let is_openai = self.candidate.backend.schema == Schema::OpenAi
             && is_discounted(&self.candidate.model(&self.account.key.model));
         is_openai.then_some(percent * (NANO_USD / 100))
@@ -127,7 +130,8 @@ impl<'a> Bill<'a> {
         }
         let tokens = self.highest_cost(price, &bounds).max(self.account.learned.cost([input, output]));
         let audio = price.audio_cost(bound.audio_ms);
-        Some(tokens.saturating_add(audio).saturating_add(bound.other_calls.1).min(MAX_AMOUNT))
+        let (_, other_calls) = bound.other_calls;
+        Some(tokens.saturating_add(audio).saturating_add(other_calls).min(MAX_AMOUNT))
     }
 
     /// The highest cost among the service tiers that may apply. A request for a cheaper tier may be served at the
@@ -172,8 +176,11 @@ impl<'a> Bill<'a> {
                 let cached =
                     Usage { cached_input: max_usage.input, reasoning: max_usage.output, ..*max_usage };
                 let created = Usage { cache_creation_input: max_usage.input, ..*max_usage };
-                let values = [max_usage, &cached, &created].map(|usage| self.evaluate(budget, usage));
-                values.into_iter().try_fold(0, |highest: Amount, value| Ok(highest.max(value?)))?
+                let mut highest = 0;
+                for usage in [max_usage, &cached, &created] {
+                    highest = self.evaluate(budget, usage)?.max(highest);
+                }
+                highest
             }
         };
         Ok(amount.min(MAX_AMOUNT))

@@ -1,5 +1,5 @@
-//! The cost of a job: a batch or a background response. Its reservation is in the global ledger and not in a node's
-//! wallet, so any node can settle it.
+//! The cost of a job: a batch or a background response. Its reservation is in the global quota state and not in a
+//! node's wallet, so any node can settle it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,7 @@ const MAX_ROWS: usize = 64;
 /// The max cost of a job.
 #[derive(Clone, Default)]
 pub(crate) struct JobCost {
+    /// Each budget's bucket, and the amount to reserve from it.
     parts: Vec<(Share, Amount)>,
     models: Vec<ModelCharge>,
 }
@@ -73,6 +74,7 @@ pub(crate) struct JobUsage {
 }
 
 impl JobUsage {
+    /// Adds `row` under `key`, or under the key of `model` if there are too many rows.
     fn add_row(&mut self, key: &RowKey, row: &Row, model: &ModelCharge) {
         let key = if self.rows.len() < MAX_ROWS || self.rows.iter().any(|(known, _)| known == key) {
             key
@@ -111,11 +113,13 @@ impl JobCost {
             self.models.len() - 1
         });
         let model = &mut self.models[at];
+
         let usage = *usage;
         let cost_nano_usd = *cost_nano_usd;
         let prices = *prices;
         let unknown = Row { unknown_requests: 1, unknown_usage: usage, ..Row::default() };
         model.max.merge(&Row { requests: 1, usage, cost_nano_usd, prices, ..unknown });
+
         for (share, amount) in parts.filter(|(share, _)| !limits_rate(&share.budget)) {
             let known = self
                 .parts
@@ -125,15 +129,22 @@ impl JobCost {
                 self.parts.push((share.clone(), 0));
                 self.parts.len() - 1
             });
-            self.parts[part].1 = self.parts[part].1.saturating_add(amount).min(MAX_AMOUNT);
-            model.parts.extend((!model.parts.contains(&part)).then_some(part));
+            let (_, total) = &mut self.parts[part];
+            *total = total.saturating_add(amount).min(MAX_AMOUNT);
+            if !model.parts.contains(&part) {
+                model.parts.push(part);
+            }
         }
     }
 
     /// Keeps the budgets and the ledger row, but reserves nothing.
     pub(crate) fn emptied(mut self) -> Self {
-        self.parts.iter_mut().for_each(|(_, amount)| *amount = 0);
-        self.models.iter_mut().for_each(|model| model.max = Row::default());
+        for (_, amount) in &mut self.parts {
+            *amount = 0;
+        }
+        for model in &mut self.models {
+            model.max = Row::default();
+        }
         self
     }
 
@@ -158,11 +169,14 @@ impl JobCost {
         {
             return false;
         }
+
         self.parts.remove(refused);
         for ModelCharge { parts, .. } in &mut self.models {
             parts.retain(|part| *part != refused);
             for part in parts {
-                *part -= usize::from(*part > refused);
+                if *part > refused {
+                    *part -= 1;
+                }
             }
         }
         true
@@ -204,9 +218,11 @@ impl Admission {
             ReservationMode::OneUnit => budget.budget.unit == Unit::Requests,
             ReservationMode::Concurrency => false,
         };
-        self.active.as_ref()?.account.shares.iter().all(is_movable).then(|| self.job_cost(requested))?
+        let shares = &self.active.as_ref()?.account.shares;
+        if shares.iter().all(is_movable) { self.job_cost(requested) } else { None }
     }
 
+    /// The reservation as a job, whatever its limits. `None` if nothing is reserved.
     pub(crate) fn job_cost(&self, requested: &str) -> Option<JobCost> {
         let active = self.active.as_ref()?;
         let bill = Bill::new(
@@ -221,12 +237,8 @@ impl Admission {
             cost_nano_usd: bill.max_cost(&active.bound, active.length).unwrap_or(0),
             prices: bill.price_version_hash(),
         };
-        let parts = active
-            .account
-            .shares
-            .iter()
-            .enumerate()
-            .map(|(part, share)| (share, active.reservation.amount(part)));
+        let shares = active.account.shares.iter().enumerate();
+        let parts = shares.map(|(part, share)| (share, active.reservation.amount(part)));
         let mut cost = JobCost::default();
         cost.add_request(requested, &bill.candidate.model(requested), parts, &intent);
         cost.models[0].max_hidden_output = active.max_hidden_output;
@@ -283,9 +295,9 @@ impl JobCharges {
 }
 
 impl JobMeter<'_> {
-    /// The usage of a background response that has ended after running for `time`. A cancelled one reports none (OpenAI's
-    /// API description, `cancelResponse`), so it is charged like a broken stream: what the model writes in that time, or
-    /// everything if a budget reserves in full.
+    /// The usage of a background response that has ended after running for `time`. A cancelled one reports none
+    /// (OpenAI's API description, `cancelResponse`), so it is charged like a broken stream: what the model writes in
+    /// that time, or everything if a budget reserves in full.
     pub(crate) fn background_usage(&self, stats: &ResponseStats, time: Duration) -> JobUsage {
         let budgets = &self.config.snapshot.quota.budgets;
         let mut charged = self.charges.parts.iter().filter_map(|(name, _)| budgets.get(name));
@@ -294,7 +306,8 @@ impl JobMeter<'_> {
             return self.charges.everything();
         }
         let mut total = self.charges.nothing();
-        self.add_with(stats, if is_unreported && !stats.failed { time } else { Duration::ZERO }, &mut total);
+        let hidden_time = if is_unreported && !stats.failed { time } else { Duration::ZERO };
+        self.add_with(stats, hidden_time, &mut total);
         total
     }
 
@@ -316,11 +329,14 @@ impl JobMeter<'_> {
         let terms = BillingTerms { tier, ..BillingTerms::default() }.billed(stats.terms);
         let bill = Bill::new(self.served_by, &account, &quota.prices, terms);
         let bill = if self.is_batch { bill.for_batch(&model.upstream) } else { bill };
-        let mut counted = meter::count(stats, model.max.usage.input / model.max.requests.max(1));
+
+        let typical_input = model.max.usage.input / model.max.requests.max(1);
+        let mut counted = meter::count(stats, typical_input);
         let ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
         let room = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
         let output = (account.usage_stats.model.rate().saturating_mul(ms) / 1_000).min(room);
         counted.usage = counted.usage.plus(Usage { output, total: output, ..Usage::default() });
+
         let charge = bill.charge(&Outcome {
             counted,
             details: &stats.details,
@@ -332,7 +348,9 @@ impl JobMeter<'_> {
         let row = charge.total();
         total.totals[index].merge(&row);
         total.add_row(&charge.key, &charge.main, model);
-        charge.others.iter().for_each(|(key, row)| total.add_row(key, row, model));
+        for (key, row) in &charge.others {
+            total.add_row(key, row, model);
+        }
         for part in &model.parts {
             let (name, reserved) = &self.charges.parts[*part];
             let budget = quota.budgets.get(name);

@@ -85,9 +85,13 @@ fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
         Some(reported) => {
             let mut usage = from_api_usage(reported);
             // Every request has input, so 0 means that the provider omitted the count.
-            usage.input = if usage.input == 0 { input } else { usage.input };
+            if usage.input == 0 {
+                usage.input = input;
+            }
             // Anthropic reports the input at the start of a stream. The output so far is at least what was observed.
-            usage.output = if stats.complete { usage.output } else { usage.output.max(observed) };
+            if !stats.complete {
+                usage.output = usage.output.max(observed);
+            }
             usage.total = usage.input.saturating_add(usage.output);
             (usage, Certainty::Estimated)
         }

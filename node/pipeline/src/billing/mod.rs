@@ -182,7 +182,9 @@ impl Admission {
         }
         for turn in &mut self.turns {
             turn.ending = Ending::Unknown;
-            self.active.as_ref().and_then(|active| active.cap).inspect(|cap| turn.set_max_output(*cap));
+            if let Some(cap) = self.active.as_ref().and_then(|active| active.cap) {
+                turn.set_max_output(cap);
+            }
         }
     }
 
@@ -226,7 +228,11 @@ impl Admission {
     }
 
     fn end_turns(&mut self, ending: Ending) {
-        self.turns.drain(..).for_each(|mut turn| turn.ending = ending);
+        for turn in &mut self.turns {
+            turn.ending = ending;
+        }
+        // Each turn reports its ending to its queue when it is dropped.
+        self.turns.clear();
     }
 
     /// Whether the reservation counts toward a concurrency limit, and so must last until the response ends.
@@ -263,15 +269,16 @@ impl Admission {
 
     fn find_exhausted_budget(&self) -> Option<ExhaustedBudget> {
         let ActiveReservation { account, growing, .. } = self.active.as_deref()?;
-        let CompiledBudget { resource, budget, .. } =
-            &*account.shares.get(growing.as_ref()?.exhausted_budget?)?.budget;
+        let growing = growing.as_ref()?;
+        let share = account.shares.get(growing.exhausted_budget?)?;
+        let CompiledBudget { resource, budget, .. } = &*share.budget;
         let now = Timestamp(clock::unix_ms());
         let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
         let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
         Some(ExhaustedBudget {
             budget: Some(resource.clone()),
             refills_in,
-            has_timed_out: growing.as_ref()?.has_timed_out,
+            has_timed_out: growing.has_timed_out,
         })
     }
 
@@ -321,7 +328,9 @@ impl Admission {
 
     /// Settles a request whose usage does not come from a response.
     pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
-        self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?.0
+        let (cost, _written_on_drop) =
+            self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?;
+        cost
     }
 
     /// Settles a request without tokens. It costs nothing unless the upstream received it.
@@ -368,12 +377,14 @@ impl Admission {
             has_other_models: features.has_other_models,
         });
         let row = charge.total();
+
         let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
         let actual = account.shares.iter().enumerate().map(|(index, quota::Share { budget, .. })| {
             let reserved = reservation.amount(index);
             if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
                 return 0;
-            } else if is_worst_case && bill::reserves_in_full(budget) {
+            }
+            if is_worst_case && bill::reserves_in_full(budget) {
                 return reserved;
             }
             let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
@@ -401,15 +412,17 @@ impl Admission {
 
     /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.
     fn end_attempt(&mut self, final_attempt: FinalAttempt) {
-        let attempt = match std::mem::replace(&mut self.attempt, AttemptState::NotStarted) {
-            AttemptState::Started { .. } if !self.was_sent.load(Ordering::Relaxed) => AttemptState::Rejected,
-            attempt @ (AttemptState::NotStarted | AttemptState::Rejected | AttemptState::Started { .. }) => {
-                attempt
-            }
-        };
+        let mut attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
+        if matches!(attempt, AttemptState::Started { .. }) && !self.was_sent.load(Ordering::Relaxed) {
+            attempt = AttemptState::Rejected;
+        }
+
         let counted = match (attempt, &self.active) {
             (AttemptState::Rejected, _) if final_attempt == FinalAttempt::Yes => return self.count_request(),
-            (AttemptState::NotStarted | AttemptState::Rejected, _) | (_, None) => return self.active = None,
+            (AttemptState::NotStarted | AttemptState::Rejected, _) | (_, None) => {
+                self.active = None; // Dropping the reservation releases it.
+                return;
+            }
             (AttemptState::Started { .. }, _) if self.kind.endpoint().is_none() => MeteredUsage::no_tokens(),
             (AttemptState::Started { at, ended }, Some(active)) => {
                 let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);

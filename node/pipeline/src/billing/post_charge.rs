@@ -50,15 +50,18 @@ pub(crate) fn settle(
             row.merge(&other);
         }
     }
-    let shortfall = |(index, share): (usize, &quota::Share)| {
+
+    let mut shortfall: SmallVec<[(usize, Amount); 2]> = SmallVec::new();
+    for (index, share) in account.shares.iter().enumerate() {
         let extra = actual[index].saturating_sub(reservation.amount(index));
-        (share.budget.reservation_mode == ReservationMode::OneUnit && extra > 0).then_some((index, extra))
-    };
-    let shortfall: SmallVec<[(usize, Amount); 2]> =
-        account.shares.iter().enumerate().filter_map(shortfall).collect();
+        if share.budget.reservation_mode == ReservationMode::OneUnit && extra > 0 {
+            shortfall.push((index, extra));
+        }
+    }
     if shortfall.is_empty() {
         return reservation.settle(&actual, key, row);
     }
+
     let member = Arc::clone(member);
     let account = Arc::clone(account);
     let slot = slot.map(Permit::duplicate);
@@ -83,10 +86,12 @@ async fn reserve_available(
 ) {
     for _ in 0..MAX_ATTEMPTS {
         let share = &account.shares[index];
-        // Asking for what other nodes have leased recalls it. Each of them would otherwise admit another request.
-        let leased_elsewhere = || quota::unspent(member, share).saturating_sub(reservation.amount(index));
-        let remaining = Some(quota::remaining_uncached(member, share).amount).filter(|amount| *amount > 0);
-        let step = shortfall.min(remaining.unwrap_or_else(leased_elsewhere));
+        let mut available = quota::remaining_uncached(member, share).amount;
+        if available == 0 {
+            // Asking for what other nodes have leased recalls it. Each of them would otherwise admit another request.
+            available = quota::unspent(member, share).saturating_sub(reservation.amount(index));
+        }
+        let step = shortfall.min(available);
         if step == 0 {
             return;
         }

@@ -62,6 +62,8 @@ impl UsageBound {
             audio_ms: request.audio.max_ms,
             ..Self::default()
         };
+
+        // How often the main model reads the prompt, and the tokens of all tool results.
         let mut turns = 1_u64;
         let mut results = 0_u64;
         for tool in &request.hosted {
@@ -97,13 +99,16 @@ impl UsageBound {
                 ToolKind::Fetch { max_tokens: Some(page) } => *page,
                 // Nothing is known about these results, so earlier responses do not lower the bound.
                 ToolKind::Fetch { max_tokens: None } | ToolKind::Other => {
-                    results = if tool.max_uses == Some(0) { results } else { max_input };
+                    if tool.max_uses != Some(0) {
+                        results = max_input;
+                    }
                     0
                 }
             };
             turns = turns.saturating_add(count);
             results = results.saturating_add(result.saturating_mul(count));
         }
+
         match uses {
             ToolUses::Assumed(_) => {
                 Self { input: prompt.saturating_mul(turns).saturating_add(results).min(max_input), ..bound }
@@ -123,7 +128,8 @@ impl UsageBound {
 
     /// Like `main_usage`, but for all model calls.
     pub(crate) fn total_usage(&self, output: u64) -> Usage {
-        self.main_usage(output).plus(self.other_calls.0)
+        let (other_usage, _) = self.other_calls;
+        self.main_usage(output).plus(other_usage)
     }
 }
 

@@ -95,10 +95,9 @@ impl Caller {
     }
 
     fn refuse(&self, reason: Option<Forbidden>, model: &str) -> Result<(), Refusal> {
-        let name = || self.api_key.as_deref().unwrap_or_else(|| self.consumer.name()).to_owned();
-        reason.map_or(Ok(()), |scope| {
-            Err(Refusal::Forbidden { caller: name(), scope, model: model.to_owned() })
-        })
+        let Some(scope) = reason else { return Ok(()) };
+        let caller = self.api_key.as_deref().unwrap_or_else(|| self.consumer.name());
+        Err(Refusal::Forbidden { caller: caller.to_owned(), scope, model: model.to_owned() })
     }
 
     /// Whether the consumer or its key may use only some models.
@@ -106,6 +105,7 @@ impl Caller {
         self.allowlists().any(Allowlist::limits_models)
     }
 
+    /// The allowlists of the consumer and of its key. A call must satisfy all of them.
     pub fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
         let of_consumer = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
         of_consumer.into_iter().chain(self.allowed.as_deref())

@@ -17,11 +17,12 @@ const INLINE_CANDIDATES: usize = 8;
 /// One flag per candidate of a rule: whether it was already tried or is excluded.
 pub(crate) type Tried = SmallVec<[bool; INLINE_CANDIDATES]>;
 
-/// Picks an untried candidate that the caller may use, by priority, health, distance and weight. Returns `None` if none is
-/// left.
+/// Picks an untried candidate that the caller may use, by priority, health, distance and weight. Returns `None` if none
+/// is left.
 pub(crate) fn choose(gateway: &Gateway, plan: &Plan, call: &Call, tried: &[bool]) -> Option<usize> {
     if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
-        return (only.weight > 0 && plan.caller.may_use(only)).then_some(0); // The only candidate is used even if it is unhealthy.
+        // The only candidate is used even if it is unhealthy.
+        return (only.weight > 0 && plan.caller.may_use(only)).then_some(0);
     }
     let now_ms = gateway.elapsed_ms();
     choose_by(plan, tried, |candidate| readiness(plan, candidate, call, now_ms))
@@ -47,28 +48,27 @@ pub(crate) fn avoids_primaries(gateway: &Gateway, plan: &Plan, call: &Call) -> b
     let skipped: Tried = candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
     let fallbacks = fallbacks(plan, &skipped);
     let is_avoided = |candidate| readiness(plan, candidate, call, gateway.elapsed_ms()) > Readiness::Suspect;
-    fallbacks.contains(&true)
-        && candidates
-            .iter()
-            .zip(fallbacks)
-            .all(|(candidate, is_fallback)| is_fallback || is_avoided(candidate))
+    if !fallbacks.contains(&true) {
+        return false;
+    }
+    candidates.iter().zip(fallbacks).all(|(candidate, is_fallback)| is_fallback || is_avoided(candidate))
 }
 
 fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Readiness) -> Option<usize> {
     let states = plan.rule.candidates.iter().zip(tried).enumerate().map(|(index, (candidate, tried))| {
-        let state = plan.affinity.apply(
-            index,
-            candidate,
-            CandidateState {
-                priority: candidate.priority,
-                distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
-                weight: candidate.weight,
-                readiness: readiness(candidate),
-                tried: *tried,
-                session_draw: None,
-            },
-        );
-        CandidateState { weight: if plan.caller.may_use(candidate) { state.weight } else { 0 }, ..state }
+        let state = CandidateState {
+            priority: candidate.priority,
+            distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
+            weight: candidate.weight,
+            readiness: readiness(candidate),
+            tried: *tried,
+            session_draw: None,
+        };
+        let mut state = plan.affinity.apply(index, candidate, state);
+        if !plan.caller.may_use(candidate) {
+            state.weight = 0;
+        }
+        state
     });
     // Collected because `choice::next` iterates more than once.
     let states: SmallVec<[CandidateState; INLINE_CANDIDATES]> = states.collect();

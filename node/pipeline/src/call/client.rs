@@ -31,7 +31,14 @@ pub struct ClientCertificate {
     leaf: CertificateDer<'static>,
     intermediates: Vec<CertificateDer<'static>>,
     pub(crate) names: Vec<String>,
-    last_check: Mutex<Option<(Arc<ClientValidation>, Instant, bool)>>,
+    last_check: Mutex<Option<CertificateCheck>>,
+}
+
+/// The result of verifying a certificate against a listener's settings.
+struct CertificateCheck {
+    validation: Arc<ClientValidation>,
+    at: Instant,
+    is_valid: bool,
 }
 
 impl ClientCertificate {
@@ -46,12 +53,21 @@ impl ClientCertificate {
         }))
     }
 
-    /// A connection can outlast the certificate, its CA and the listener's settings, so the handshake's check is repeated.
+    /// A connection can outlast the certificate, its CA and the listener's settings, so the handshake's check is
+    /// repeated.
     pub(crate) fn is_valid(&self, validation: &Arc<ClientValidation>) -> bool {
         let mut last = self.last_check.lock().unwrap_or_else(PoisonError::into_inner);
-        last.take_if(|(used, at, _)| !Arc::ptr_eq(used, validation) || at.elapsed() > RECHECK_INTERVAL);
-        let verify = || validation.verify(&self.leaf, &self.intermediates, UnixTime::now()).is_ok();
-        last.get_or_insert_with(|| (Arc::clone(validation), Instant::now(), verify())).2
+        if let Some(check) = &*last
+            && Arc::ptr_eq(&check.validation, validation)
+            && check.at.elapsed() <= RECHECK_INTERVAL
+        {
+            return check.is_valid;
+        }
+
+        let at = Instant::now();
+        let is_valid = validation.verify(&self.leaf, &self.intermediates, UnixTime::now()).is_ok();
+        *last = Some(CertificateCheck { validation: Arc::clone(validation), at, is_valid });
+        is_valid
     }
 }
 

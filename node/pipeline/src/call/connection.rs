@@ -32,15 +32,21 @@ impl Connection {
         self.refused.notified().await;
     }
 
+    /// Counts the connection toward the share of `principal`, unless it has been claimed already.
     pub(crate) fn claim(&self, principal: &Principal) -> Result<(), Full> {
-        if !self.is_claimed.load(Ordering::Relaxed) {
-            let mut permit = self.permit.lock().unwrap_or_else(PoisonError::into_inner);
-            if permit.amount() == 0 {
-                let claimed = permit.assign(principal).and_then(|()| permit.grow(1));
-                claimed.inspect_err(|_| self.refused.notify_one())?;
-            }
-            self.is_claimed.store(true, Ordering::Relaxed);
+        if self.is_claimed.load(Ordering::Relaxed) {
+            return Ok(());
         }
+
+        let mut permit = self.permit.lock().unwrap_or_else(PoisonError::into_inner);
+        if permit.amount() == 0 {
+            let claimed = permit.assign(principal).and_then(|()| permit.grow(1));
+            if claimed.is_err() {
+                self.refused.notify_one();
+                return claimed;
+            }
+        }
+        self.is_claimed.store(true, Ordering::Relaxed);
         Ok(())
     }
 }

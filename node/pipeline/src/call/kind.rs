@@ -82,8 +82,13 @@ impl Kind {
 
     /// The name under which a backend's pauses are recorded, if it is not the model's.
     pub(crate) fn health_name(self) -> Option<&'static str> {
-        let only_counts = self.endpoint().is_some_and(Endpoint::only_counts);
-        (self == Self::Realtime).then_some(REALTIME).or(only_counts.then_some(COUNTING))
+        if self == Self::Realtime {
+            Some(REALTIME)
+        } else if self.endpoint().is_some_and(Endpoint::only_counts) {
+            Some(COUNTING)
+        } else {
+            None
+        }
     }
 
     pub(crate) const fn passes(self, step: Step) -> bool {

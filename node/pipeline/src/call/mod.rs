@@ -199,12 +199,13 @@ impl Call {
 
     /// Routes the call by the model that its name stands for, if that is an alias of `consumer`. Returns whether it is.
     pub(crate) fn resolve_alias(&mut self, consumer: &tollgate_crds::Consumer) -> Result<bool, Refusal> {
-        let is_unresolved = self.kind.endpoint().is_some() && self.peek.alias.is_none();
-        let Some(model) = consumer.model_aliases.get(&self.peek.model).filter(|_| is_unresolved) else {
+        if self.kind.endpoint().is_none() || self.peek.alias.is_some() {
             return Ok(false);
-        };
+        }
+        let Some(model) = consumer.model_aliases.get(&self.peek.model) else { return Ok(false) };
         let peek = std::mem::take(&mut self.peek);
-        self.set_peek(Peek { model: model.clone(), alias: Some(peek.model.into()), ..peek }).map(|()| true)
+        self.set_peek(Peek { model: model.clone(), alias: Some(peek.model.into()), ..peek })?;
+        Ok(true)
     }
 
     /// The URL by which the client has reached the gateway.

@@ -46,7 +46,7 @@ impl Plan {
     }
 }
 
-/// A request with its plan: the input of the admit and forward steps.
+/// A request with its plan: the input of the admit and send steps.
 #[derive(Clone, Copy)]
 pub(crate) struct Routed<'a> {
     pub(crate) gateway: &'a Gateway,

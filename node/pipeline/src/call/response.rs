@@ -53,7 +53,7 @@ pub(crate) enum Content {
     Complete(Vec<Bytes>),
 }
 
-/// The state that the forward step shares with the client's connection.
+/// The state that the attempt loop shares with the client's connection.
 #[derive(Default)]
 pub(crate) struct ClientLink {
     /// The response headers of a stream that has opened but is slow to produce output. Failover can continue after the

@@ -37,25 +37,29 @@ pub(crate) struct PickerHeaders {
 
 impl PickerHeaders {
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
-        for (names, value) in [(OBJECTIVE, self.objective.as_ref()), (FAIRNESS_ID, Some(&self.fairness_id))] {
-            for name in names.map(HeaderName::from_static) {
-                match value
-                    .filter(|value| !value.is_empty())
-                    .and_then(|value| HeaderValue::from_str(value).ok())
-                {
-                    Some(value) => headers.insert(name, value),
-                    None => headers.remove(name),
-                };
-            }
-        }
+        replace(headers, OBJECTIVE, self.objective.as_deref().unwrap_or_default());
+        replace(headers, FAIRNESS_ID, &self.fairness_id);
+    }
+}
+
+/// Sets a header under both of its names. If the value is empty or invalid, removes the header instead.
+fn replace(headers: &mut HeaderMap, names: [&'static str; 2], value: &str) {
+    for name in names {
+        let name = HeaderName::from_static(name);
+        match HeaderValue::from_str(value) {
+            Ok(value) if !value.is_empty() => headers.insert(name, value),
+            _ => headers.remove(name),
+        };
     }
 }
 
 /// The priority and the InferenceObjective of a request, given those of its class. Headers can only lower them.
 pub(crate) fn requested_priority(
     headers: &HeaderMap,
-    (quota, backend): (&Quota, &Backend),
-    (priority, objective): (i32, Option<&Arc<str>>),
+    quota: &Quota,
+    backend: &Backend,
+    priority: i32,
+    objective: Option<&Arc<str>>,
 ) -> Result<(i32, Option<Arc<str>>), Refusal> {
     let named =
         OBJECTIVE.iter().find_map(|name| quota.objective(backend, headers.get(*name)?.to_str().ok()?));
@@ -67,8 +71,8 @@ pub(crate) fn requested_priority(
         let invalid = || {
             Refusal::Malformed(Malformed::at(PRIORITY, format!("the header {PRIORITY} must be an integer")))
         };
-        priority =
-            priority.min(value.to_str().ok().and_then(|text| text.trim().parse().ok()).ok_or_else(invalid)?);
+        let requested = value.to_str().ok().and_then(|text| text.trim().parse().ok()).ok_or_else(invalid)?;
+        priority = priority.min(requested);
     }
     Ok((priority, objective.cloned()))
 }
@@ -81,8 +85,9 @@ pub(super) fn rate_limits(
 ) -> impl Iterator<Item = (Meter, RateLimitStatus)> {
     let number = |name: &str| headers.get(name)?.to_str().ok()?.trim().parse::<u64>().ok();
     RATE_LIMITS.into_iter().filter_map(move |(meter, limit, remaining)| {
-        let amounts = [number(limit)?, number(remaining)?].map(|amount| amount.saturating_mul(keys));
+        let limit = number(limit)?.saturating_mul(keys);
+        let remaining = number(remaining)?.saturating_mul(keys);
         let reset_ms = number(AZURE_RESET).map(|seconds| seconds.saturating_mul(1_000));
-        Some((meter, RateLimitStatus::new(counting, meter, amounts.into(), reset_ms)))
+        Some((meter, RateLimitStatus::new(counting, meter, (limit, remaining), reset_ms)))
     })
 }

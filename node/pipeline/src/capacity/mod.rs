@@ -52,14 +52,12 @@ impl Queues {
         if by_id.len() >= MAX_QUEUES && !by_id.contains_key(&id) {
             id = queue_id(&self.member, claim, candidate, "");
         }
-        let subject = || {
+        let queue = by_id.entry(id).or_insert_with(|| {
             let (per_backend, per_model) = claim.capacity.per;
-            let backend = candidate.backend.name.to_string();
-            [(per_backend, &*backend), (per_model, model)]
-                .map(|(is_own, name)| if is_own { name.to_owned() } else { String::new() })
-        };
-        let queue =
-            by_id.entry(id).or_insert_with(|| SharedQueue::start(id, (claim.capacity, subject()), self));
+            let backend = if per_backend { candidate.backend.name.to_string() } else { String::new() };
+            let model = if per_model { model.to_owned() } else { String::new() };
+            SharedQueue::start(id, claim.capacity, [backend, model], self)
+        });
         self.used.notify_one();
         Arc::clone(queue)
     }

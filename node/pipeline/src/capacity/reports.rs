@@ -11,7 +11,8 @@ use super::{QueueId, Queues, SharedQueue};
 use crate::peer::PeerRequest;
 
 /// The interval between two fetches. Every node asks every other, so it grows with each `NODES_PER_INTERVAL` nodes.
-const INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_INTERVAL: Duration = Duration::from_secs(1);
 const NODES_PER_INTERVAL: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Reports are fetched for this long after a queue's last request.
@@ -19,7 +20,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The reports of this many queues fit into one response.
 const MAX_QUEUES_PER_QUERY: usize = 8;
 
-/// Never returns.
+/// Fetches reports for as long as any queue is in use, and then waits for the next request. Never returns.
 pub async fn run(all: Arc<Queues>) {
     let peers = all.member.node.gossip().peers();
     loop {
@@ -29,17 +30,18 @@ pub async fn run(all: Arc<Queues>) {
             all.used.notified().await;
             continue;
         }
+
         let mut others: Vec<_> =
             peers.borrow().iter().map(|(id, peer)| (*id, peer.info.member.address.clone())).collect();
         others.retain(|(id, _)| *id != all.member.node.id());
-        for (peer, queues) in
-            others.iter().flat_map(|peer| used.chunks(MAX_QUEUES_PER_QUERY).map(move |queues| (peer, queues)))
-        {
-            tokio::spawn(fetch(Arc::clone(&all), peer.clone(), queues.to_vec()));
+        for peer in &others {
+            for queues in used.chunks(MAX_QUEUES_PER_QUERY) {
+                tokio::spawn(fetch(Arc::clone(&all), peer.clone(), queues.to_vec()));
+            }
         }
         drop(used);
         let factor = u32::try_from(1 + others.len() / NODES_PER_INTERVAL).unwrap_or(u32::MAX);
-        tokio::time::sleep(INTERVAL.0.saturating_mul(factor).min(INTERVAL.1)).await;
+        tokio::time::sleep(MIN_INTERVAL.saturating_mul(factor).min(MAX_INTERVAL)).await;
     }
 }
 
@@ -52,8 +54,9 @@ pub fn respond(all: &Queues, ids: &[QueueId]) -> Vec<u8> {
     serde_json::to_vec(&ids.iter().map(report).collect::<Vec<_>>()).unwrap_or_default()
 }
 
+/// Asks `peer`, which is a node's ID and address, for its reports about `queues`, and passes them to those queues.
 async fn fetch(all: Arc<Queues>, peer: (u64, String), queues: Vec<(QueueId, Arc<SharedQueue>)>) {
-    let node = peer.0;
+    let (node, _) = peer;
     let started = Instant::now();
     let request = PeerRequest::Capacity(queues.iter().map(|(id, _)| *id).collect()).encode();
     let response = all.member.node.peer_query().query(peer, request, TIMEOUT).await;

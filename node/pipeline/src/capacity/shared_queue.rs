@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use tokio::sync::{Notify, oneshot};
-use tollgate_cluster::wallet::{NodeWallet, clock};
+use tollgate_cluster::wallet::clock;
 use tollgate_config::Config;
 use tollgate_crds::Capacity;
 use tollgate_member::Member;
@@ -21,8 +21,11 @@ use super::{QueueId, Queues, Turn};
 
 /// The interval at which a busy queue is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// An unused queue is dropped after the first time, or after the second if it has learned a limit.
-const IDLE_TIMEOUT: (Duration, Duration) = (Duration::from_mins(1), Duration::from_mins(30));
+/// An unused queue is dropped after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
+/// A queue that has learned a limit is kept longer.
+const LEARNED_IDLE_TIMEOUT: Duration = Duration::from_mins(30);
+/// The result of a lease when this node has no global wallet, or no bucket for the queue.
 const UNREACHABLE: Refused = Refused { part: 0, reason: RefusalReason::NoBucket { budget: BudgetId(0) } };
 
 /// A queue and its waiting requests.
@@ -58,7 +61,8 @@ pub(crate) struct Waiting {
 impl SharedQueue {
     pub(super) fn start(
         id: QueueId,
-        (capacity, subject): (&Arc<Capacity>, [String; 2]),
+        capacity: &Arc<Capacity>,
+        subject: [String; 2],
         queues: &Arc<Queues>,
     ) -> Arc<Self> {
         let state = State {
@@ -98,7 +102,7 @@ impl SharedQueue {
         self.poll(state, None);
     }
 
-    /// Runs something that cannot let a request go.
+    /// Reads the queue, or makes a change that cannot admit a request. Use `update` for other changes.
     pub(crate) fn with<T>(&self, run: impl FnOnce(&mut Queue) -> T) -> T {
         run(&mut self.lock().queue)
     }
@@ -115,6 +119,7 @@ impl SharedQueue {
         if state.waiting.is_empty() { state.used_at.elapsed() } else { Duration::ZERO }
     }
 
+    /// Polls the queue while it is busy, and removes it from `queues` once it has been idle for long enough.
     async fn run(self: Arc<Self>, queues: Arc<Queues>) {
         loop {
             if self.with(|queue| queue.is_busy()) {
@@ -122,9 +127,9 @@ impl SharedQueue {
                 let mut state = self.lock();
                 self.reconfigure(&mut state);
                 self.poll(state, None);
-            } else if tokio::time::timeout(IDLE_TIMEOUT.0, self.is_busy.notified()).await.is_err() {
+            } else if tokio::time::timeout(IDLE_TIMEOUT, self.is_busy.notified()).await.is_err() {
                 let timeout =
-                    if self.with(|queue| queue.has_learned()) { IDLE_TIMEOUT.1 } else { IDLE_TIMEOUT.0 };
+                    if self.with(|queue| queue.has_learned()) { LEARNED_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
                 let mut by_id = queues.lock();
                 // Only the table and this task refer to a queue without requests.
                 if Arc::strong_count(&self) == 2 && self.idle_for() >= timeout {
@@ -156,41 +161,53 @@ impl SharedQueue {
         }
     }
 
+    /// Carries out what the queue decides: admits and evicts requests, and draws on the wallet. `slot` is a concurrency
+    /// slot that has just been leased.
     fn poll(self: &Arc<Self>, mut state: MutexGuard<'_, State>, mut slot: Option<WalletReservation>) {
         let wallet = self.member.wallet.global();
         let latency_ms = wallet.map_or(0, |wallet| millis(wallet.latency()));
         let mut admitted = Vec::new();
         loop {
             let headroom = state.pool.as_ref().and_then(PoolGauge::headroom);
-            for event in
-                state.queue.poll(Supply { slots: slot.is_some().into(), headroom, latency_ms }, clock::now())
-            {
+            let supply = Supply { slots: slot.is_some().into(), headroom, latency_ms };
+            for event in state.queue.poll(supply, clock::now()) {
                 match event {
                     Event::Admit(ticket, admission) => {
                         let turn = Turn::new(Arc::clone(self), admission, slot.take());
                         admitted.push((state.waiting.remove(&ticket), turn));
                     }
-                    Event::Evict(ticket) => _ = state.waiting.remove(&ticket),
-                    Event::Draw(draw) => _ = tokio::spawn(Arc::clone(self).repay(draw, latency_ms)),
+                    Event::Evict(ticket) => {
+                        state.waiting.remove(&ticket);
+                    }
+                    Event::Draw(draw) => {
+                        tokio::spawn(Arc::clone(self).repay(draw, latency_ms));
+                    }
                 }
             }
-            // A slot that the wallet has already needs no task.
-            let may_take = slot.take().is_none() && state.queue.lacks_slot();
-            let local_bucket = may_take.then(|| self.local_bucket(&mut state, None)).flatten();
-            let take = |(wallet, local_bucket): (&NodeWallet, &Arc<LocalBucket>)| {
-                wallet.lease(Part { local_bucket, amount: 1 }, 0).now_or_never()?.ok()
-            };
-            slot = wallet.zip(local_bucket.as_ref()).and_then(take);
+
+            // An unused slot goes back to the wallet. If one is missing and the wallet has it, no task is needed.
+            let had_unused_slot = slot.take().is_some();
+            if !had_unused_slot
+                && state.queue.lacks_slot()
+                && let Some(local_bucket) = self.local_bucket(&mut state, None)
+                && let Some(wallet) = wallet
+            {
+                let lease = wallet.lease(Part { local_bucket: &local_bucket, amount: 1 }, 0);
+                slot = lease.now_or_never().and_then(Result::ok);
+            }
             if slot.is_none() {
                 break;
             }
         }
-        if state.queue.wants_slot() && !std::mem::replace(&mut state.is_drawing_slot, true) {
+
+        if state.queue.wants_slot() && !state.is_drawing_slot {
+            state.is_drawing_slot = true;
             tokio::spawn(Arc::clone(self).draw_slot(latency_ms));
         }
         if state.queue.is_busy() {
             self.is_busy.notify_one();
         }
+
         drop(state); // A turn that nobody receives ends, and that takes the lock.
         for (sender, turn) in admitted {
             if let Some(sender) = sender {
@@ -199,6 +216,7 @@ impl SharedQueue {
         }
     }
 
+    /// Leases the amount of `draw` and spends it at once, then tells the queue the result.
     async fn repay(self: Arc<Self>, draw: Draw, latency_ms: u64) {
         let result = self.lease(Some(draw.meter), draw.amount, latency_ms).await;
         let outcome = DrawResult::of(&result);
@@ -208,6 +226,7 @@ impl SharedQueue {
         self.update(|queue| queue.end_draw(draw, outcome, clock::now()));
     }
 
+    /// Leases one concurrency slot, and offers it to the queue.
     async fn draw_slot(self: Arc<Self>, latency_ms: u64) {
         let result = self.lease(None, 1, latency_ms).await;
         if result.is_err() {
@@ -220,7 +239,7 @@ impl SharedQueue {
         self.poll(state, result.ok());
     }
 
-    /// Leases from the global ledger. A regional group would keep a part of the bucket for its own nodes.
+    /// Leases from the global quota state. A regional group would keep a part of the bucket for its own nodes.
     async fn lease(
         &self,
         meter: Option<Meter>,
@@ -237,6 +256,7 @@ impl SharedQueue {
         wallet.lease(Part { local_bucket, amount }, Draw::timeout_ms(latency_ms)).await
     }
 
+    /// The global wallet's bucket for `meter`, or for the concurrency slots if that is `None`.
     fn local_bucket(&self, state: &mut State, meter: Option<Meter>) -> Option<Arc<LocalBucket>> {
         if let Some((_, local_bucket)) = state.local_buckets.iter().find(|(known, _)| *known == meter) {
             return Some(Arc::clone(local_bucket));

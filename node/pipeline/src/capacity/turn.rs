@@ -19,6 +19,7 @@ pub(crate) struct Turn {
     /// How it ends if it is dropped now.
     pub(crate) ending: Ending,
     throttle: Option<Throttle>,
+    /// The provider's 429 was about this request's size, so it says nothing about the queue.
     is_too_large: bool,
 }
 
@@ -44,7 +45,9 @@ impl Turn {
 
     /// Records the output cap that a budget has added or lowered.
     pub(crate) fn set_max_output(&mut self, tokens: u64) {
-        self.admission.iter_mut().for_each(|admission| admission.set_max_output(tokens));
+        if let Some(admission) = &mut self.admission {
+            admission.set_max_output(tokens);
+        }
     }
 
     /// Learns from the headers of a response. They describe one of the backend's `keys`.
@@ -59,7 +62,7 @@ impl Turn {
     pub(crate) fn record_throttle(&mut self, throttle: Throttle) -> bool {
         let is_too_large = |admission| self.queue.with(|queue| queue.is_too_large(admission));
         self.is_too_large = self.admission.as_ref().is_some_and(is_too_large);
-        self.throttle = Some(throttle).filter(|_| !self.is_too_large);
+        self.throttle = if self.is_too_large { None } else { Some(throttle) };
         !self.is_too_large
     }
 }
@@ -70,13 +73,12 @@ impl Drop for Turn {
         let Some(admission) = self.admission.take() else { return };
         // Without a runtime, the node is stopping.
         if tokio::runtime::Handle::try_current().is_ok() {
+            let ending = if self.is_too_large { Ending::NotSent } else { self.ending };
             self.queue.update(|queue| {
-                queue.finish(
-                    admission,
-                    if self.is_too_large { Ending::NotSent } else { self.ending },
-                    clock::now(),
-                );
-                self.throttle.inspect(|Throttle(wait)| queue.record_throttle(wait.map(millis), clock::now()));
+                queue.finish(admission, ending, clock::now());
+                if let Some(Throttle(wait)) = self.throttle {
+                    queue.record_throttle(wait.map(millis), clock::now());
+                }
             });
         }
     }

@@ -77,8 +77,8 @@ impl State {
     }
 }
 
-/// A number from 0 to 99, from the last digits of a request's random ID. All parts of a request get the same number, and
-/// a smaller sample lies within a larger one.
+/// A number from 0 to 99, from the last digits of a request's random ID. All parts of a request get the same number,
+/// and a smaller sample lies within a larger one.
 fn sample_percentile(request_id: &str) -> u32 {
     let last_digits = request_id.get(request_id.len().saturating_sub(8)..).unwrap_or_default();
     u32::from_str_radix(last_digits, 16).unwrap_or(0) % 100

@@ -73,6 +73,7 @@ impl DryRun {
         Some(refusal)
     }
 
+    /// Runs the steps, and records what each has found. Returns the refusal of the first step that has one.
     async fn serve(
         &mut self,
         ingress @ Ingress { config, .. }: Ingress<'_>,

@@ -38,8 +38,8 @@ impl Wanted<'_> {
 }
 
 impl Ingress<'_> {
-    /// Authorizes the call once per SecurityPolicy and namespace. The result is empty if the client is known, but may use
-    /// none of the rules. The body stays with `call`.
+    /// Authorizes the call once per SecurityPolicy and namespace. The result is empty if the client is known, but may
+    /// use none of the rules. The body stays with `call`.
     pub async fn grants(
         self,
         call: &mut Call,

@@ -92,8 +92,8 @@ impl Ingress<'_> {
         Ok(())
     }
 
-    /// Runs the steps that can refuse a call for what it is: authenticate, `ext_auth`, authorize and route. A model call
-    /// also passes its Guardrails and ContentLogs here, and any other call before it is admitted.
+    /// Runs the steps that can refuse a call for what it is: authenticate, `ext_auth`, authorize and route. A model
+    /// call also passes its Guardrails and ContentLogs here, and any other call before it is admitted.
     pub async fn authorize(
         self,
         mut call: Call,
@@ -110,6 +110,7 @@ impl Ingress<'_> {
         Ok(authorized)
     }
 
+    /// Authorizes an identified caller for its rule, and routes the call.
     async fn plan(
         self,
         Identified { caller, matched }: Identified,
@@ -185,8 +186,8 @@ impl Authorized {
         }))
     }
 
-    /// Reads the body, and takes it out of the call. The memory of the body and of one copy stays counted until the call
-    /// ends.
+    /// Reads the body, and takes it out of the call. The memory of the body and of one copy stays counted until the
+    /// call ends.
     pub async fn take_body(&mut self) -> Result<Bytes, Refusal> {
         self.0.read_body().await?;
         let call = &mut self.0.call;

@@ -32,6 +32,7 @@ impl Attempt<'_> {
         let mut in_flight: FuturesUnordered<_> =
             unsent.by_ref().take(MAX_CONCURRENT_PARTS).map(send).collect();
         let mut responses = Vec::with_capacity(parts.len());
+        // The joined response gets the status, headers and timeouts of the part that arrives first.
         let mut first = None;
         let mut failure = None;
         let mut length = 0;
@@ -88,8 +89,8 @@ impl Attempt<'_> {
     /// Sends one part and reads its complete response.
     async fn call_part(&self, part: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
         let mut response = self.send_part(part).await?;
-        let (mut chunks, rest) = match std::mem::replace(&mut response.content, Content::Complete(Vec::new()))
-        {
+        let content = std::mem::replace(&mut response.content, Content::Complete(Vec::new()));
+        let (mut chunks, rest) = match content {
             Content::Complete(chunks) => (chunks, None),
             Content::Streaming(chunks, rest) => (chunks, Some(rest)),
         };

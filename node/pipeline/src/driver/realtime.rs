@@ -42,8 +42,8 @@ use crate::{admit, objects};
 /// The max time for a write to the provider.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The highest numeric `max_output_tokens` that the API accepts. Its default, `inf`, is the model's maximum, which can be
-/// higher (`openai`, `realtime_session_create_request.py`).
+/// The highest numeric `max_output_tokens` that the API accepts. Its default, `inf`, is the model's maximum, which can
+/// be higher (`openai`, `realtime_session_create_request.py`).
 const MAX_CAP: u64 = 4_096;
 
 /// The most tokens that a response is expected to read and write.
@@ -266,8 +266,8 @@ impl RealtimeLink {
         Ok(Cleared(()))
     }
 
-    /// Checks that the client may still use the session's model and backend, and may send `event`. The event is empty if
-    /// the client has sent nothing.
+    /// Checks that the client may still use the session's model and backend, and may send `event`. The event is empty
+    /// if the client has sent nothing.
     pub async fn authorize(
         &mut self,
         ingress: Ingress<'_>,

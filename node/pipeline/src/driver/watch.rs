@@ -42,10 +42,10 @@ pub struct Watch {
     checked: Instant,
 }
 
-/// What has become of a client.
+/// The result of authenticating a client again.
 pub enum Verdict {
     Unchanged,
-    /// It is still known, but its rule and its rights may have changed.
+    /// The client is still known, but its rule and its rights may have changed.
     Renewed(Box<(Caller, Matched)>),
     /// No rule matches its call any more, so nothing can tell whether it is still known.
     Unrouted,
@@ -60,7 +60,8 @@ impl Watch {
         Self { watched, consumer, original, revision, checked: Instant::now() }
     }
 
-    /// Waits a moment, then authenticates the client if the result could differ. External authorization is not repeated.
+    /// Waits a moment, then authenticates the client if the result could differ. External authorization is not
+    /// repeated.
     pub async fn next(&mut self, gateway: &Arc<Gateway>) -> Verdict {
         sleep(POLL_INTERVAL).await;
         let config = gateway.config.latest();

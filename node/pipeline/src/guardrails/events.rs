@@ -1,5 +1,5 @@
-//! Applies a call's rules to the events of a response. An event is held until the text in it is final, and is then passed
-//! on with only that text changed. No event is added, removed or reordered, except that pings go first.
+//! Applies a call's rules to the events of a response. An event is held until the text in it is final, and is then
+//! passed on with only that text changed. No event is added, removed or reordered, except that pings go first.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,20 +30,33 @@ pub(crate) struct EventFilter<T> {
     held: VecDeque<Held<T>>,
     /// The number of the first held event.
     first: usize,
+    /// The size of the held events.
     bytes: usize,
+    /// A ping, which overtakes the held events.
     ping: Option<T>,
 }
 
+/// A text of the response that has not ended yet.
 struct OpenText {
     text: StreamedText,
-    /// Its fragments that are not final: the event's number, the index within the event, and the content.
-    fragments: VecDeque<(usize, usize, String)>,
+    /// The fragments that are not final yet.
+    fragments: VecDeque<OpenFragment>,
     /// The end of what was passed on, as services saw it.
     context: String,
     /// How much of the pending text services have seen.
     shown: usize,
 }
 
+/// The part of a text that one event has brought.
+struct OpenFragment {
+    /// The number of the event.
+    event: usize,
+    /// The index among that event's fragments.
+    index: usize,
+    text: String,
+}
+
+/// An event that waits until all its fragments are final.
 struct Held<T> {
     carrier: T,
     data: Bytes,
@@ -82,6 +95,7 @@ impl<T> EventFilter<T> {
             self.ping = Some(carrier);
             return Ok(());
         }
+
         let number = self.first + self.held.len();
         let is_changed = new.is_some();
         let data = new.unwrap_or(data);
@@ -101,15 +115,18 @@ impl<T> EventFilter<T> {
                 shown: 0,
             });
             open.text.push(text);
-            open.fragments.push_back((number, index, text.clone()));
+            open.fragments.push_back(OpenFragment { event: number, index, text: text.clone() });
         }
+
         let is_full = self.bytes > MAX_HELD_BYTES || self.texts.len() > MAX_TEXTS;
-        let affected = self.texts.keys().filter_map(|id| {
+        let mut affected = Vec::new();
+        for id in self.texts.keys() {
             let is_complete = is_full || deltas.completes(id);
-            (is_complete || deltas.fragments.iter().any(|fragment| fragment.of == *id))
-                .then(|| (id.clone(), is_complete))
-        });
-        for (id, is_complete) in affected.collect::<Vec<_>>() {
+            if is_complete || deltas.fragments.iter().any(|fragment| fragment.of == *id) {
+                affected.push((id.clone(), is_complete));
+            }
+        }
+        for (id, is_complete) in affected {
             self.advance(id, is_complete).await?;
         }
         Ok(())
@@ -150,26 +167,33 @@ impl<T> EventFilter<T> {
         if is_complete {
             open.text.complete();
         }
+
         let has_services = self.guard.has_services(Phase::Response);
         let cleared =
             if has_services { open.ask_services(&self.guard, is_complete).await? } else { usize::MAX };
         let (text, findings) = open.text.next_final(cleared, &self.guard.masks());
         if has_services {
             open.context += &self.guard.hide(text, &findings);
-            open.context
-                .drain(..open.context.floor_char_boundary(open.context.len().saturating_sub(CONTEXT_BYTES)));
+            let excess = open.context.len().saturating_sub(CONTEXT_BYTES);
+            open.context.drain(..open.context.floor_char_boundary(excess));
             open.shown = open.shown.saturating_sub(text.len());
         }
         let span = Span { text, message: None, is_signed: id.kind == TextKind::Signed, is_keyword: false };
         open.text.replace(text.len(), self.guard.decide(Phase::Response, span, findings)?);
-        while let Some(new) = open.fragments.front().and_then(|(.., fragment)| open.text.take(fragment))
-            && let Some((number, index, old)) = open.fragments.pop_front()
+
+        // Each fragment that is now final goes back into its event.
+        while let Some(new) = open.fragments.front().and_then(|fragment| open.text.take(&fragment.text))
+            && let Some(old) = open.fragments.pop_front()
         {
-            let held = &mut self.held[number - self.first];
+            let held = &mut self.held[old.event - self.first];
             held.open -= 1;
-            held.fragments.extend((new != old).then_some((index, new)));
+            if new != old.text {
+                held.fragments.insert(old.index, new);
+            }
         }
-        self.texts.extend((!is_complete).then_some((id, open)));
+        if !is_complete {
+            self.texts.insert(id, open);
+        }
         Ok(())
     }
 }
@@ -181,14 +205,15 @@ impl OpenText {
         let length = decided.len();
         if guard.blocks(findings.iter()) {
             return Ok(usize::MAX);
-        } else if length > self.shown && (is_complete || length >= self.shown + WINDOW_BYTES) {
+        }
+        if length > self.shown && (is_complete || length >= self.shown + WINDOW_BYTES) {
             let text = self.context.clone() + &guard.hide(decided, &findings);
             let start = self.context.len();
             let found = guard.ask_services(Phase::Response, &[Text { text: &text, message: None }]).await?;
             for finding in found.into_iter().flatten().filter(|finding| finding.range.end > start) {
                 let range = finding.range.start.saturating_sub(start)..finding.range.end - start;
                 // The start of a service's own replacement may have been passed on.
-                let replacement = finding.replacement.filter(|_| finding.range.start >= start);
+                let replacement = if finding.range.start >= start { finding.replacement } else { None };
                 self.text.add(Finding { range, replacement, ..finding });
             }
             self.shown = length;

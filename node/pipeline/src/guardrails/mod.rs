@@ -28,7 +28,7 @@ pub(crate) use services::Services;
 /// The rules for one call or session, and what they have done so far.
 pub(crate) struct Guard {
     pub(crate) guardrails: Vec<Arc<Guardrail>>,
-    /// Those of all Guardrails. A finding has an index into them.
+    /// The rules of all Guardrails. A finding has an index into this list.
     rules: Vec<Arc<GuardrailRule>>,
     pub(crate) masks: Arc<Mutex<Masks>>,
     /// `None` leaves the external checks out.
@@ -55,10 +55,10 @@ impl Guard {
 
     /// Whether the content of this phase must pass [`Guard::inspect`].
     pub(crate) fn reads(&self, phase: Phase) -> bool {
-        self.rules_of(phase).next().is_some() || phase == Phase::Response && !self.masks().is_empty()
+        self.rules_of(phase).next().is_some() || (phase == Phase::Response && !self.masks().is_empty())
     }
 
-    /// Returns the new body, if anything is masked or restored.
+    /// Applies the rules of `phase` to each text in `body`. Returns the new body, if anything is masked or restored.
     pub(crate) async fn inspect(
         &self,
         phase: Phase,
@@ -71,13 +71,17 @@ impl Guard {
                 Phase::Request => self.rules_of(phase).any(|(_, rule)| rule.restores),
                 Phase::Response => !self.masks().is_empty(),
             };
+
+        // The first pass scans each text. A span's text does not outlive its visit, so it is kept as a range of
+        // `joined`.
         let mut joined = String::new();
         let mut spans = Vec::<(Range<usize>, Span<'_>)>::new();
         let mut findings = Vec::new();
         joined.reserve(if keeps_all { body.len() } else { 0 });
         let visited = spans::visit(body, format, &mut |span| {
-            let name = spans.last().filter(|(_, before)| before.is_keyword);
-            let found = self.scan(phase, span.text, name.map(|(range, _)| &joined[range.clone()]));
+            let keyword_before = spans.last().filter(|(_, before)| before.is_keyword);
+            let name = keyword_before.map(|(range, _)| &joined[range.clone()]);
+            let found = self.scan(phase, span.text, name);
             let text = if keeps_all || span.is_keyword || !found.is_empty() { span.text } else { "" };
             spans.push((joined.len()..joined.len() + text.len(), Span { text: "", ..span }));
             joined.push_str(text);
@@ -87,22 +91,27 @@ impl Guard {
         if visited.has_unreadable {
             self.unreadable(phase)?;
         }
+
         let spans: Vec<_> =
             spans.into_iter().map(|(range, span)| Span { text: &joined[range], ..span }).collect();
         self.complete(phase, &spans, &mut findings).await?;
         let replacements =
             spans.iter().zip(findings).map(|(span, findings)| self.decide(phase, *span, findings));
         let replacements = replacements.collect::<Result<Vec<_>, _>>()?;
-        let is_checked = |rule: &&Arc<GuardrailRule>| rule.service.is_none() || self.services.is_some();
-        self.rules_of(phase)
-            .map(|(_, rule)| rule)
-            .filter(is_checked)
-            .for_each(|rule| self.note(rule, phase, Outcome::Passed));
+        for (_, rule) in self.rules_of(phase) {
+            let is_checked = rule.service.is_none() || self.services.is_some();
+            if is_checked {
+                self.note(rule, phase, Outcome::Passed);
+            }
+        }
         if replacements.iter().all(Vec::is_empty) {
             return Ok(None);
         }
+
+        // The second pass visits the same texts in the same order, and replaces within them.
         let mut replacements = replacements.into_iter();
-        Ok(spans::visit(body, format, &mut |_| replacements.next().unwrap_or_default()).body.map(Bytes::from))
+        let rewritten = spans::visit(body, format, &mut |_| replacements.next().unwrap_or_default());
+        Ok(rewritten.body.map(Bytes::from))
     }
 
     /// Decides about content that cannot be read.
@@ -118,7 +127,8 @@ impl Guard {
 
     /// A response with placeholders in place of the values that were restored, if there are any.
     pub(crate) fn without_restored(&self, body: &[u8]) -> Option<Vec<u8>> {
-        Some(self.masks()).filter(|masks| !masks.is_empty()).map(|masks| masks.hide(body))
+        let masks = self.masks();
+        if masks.is_empty() { None } else { Some(masks.hide(body)) }
     }
 
     /// The results since the last call.
@@ -182,8 +192,8 @@ impl Guard {
                 GuardrailAction::Monitor => self.note(rule, phase, Outcome::Flagged),
                 GuardrailAction::Block => return Err(self.block(rule, phase, Cause::Found)),
                 GuardrailAction::Mask
-                    if self.has_fixed_size && phase == Phase::Request
-                        || span.is_signed && rule.blocks_unreadable =>
+                    if (self.has_fixed_size && phase == Phase::Request)
+                        || (span.is_signed && rule.blocks_unreadable) =>
                 {
                     return Err(self.block(rule, phase, Cause::Unmaskable));
                 }
@@ -194,6 +204,7 @@ impl Guard {
                 }
             }
         }
+
         let mut replacements =
             if masked.is_empty() { Vec::new() } else { self.masks().mask(span.text, masked) };
         if phase == Phase::Response && !span.is_signed {
@@ -202,7 +213,9 @@ impl Guard {
             // A service may take a part of a placeholder for a value.
             replacements.dedup_by(|next, last| {
                 let overlaps = next.range.start < last.range.end;
-                last.range.end = if overlaps { last.range.end.max(next.range.end) } else { last.range.end };
+                if overlaps {
+                    last.range.end = last.range.end.max(next.range.end);
+                }
                 overlaps
             });
         }
@@ -233,12 +246,13 @@ impl Guard {
         self.rules.iter().enumerate().filter(move |(_, rule)| rule.applies_to(phase))
     }
 
-    /// Each with the index of its Guardrail's first rule.
+    /// The scanner of each Guardrail, with the index of that Guardrail's first rule in `rules`.
     fn scanners(&self, phase: Phase) -> impl Iterator<Item = (&Arc<Scanner>, usize)> {
         let mut next = 0;
         self.guardrails.iter().filter_map(move |guardrail| {
+            let first = next;
             next += guardrail.rules.len();
-            Some((guardrail.scanner(phase)?, next - guardrail.rules.len()))
+            Some((guardrail.scanner(phase)?, first))
         })
     }
 
@@ -248,11 +262,8 @@ impl Guard {
     }
 
     fn note(&self, rule: &GuardrailRule, phase: Phase, outcome: Outcome) {
-        self.results.lock().unwrap_or_else(PoisonError::into_inner).add(
-            &rule.name,
-            phase.name(),
-            outcome.name(),
-        );
+        let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        results.add(&rule.name, phase.name(), outcome.name());
     }
 
     fn masks(&self) -> MutexGuard<'_, Masks> {

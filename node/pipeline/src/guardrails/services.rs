@@ -31,13 +31,15 @@ use crate::verdict_cache::Key;
 const CONCURRENT_CALLS: usize = 8;
 /// A long text is sent in pieces that overlap. spaCy, for one, refuses more than a million characters.
 const OVERLAP_BYTES: usize = 256;
-/// A response may be this much larger than its request, plus a fixed size.
-const MAX_RESPONSE: (usize, usize) = (16, 1 << 20);
+/// A response may be this many times as large as its request, plus `MAX_EXTRA_RESPONSE_BYTES`.
+const MAX_RESPONSE_FACTOR: usize = 16;
+const MAX_EXTRA_RESPONSE_BYTES: usize = 1 << 20;
 
 /// What is needed to call the services for one caller.
 pub(crate) struct Services {
     gateway: Arc<Gateway>,
     config: Arc<ActiveConfig>,
+    /// Identifies the consumer and the end user in the keys of the verdict cache.
     caller: String,
     /// What the generic API is told about the call.
     call: Value,
@@ -65,20 +67,23 @@ impl Guard {
         phase: Phase,
         texts: &[Text<'_>],
     ) -> Result<Vec<Vec<Finding>>, Refusal> {
-        let mut all = vec![Vec::new(); texts.len()];
         let mut asked = Vec::new();
-        let mut failure = None;
+        let mut checks = Vec::new();
         for (index, rule) in self.rules_of(phase) {
-            let both = self.services.as_ref().zip(rule.service.as_ref());
-            asked.extend(both.map(|(services, service)| {
-                (index, service, services.check_in_pieces(service, phase, texts))
-            }));
+            if let Some(services) = &self.services
+                && let Some(service) = &rule.service
+            {
+                asked.push((index, service));
+                checks.push(services.check_in_pieces(service, phase, texts));
+            }
         }
-        let (rules, checks): (Vec<_>, Vec<_>) =
-            asked.into_iter().map(|(index, service, check)| ((index, service), check)).unzip();
-        for ((index, service), verdict) in rules.into_iter().zip(join_all(checks).await) {
+        let verdicts = join_all(checks).await;
+
+        let mut all = vec![Vec::new(); texts.len()];
+        let mut failed_rule = None;
+        for ((index, service), verdict) in asked.into_iter().zip(verdicts) {
             let rule = &self.rules[index];
-            let monitors = self.rules[index].action == GuardrailAction::Monitor;
+            let monitors = rule.action == GuardrailAction::Monitor;
             match verdict {
                 Ok(Verdict { is_rejected: true, .. }) if monitors => self.note(rule, phase, Outcome::Flagged),
                 Ok(Verdict { is_rejected: true, .. }) => return Err(self.block(rule, phase, Cause::Found)),
@@ -90,11 +95,16 @@ impl Guard {
                 Err(error) => {
                     tracing::warn!(rule = &*rule.name, "a guardrail's service failed: {error}");
                     self.note(rule, phase, Outcome::Failed);
-                    failure = failure.or((!service.fails_open && !monitors).then_some(&rule.name));
+                    if !service.fails_open && !monitors {
+                        failed_rule.get_or_insert(&rule.name);
+                    }
                 }
             }
         }
-        failure.map_or(Ok(all), |rule| Err(GuardrailRefusal::of(rule, phase, Cause::ServiceFailed)))
+        match failed_rule {
+            Some(rule) => Err(GuardrailRefusal::of(rule, phase, Cause::ServiceFailed)),
+            None => Ok(all),
+        }
     }
 }
 
@@ -106,18 +116,23 @@ impl Services {
         model: &str,
         request_id: &str,
     ) -> Self {
-        let caller = consumer.authenticated().map(|known| {
-            json!({
-                "user_api_key_alias": known.full_name, "user_api_key_user_id": known.user, "user_api_key_team_id": known.team,
-                "user_api_key_org_id": known.organization, "user_api_key_end_user_id": known.end_user,
-            })
-        });
-        let call = json!({"litellm_call_id": request_id, "model": model, "request_data": caller.unwrap_or_else(|| json!({}))});
+        let request_data = match consumer.authenticated() {
+            Some(known) => json!({
+                "user_api_key_alias": known.full_name,
+                "user_api_key_user_id": known.user,
+                "user_api_key_team_id": known.team,
+                "user_api_key_org_id": known.organization,
+                "user_api_key_end_user_id": known.end_user,
+            }),
+            None => json!({}),
+        };
+        let call = json!({"litellm_call_id": request_id, "model": model, "request_data": request_data});
         let end_user = consumer.authenticated().and_then(|known| known.end_user.as_deref());
         let caller = format!("{:?}", (consumer.owner(), end_user));
         Self { gateway: Arc::clone(gateway), config: Arc::clone(config), caller, call }
     }
 
+    /// Cuts the texts into pieces that the service accepts, and maps its findings back to the whole texts.
     async fn check_in_pieces(
         &self,
         service: &GuardrailService,
@@ -135,6 +150,7 @@ impl Services {
                 places.push((index, start));
             }
         }
+
         let Verdict { findings: of_pieces, is_rejected } = self.check(service, phase, &pieces).await?;
         let mut findings = vec![Vec::new(); texts.len()];
         for ((index, start), found) in places.into_iter().zip(of_pieces) {
@@ -166,6 +182,7 @@ impl Services {
                 })
             });
         }
+
         let checks = service.protocol.checks(&new);
         // Verdicts are cached as they arrive, so a retry after a timeout sends only the rest.
         let remember = |check: &Check<'_>, verdict: &Verdict| {
@@ -178,6 +195,7 @@ impl Services {
         let ask = |check| self.ask(service, phase, check).inspect_ok(move |verdict| remember(check, verdict));
         let calls: Vec<_> = checks.iter().map(ask).collect();
         let mut verdicts = stream::iter(calls).buffered(CONCURRENT_CALLS);
+
         let deadline = tokio::time::Instant::now() + service.timeout;
         for check in &checks {
             let next = tokio::time::timeout_at(deadline, verdicts.try_next()).await;
@@ -190,6 +208,7 @@ impl Services {
         Ok(Verdict { findings: keys.iter().map(|key| known[key].clone()).collect(), is_rejected: false })
     }
 
+    /// The verdict cache's key for each text.
     fn keys(&self, service: &GuardrailService, phase: Phase, texts: &[Text<'_>]) -> Vec<Key> {
         let mut start = Context::new(&SHA256);
         start.update(format!("{:?}", (&service.identity, &self.caller, phase)).as_bytes());
@@ -201,6 +220,7 @@ impl Services {
         texts.iter().map(key).collect()
     }
 
+    /// Sends one check. It is sent once more if a pooled connection was stale.
     async fn ask(
         &self,
         service: &GuardrailService,
@@ -219,7 +239,8 @@ impl Services {
         if !response.status().is_success() {
             return Err(ServiceError::Status(response.status()));
         }
-        let limited = Limited::new(response.into_body(), MAX_RESPONSE.0 * body.len() + MAX_RESPONSE.1);
+        let limited =
+            Limited::new(response.into_body(), MAX_RESPONSE_FACTOR * body.len() + MAX_EXTRA_RESPONSE_BYTES);
         let response = limited.collect().await.map_err(|_| ServiceError::Invalid)?.to_bytes();
         check.verdict(&response).ok_or(ServiceError::Invalid)
     }

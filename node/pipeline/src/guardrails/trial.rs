@@ -23,7 +23,7 @@ pub struct Trial {
     pub text: Result<String, Refusal>,
 }
 
-/// Without a node, no service is asked.
+/// Passes `text` through one Guardrail. Its external services are asked only if `node` is given.
 pub async fn run(
     guardrail: &Arc<Guardrail>,
     (phase, text): (Phase, &str),

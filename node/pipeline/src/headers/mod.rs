@@ -13,7 +13,8 @@ use tollgate_upstream::credentials::{self, NoCredential};
 use crate::call::client::FORWARDED_FOR;
 use crate::refusal::Refusal;
 
-/// Headers that the gateway sets again for the upstream or has already handled, and a client's claims about its address.
+/// Headers that the gateway sets again for the upstream or has already handled, and a client's claims about its
+/// address.
 static NOT_FORWARDED: [HeaderName; 8] = [
     header::HOST,
     header::CONTENT_LENGTH,
@@ -92,12 +93,11 @@ pub(crate) fn forwarded_headers(
     let mut headers = HeaderMap::with_capacity(client.len() + 4);
     for (name, value) in hop::end_to_end(client) {
         let is_own_key = has_own_key && credentials::is_api_key(name, value);
+        let is_override =
+            || rule.candidates.iter().any(|other| credentials::is_override_header(&other.backend, name));
         let is_dropped = NOT_FORWARDED.contains(name)
             || (credentials::is_credential(name) && !is_own_key)
-            || rule
-                .candidates
-                .iter()
-                .any(|candidate| credentials::is_override_header(&candidate.backend, name))
+            || is_override()
             || (uses_gateway_account && credentials::is_account_header(&candidate.backend, name))
             || translated_from.is_some_and(|dialect| !is_own_key && exchange::belongs_to(dialect, name));
         if !is_dropped {
@@ -124,7 +124,9 @@ pub(crate) fn filter_betas<'a>(client: &'a HeaderMap, filters: &[BetaFilter]) ->
         beta_flags(client).filter(|flag| filters.iter().all(|filter| filter.allows(flag))).collect();
     let mut headers = client.clone();
     headers.remove(BETA_HEADER);
-    if let (false, Ok(value)) = (allowed.is_empty(), HeaderValue::from_str(&allowed.join(","))) {
+    if !allowed.is_empty()
+        && let Ok(value) = HeaderValue::from_str(&allowed.join(","))
+    {
         headers.insert(BETA_HEADER, value);
     }
     Cow::Owned(headers)

@@ -1,5 +1,5 @@
-//! Settles background responses. The node that admitted one moves its reservation to a job, which the leader settles. If
-//! that is not possible, the node keeps the reservation and polls the provider itself. If it then stops, the whole
+//! Settles background responses. The node that admitted one moves its reservation to a job, which the leader settles.
+//! If that is not possible, the node keeps the reservation and polls the provider itself. If it then stops, the whole
 //! reservation is charged.
 
 use std::time::{Duration, Instant};
@@ -28,13 +28,17 @@ const MAX_INTERVAL: Duration = Duration::from_secs(2);
 /// its background guide calls that only a target.
 pub(crate) const MAX_DURATION: Duration = Duration::from_hours(24);
 
-/// The account that generates a background response, and the response's origin.
-pub(crate) struct Poller(AccountClient, Origin);
+/// Follows one background response until it is settled or handed over.
+pub(crate) struct Poller {
+    /// The account that generates the response.
+    account: AccountClient,
+    origin: Origin,
+}
 
 impl Poller {
     pub(crate) fn new(account: AccountClient, scope: &Scope) -> Self {
         let origin = scope.new_origin(account.candidate(), account.key);
-        Self(account, origin)
+        Self { account, origin }
     }
 
     /// `stats` are those of the unfinished response. The usage is logged as a request of its own.
@@ -49,8 +53,13 @@ impl Poller {
                 context.discard();
                 return admission.hand_over();
             }
+
             context.operation = "responses_background";
-            context.begin_attempt(&self.0.rule, self.0.candidate, &context.original_model.clone());
+            context.begin_attempt(
+                &self.account.rule,
+                self.account.candidate,
+                &context.original_model.clone(),
+            );
             let stats = self.final_stats(stats.response_id.as_deref()).await.unwrap_or(stats);
             context.status = StatusCode::OK;
             context.end = EndReason::Complete;
@@ -62,23 +71,26 @@ impl Poller {
         });
     }
 
+    /// The job that can take over the reservation, if the cluster can settle this response.
     fn job(
         &self,
         admission: &Admission,
         stats: &ResponseStats,
         request: &RequestContext,
     ) -> Option<(Job, JobCost)> {
-        let Self(account @ AccountClient { gateway, .. }, origin) = self;
+        let Self { account, origin } = self;
+        let gateway = &account.gateway;
         let is_possible = are_supported(gateway)
             && !account.has_client_credentials()
             && gateway.member.partition_reason().is_none();
-        let cost = admission.as_job(&request.original_model).filter(|_| is_possible)?;
-        let mut job = Job::new(
-            gateway,
-            JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: Some(origin.owner) },
-            &cost,
-            request,
-        );
+        if !is_possible {
+            return None;
+        }
+
+        let cost = admission.as_job(&request.original_model)?;
+        let spec =
+            JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: Some(origin.owner) };
+        let mut job = Job::new(gateway, spec, &cost, request);
         job.task.id = Some(gateway.cipher().encrypt(*origin, stats.response_id.as_ref()?));
         Some((job, cost))
     }
@@ -89,11 +101,11 @@ impl Poller {
         let path = ["responses", id?];
         while started.elapsed() < MAX_DURATION {
             tokio::time::sleep((started.elapsed() / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
-            let latest = self.0.gateway.config.latest();
-            if latest.upstream(self.0.candidate()).is_some() {
-                self.0.config = latest; // The key may have been rotated.
+            let latest = self.account.gateway.config.latest();
+            if latest.upstream(self.account.candidate()).is_some() {
+                self.account.config = latest; // The key may have been rotated.
             }
-            match self.0.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
+            match self.account.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
                 Ok(Some(stats)) if stats.in_background => {}
                 Ok(stats) => return stats,
                 Err(Refusal::Upstream { status, .. })

@@ -25,9 +25,12 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
             if state != State::Ended {
                 background::cancel(account, id).await;
             }
-            match job {
-                Some(job) if job.settle_if_ended().await? == Polled::Settled => {}
-                Some(_) | None => background::wait_for_poller().await,
+            let is_settled = match job {
+                Some(job) => job.settle_if_ended().await? == Polled::Settled,
+                None => false,
+            };
+            if !is_settled {
+                background::wait_for_poller().await;
             }
         }
         ["batches", id] | ["messages", "batches", id] => {
@@ -60,7 +63,8 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
 
 /// Prepares a request to cancel a background response. Returns the job to settle afterwards.
 pub async fn prepare_cancellation(account: &AccountClient, origin: Origin, id: &str) -> Option<Job> {
-    background_job(account, origin, id, background::state(account, id).await.ok()?).await
+    let state = background::state(account, id).await.ok()?;
+    background_job(account, origin, id, state).await
 }
 
 /// The job of a background response. A cancelled response does not tell whether it ever ran, so that is recorded now.
@@ -81,11 +85,13 @@ async fn open_jobs(
     catch_up(gateway).await;
     let mut jobs = tasks_of(gateway, origin.owner);
     jobs.retain(|Job { task, .. }| {
-        let stored = task.id.as_ref().and_then(|id| gateway.cipher().decrypt(id));
-        stored.is_some_and(|(stored, own_id)| {
-            stored.account == origin.account
-                && id.map_or(task.kind == JobKind::Batch, |id| own_id.trim_start_matches("batches/") == id)
-        })
+        let Some(gateway_id) = &task.id else { return false };
+        let Some((stored, provider_id)) = gateway.cipher().decrypt(gateway_id) else { return false };
+        let is_wanted = match id {
+            Some(id) => provider_id.trim_start_matches("batches/") == id,
+            None => task.kind == JobKind::Batch,
+        };
+        is_wanted && stored.account == origin.account
     });
     jobs
 }

@@ -75,9 +75,11 @@ impl<'a> Lines<'a> {
                     format!("line {} is longer than {} bytes", self.number + 1, self.max_line_bytes);
                 return Err(Refusal::Malformed(Malformed::at("input_file_id", message)));
             }
-            let (None, Some(body)) = (end, &mut self.body) else {
-                return Ok(self.pending.split_to(end.unwrap_or(searched)).freeze());
-            };
+            if let Some(end) = end {
+                return Ok(self.pending.split_to(end).freeze());
+            }
+            // The last line may lack its line break.
+            let Some(body) = &mut self.body else { return Ok(self.pending.split_to(searched).freeze()) };
             match tokio::time::timeout(TIMEOUT, body.frame()).await {
                 Ok(Some(Ok(frame))) => {
                     self.pending.extend_from_slice(frame.data_ref().map_or(&[], |data| data));

@@ -1,4 +1,4 @@
-//! Batches and background responses as jobs of the global ledger, where they outlive nodes and windows.
+//! Batches and background responses as jobs of the global quota state, where they outlive nodes and windows.
 //!
 //! ```text
 //!  any node: reserve ─▶ create at the provider ─▶ record the ID
@@ -25,7 +25,7 @@ use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
 use tollgate_ratelimit::quota_state::limits::MAX_OPEN_JOBS;
 use tollgate_ratelimit::quota_state::outcome::Rejected;
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::{Command, Outcome};
+use tollgate_ratelimit::{Command, Outcome, Row};
 use tollgate_telemetry::context::RequestContext;
 
 use crate::billing::job::{JobCharges, JobCost, JobUsage};
@@ -44,7 +44,7 @@ const BATCH_RECEIPT_MS: u64 = 30 * 86_400_000;
 /// Other receipts only have to outlast a delayed command.
 const RECEIPT_MS: u64 = 3_600_000;
 
-/// A job as it is stored in the ledger. Add only optional fields, and keep `owner` first: see [`tasks_of`].
+/// A job as it is stored in the quota state. Add only optional fields, and keep `owner` first: see [`tasks_of`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Task {
     owner: String,
@@ -69,7 +69,7 @@ pub(crate) enum JobKind {
     Response,
 }
 
-/// What the ledger keeps of a settled batch. A task is also a valid receipt.
+/// What the quota state keeps of a settled batch. A task is also a valid receipt.
 #[derive(Serialize, Deserialize)]
 struct Receipt {
     owner: String,
@@ -181,7 +181,7 @@ impl Job {
     /// The time since the reservation, or 0 if the job is not open.
     fn age_ms(&self) -> u64 {
         self.gateway.member.node.replica().with_state(|state| {
-            // The ledger's time advances only with its commands.
+            // The quota state's time advances only with its commands.
             let now = state.quota().now().max(Timestamp(tollgate_runtime::clock::unix_ms()));
             state.quota().jobs().open.get(&self.id).map_or(0, |job| now.since(job.at))
         })
@@ -204,6 +204,7 @@ impl Job {
         }
     }
 
+    /// The command that charges the job's usage and ends its reservation.
     fn settlement(&self, JobUsage { actual, rows, .. }: &JobUsage) -> JobCommand {
         let Task { owner, id, kind, .. } = self.task.clone();
         let is_listed = kind == JobKind::Batch && id.is_some();
@@ -212,24 +213,20 @@ impl Job {
         } else {
             (String::new(), RECEIPT_MS)
         };
-        let rows = rows
-            .iter()
-            .filter(|(_, row)| row.requests > 0 || row.cost_nano_usd > 0 || row.usage.total > 0)
-            .cloned()
-            .collect();
+        let is_used = |row: &Row| row.requests > 0 || row.cost_nano_usd > 0 || row.usage.total > 0;
+        let rows = rows.iter().filter(|(_, row)| is_used(row)).cloned().collect();
         JobCommand::Settle { id: self.id, actual: actual.clone(), rows, receipt }
     }
 
-    /// Returns `None` if the outcome is unknown.
+    /// Proposes a command to the cluster. Returns `None` if the outcome is unknown.
     async fn write(&self, command: JobCommand) -> Option<Result<(), Rejected>> {
         let proposal =
             Proposal::Quota { at: clock::stamp(), commands: vec![Command::Job(Box::new(command))] };
         let member = &self.gateway.member;
         let forward = self.gateway.member.node.forward().clone();
         let write = async move { forward.write_idempotent(proposal, WRITE_TIMEOUT).await };
-        let Applied::Quota(mut outcomes) = member.runtime().spawn(write).await.ok()?.ok()?.applied else {
-            return None;
-        };
+        let written = member.runtime().spawn(write).await.ok()?.ok()?;
+        let Applied::Quota(mut outcomes) = written.applied else { return None };
         Some(if let Outcome::Rejected(rejected) = outcomes.pop()? { Err(rejected) } else { Ok(()) })
     }
 }
@@ -261,12 +258,8 @@ pub fn ids_of(gateway: &Gateway, owner: Owner) -> Vec<String> {
     let prefix = owner_prefix(owner);
     gateway.member.node.replica().with_state(|state| {
         let jobs = state.quota().jobs();
-        let own = jobs
-            .open
-            .values()
-            .map(|job| &job.task)
-            .chain(jobs.settled.values())
-            .filter(|text| text.starts_with(&prefix));
+        let open = jobs.open.values().map(|job| &job.task);
+        let own = open.chain(jobs.settled.values()).filter(|text| text.starts_with(&prefix));
         own.filter_map(|text| serde_json::from_str::<Receipt>(text).ok()?.id).collect()
     })
 }
@@ -280,12 +273,19 @@ impl Job {
 /// Whether one more of `limit` jobs may contain `mark`. The tasks are searched only when most jobs are in use.
 fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
     let used = tasks.len() + 1;
-    let free = limit.saturating_sub(tasks.len() + 1);
-    is_fair_share(used, free)
-        || tasks
-            .filter(|task| task.contains(mark))
-            .try_fold(1, |held, _| is_fair_share(held + 1, free).then_some(held + 1))
-            .is_some()
+    let free = limit.saturating_sub(used);
+    if is_fair_share(used, free) {
+        return true;
+    }
+
+    let mut held = 1;
+    for _ in tasks.filter(|task| task.contains(mark)) {
+        held += 1;
+        if !is_fair_share(held, free) {
+            return false;
+        }
+    }
+    true
 }
 
 fn owner_prefix(owner: Owner) -> String {

@@ -50,24 +50,36 @@ fn take_due(
     max: usize,
 ) -> Vec<(Job, Duration)> {
     gateway.member.node.replica().with_state(|state| {
-        let ledger = state.quota();
+        let quota_state = state.quota();
         let now = Instant::now();
-        let open = &ledger.jobs().open;
+        let open = &quota_state.jobs().open;
         schedule.retain(|id, due| due.is_none() || open.contains_key(id));
-        let due = open
-            .iter()
-            .filter_map(|(id, job)| Some(((*schedule.entry(*id).or_insert(Some(now)))?, *id, job)));
-        let mut due: Vec<_> = due.filter(|(at, ..)| *at <= now).collect();
+
+        let mut due = Vec::new();
+        for (id, job) in open {
+            // A new job is due at once.
+            let due_at = *schedule.entry(*id).or_insert(Some(now));
+            if let Some(at) = due_at
+                && at <= now
+            {
+                due.push((at, *id, job));
+            }
+        }
         due.sort_unstable_by_key(|(at, id, _)| (*at, *id));
-        let started = due.into_iter().take(max).filter_map(|(_, id, job)| {
+
+        let mut started = Vec::new();
+        for (_, id, stored) in due.into_iter().take(max) {
             schedule.insert(id, None);
-            Some((Job::stored(gateway, id, &job.task)?, Duration::from_millis(ledger.now().since(job.at))))
-        });
-        started.collect()
+            if let Some(job) = Job::stored(gateway, id, &stored.task) {
+                let age = Duration::from_millis(quota_state.now().since(stored.at));
+                started.push((job, age));
+            }
+        }
+        started
     })
 }
 
-/// Returns when the job is due again.
+/// Settles the job if it has ended, or gives it up if it never will. Returns when it is due again.
 async fn poll(job: Job, age: Duration) -> (JobId, Instant) {
     let max_age = if job.task.kind == JobKind::Batch { MAX_BATCH_AGE } else { background::MAX_DURATION };
     let reason = match job.settle_if_ended().await {

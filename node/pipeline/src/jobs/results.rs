@@ -1,4 +1,4 @@
-//! Asks the provider how a job ended, and settles it. Any node may do so, because the ledger takes only the first
+//! Asks the provider how a job ended, and settles it. Any node may do so, because the quota state takes only the first
 //! settlement.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -72,12 +72,16 @@ impl Job {
 
     /// Charges the whole reservation, as unknown usage.
     pub(crate) async fn give_up(&self, reason: &str) -> Result<(), Refusal> {
-        tracing::warn!(consumer = %self.task.consumer, "charging the whole reservation of a batch or a background response: {reason}");
+        tracing::warn!(
+            consumer = %self.task.consumer,
+            "charging the whole reservation of a batch or a background response: {reason}"
+        );
         let account = self.task.id.as_ref().and_then(|id| self.account(id));
         self.settle(&self.task.charges.everything(), account.as_ref().map(|(account, _)| account)).await
     }
 
-    /// The job's account in the latest configuration, and the provider's ID. Another route will do if the job's is gone.
+    /// The job's account in the latest configuration, and the provider's ID. Another route will do if the job's is
+    /// gone.
     fn account(&self, id: &str) -> Option<(AccountClient, String)> {
         let gateway = Arc::clone(&self.gateway);
         let config = self.gateway.config.latest();
@@ -85,28 +89,21 @@ impl Job {
         let rules = config.snapshot.routes.rules().iter();
         let places = rules
             .filter_map(|rule| Some((rule, objects::candidate_of(gateway.cipher(), rule, origin.account)?)));
+        // `false` sorts first, so the job's own route is preferred.
         let (rule, candidate) = places.min_by_key(|(rule, _)| rule.route.to_string() != self.task.route)?;
         let rule = Arc::clone(rule);
+        let memory = Arc::new(gateway.body_memory.empty_permit());
         let key = origin.account.key;
-        let headers = HeaderMap::new();
-        Some((
-            AccountClient {
-                memory: Arc::new(gateway.body_memory.empty_permit()),
-                gateway,
-                config,
-                rule,
-                candidate,
-                key,
-                headers,
-            },
-            provider_id,
-        ))
+        let account =
+            AccountClient { gateway, config, rule, candidate, key, headers: HeaderMap::new(), memory };
+        Some((account, provider_id))
     }
 
     fn endpoint(&self) -> Endpoint {
         ENDPOINTS.into_iter().find(|known| known.path() == self.task.endpoint).unwrap_or(Endpoint::Responses)
     }
 
+    /// Asks the provider about the job with its `id`, and adds up the usage if the job has ended.
     async fn read(&self, account: &AccountClient, id: &str) -> Result<Reading, Refusal> {
         let charges = &self.task.charges;
         let is_batch = self.task.kind == JobKind::Batch;
@@ -131,9 +128,12 @@ impl Job {
             let running_ms = self.age_ms().saturating_sub(self.task.queued_ms.unwrap_or(0));
             return Ok(Reading::Ended(meter.background_usage(&stats, Duration::from_millis(running_ms))));
         }
+
+        // Returns whether the response could be read.
         let mut add = |response: Bytes| {
-            let stats = exchange::whole_response_stats(endpoint, &response);
-            stats.inspect(|stats| meter.add(stats, &mut usage)).is_some()
+            let Some(stats) = exchange::whole_response_stats(endpoint, &response) else { return false };
+            meter.add(&stats, &mut usage);
+            true
         };
         let path = batches::path(dialect, id);
         let payload = Payload::Json(Bytes::new());
@@ -144,18 +144,21 @@ impl Job {
             }
             batch => batch?,
         };
-        let is_readable = match batches::progress(dialect, &batch)
-            .ok_or_else(|| account.invalid("it is not a batch"))?
-        {
+
+        let progress =
+            batches::progress(dialect, &batch).ok_or_else(|| account.invalid("it is not a batch"))?;
+        let is_readable = match progress {
             Progress::Running => return Ok(Reading::Running),
             Progress::Inline(responses) => responses.into_iter().all(|response| add(batch.slice(response))),
             Progress::Download(path) => {
                 let mut lines = Lines::open(account, &as_strs(&path), MAX_RESULT_BYTES).await?;
                 let mut is_readable = true;
                 while is_readable && let Some(line) = lines.next().await? {
-                    let response = batches::response_of_line(dialect, &line);
-                    is_readable = response
-                        .is_ok_and(|response| response.is_none_or(|response| add(line.slice(response))));
+                    is_readable = match batches::response_of_line(dialect, &line) {
+                        Ok(Some(response)) => add(line.slice(response)),
+                        Ok(None) => true,
+                        Err(_) => false,
+                    };
                 }
                 is_readable
             }
@@ -164,14 +167,9 @@ impl Job {
     }
 
     async fn settle(&self, usage: &JobUsage, account: Option<&AccountClient>) -> Result<(), Refusal> {
-        let is_open = || {
-            self.gateway
-                .member
-                .node
-                .replica()
-                .with_state(|state| state.quota().jobs().open.contains_key(&self.id))
-        };
-        if is_open() {
+        let node = &self.gateway.member.node;
+        let is_open = node.replica().with_state(|state| state.quota().jobs().open.contains_key(&self.id));
+        if is_open {
             let written = self.write(self.settlement(usage)).await.and_then(Result::ok);
             written.ok_or(Unavailable::NoResponse)?;
             self.log(usage, account);

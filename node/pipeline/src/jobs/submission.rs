@@ -28,38 +28,46 @@ pub struct Submission {
 }
 
 impl Submission {
+    /// Reserves `cost` for `job`, creates the batch, and returns the provider's response.
     pub(crate) async fn run(self, mut job: Job, mut cost: JobCost) -> Result<Bytes, Refusal> {
         let gateway = Arc::clone(&self.account.gateway);
-        let refusal =
-            match job.reserve(&mut cost, gateway.admission_wait() + gateway.limits.contention_wait).await {
-                Ok(()) => match self.send().await {
-                    Ok((batch, id)) => {
-                        job.start(gateway.cipher().encrypt(self.origin, &id)).await;
-                        return Ok(batch);
-                    }
-                    // The batch may exist, so its reservation stays.
-                    Err(
-                        refusal @ (Refusal::UpstreamTimeout { .. }
-                        | Refusal::InvalidResponse { .. }
-                        | Refusal::Unreachable { reason: CLOSED, .. }),
-                    ) => {
-                        return Err(refusal);
-                    }
-                    Err(refusal) => {
-                        job.release().await;
-                        refusal
-                    }
-                },
-                Err(ReserveError::Refused(refusal)) => refusal,
-                Err(ReserveError::Unknown) => {
-                    tokio::spawn(job.release());
-                    Unavailable::NoResponse.into()
-                }
-            };
+        let max_wait = gateway.admission_wait() + gateway.limits.contention_wait;
+        match job.reserve(&mut cost, max_wait).await {
+            Ok(()) => {}
+            Err(ReserveError::Refused(refusal)) => {
+                self.delete_copy().await;
+                return Err(refusal);
+            }
+            Err(ReserveError::Unknown) => {
+                tokio::spawn(job.release());
+                self.delete_copy().await;
+                return Err(Unavailable::NoResponse.into());
+            }
+        }
+
+        match self.send().await {
+            Ok((batch, id)) => {
+                job.start(gateway.cipher().encrypt(self.origin, &id)).await;
+                Ok(batch)
+            }
+            // The batch may exist, so its reservation and its input file stay.
+            Err(
+                refusal @ (Refusal::UpstreamTimeout { .. }
+                | Refusal::InvalidResponse { .. }
+                | Refusal::Unreachable { reason: CLOSED, .. }),
+            ) => Err(refusal),
+            Err(refusal) => {
+                job.release().await;
+                self.delete_copy().await;
+                Err(refusal)
+            }
+        }
+    }
+
+    async fn delete_copy(&self) {
         if let Some(copy) = &self.copy {
             self.account.delete_file(copy).await;
         }
-        Err(refusal)
     }
 
     /// Returns the new batch and the provider's ID of it.

@@ -22,7 +22,9 @@ use crate::jobs::JobSpec;
 pub struct Payer {
     job: Job,
     cost: JobCost,
-    served_by: (Arc<Rule>, usize),
+    rule: Arc<Rule>,
+    candidate: usize,
+    /// The number of the API key that the request was sent with.
     key: Option<u32>,
 }
 
@@ -32,30 +34,31 @@ impl Payer {
         admission: &Admission,
         request: &RequestContext,
     ) -> Option<Self> {
-        let cost = admission.job_cost(&request.original_model).filter(|_| are_supported(gateway))?.emptied();
-        let job = Job::new(
-            gateway,
-            JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: None },
-            &cost,
-            request,
-        );
+        if !are_supported(gateway) {
+            return None;
+        }
+        let cost = admission.job_cost(&request.original_model)?.emptied();
+        let spec = JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: None };
+        let job = Job::new(gateway, spec, &cost, request);
         Some(Self {
             job,
             cost,
-            served_by: (request.rule.clone()?, admission.candidate),
+            rule: request.rule.clone()?,
+            candidate: admission.candidate,
             key: admission.delivery.key,
         })
     }
 
     /// Charges one response in the background. A draining node waits for it.
     pub fn charge(self, stats: ResponseStats) {
-        let Self { mut job, mut cost, served_by: (rule, candidate), key } = self;
+        let Self { mut job, mut cost, rule, candidate, key } = self;
         job.id = super::JobId(rand::random());
         let slot = job.gateway.slots.take(None);
         detach(async move {
             while matches!(job.reserve(&mut cost, Duration::ZERO).await, Err(ReserveError::Unknown)) {
                 tokio::time::sleep(super::RETRY_INTERVAL).await;
             }
+
             let gateway = &job.gateway;
             let charges = &job.task.charges;
             let config = gateway.config.latest();

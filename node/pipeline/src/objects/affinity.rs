@@ -10,11 +10,19 @@ use super::scope::{Need, Pin};
 /// How a request's backend and key are chosen, besides priority, health and weight.
 #[derive(Clone, Default)]
 pub(crate) struct Affinity {
+    /// A hash of the conversation or the owner. Requests with the same hash prefer the same backend and key.
     pub(crate) session: Option<u32>,
-    /// The pin, and the indexes of the candidates that are its backend.
-    pub(crate) pinned: Option<Box<(Pin, SmallVec<[usize; 2]>)>>,
+    pub(crate) pinned: Option<Box<Pinned>>,
     /// Whether paused and unhealthy candidates rank like the others.
     pub(crate) ignores_health: bool,
+}
+
+/// The account that has a request's stored objects, and the candidates that lead to it.
+#[derive(Clone)]
+pub(crate) struct Pinned {
+    pub(crate) pin: Pin,
+    /// The indexes of the candidates that have the account's backend.
+    pub(crate) candidates: SmallVec<[usize; 2]>,
 }
 
 impl Affinity {
@@ -30,34 +38,32 @@ impl Affinity {
         let session_draw = self.session.map(|session| choice::session_draw(session, name));
         let readiness = if self.ignores_health { Readiness::Ready } else { state.readiness };
         let state = CandidateState { readiness, session_draw, ..state };
-        match self.pinned.as_deref() {
-            Some((_, indexes)) if indexes.contains(&index) && !self.is_bound() => {
-                CandidateState { priority: 0, ..state }
-            }
-            Some((_, indexes)) if !indexes.contains(&index) => {
-                let weight = if self.is_bound() { 0 } else { state.weight };
-                CandidateState { priority: state.priority.saturating_add(1), weight, ..state }
-            }
-            Some(_) | None => state,
+
+        let Some(pinned) = &self.pinned else { return state };
+        if pinned.candidates.contains(&index) {
+            return if self.is_bound() { state } else { CandidateState { priority: 0, ..state } };
         }
+        // Any other candidate ranks behind the pinned ones, and is excluded if the request is bound to them.
+        let weight = if self.is_bound() { 0 } else { state.weight };
+        CandidateState { priority: state.priority.saturating_add(1), weight, ..state }
     }
 
     /// Whether only one account can serve the request.
     pub(crate) fn is_bound(&self) -> bool {
-        self.pinned.as_deref().is_some_and(|(pin, _)| pin.need > Need::Reasoning)
+        self.pinned.as_deref().is_some_and(|pinned| pinned.pin.need > Need::Reasoning)
     }
 
     /// Whether the request is bound to context window fallbacks, because one of them served the previous turn.
     pub(crate) fn needs_context_fallback(&self, candidates: &[Candidate]) -> bool {
-        let pinned = self.pinned.as_deref().filter(|_| self.is_bound());
-        pinned.is_some_and(|(_, indexes)| indexes.iter().all(|index| candidates[*index].is_context_fallback))
+        let Some(pinned) = &self.pinned else { return false };
+        self.is_bound() && pinned.candidates.iter().all(|index| candidates[*index].is_context_fallback)
     }
 
     /// The key to use at the candidate at `index`.
     pub(crate) fn key(&self, index: usize) -> KeyAffinity {
-        match self.pinned.as_deref().filter(|(_, indexes)| indexes.contains(&index)) {
-            Some((pin, _)) if self.is_bound() => KeyAffinity::Required(pin.account.key),
-            Some((pin, _)) => KeyAffinity::Preferred(pin.account.key),
+        match self.pinned.as_deref().filter(|pinned| pinned.candidates.contains(&index)) {
+            Some(pinned) if self.is_bound() => KeyAffinity::Required(pinned.pin.account.key),
+            Some(pinned) => KeyAffinity::Preferred(pinned.pin.account.key),
             None => self.session.map_or(KeyAffinity::None, KeyAffinity::Session),
         }
     }

@@ -139,11 +139,14 @@ impl ObjectCipher {
 
     /// The origin of a listed object, if its name has the prefix of `owner`.
     pub fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
-        let key = ProviderAccount::from_bytes(split_tag(name, NAME_MARKER)?.0).key;
+        // The tag has an account's layout: six bytes, and then the key's number.
+        let (tag, _) = split_tag(name, NAME_MARKER)?;
+        let key = ProviderAccount::from_bytes(tag).key;
         let origin = Origin { owner, account: ProviderAccount { backend, key }, has_unowned: false };
         name.starts_with(&self.name_prefix(origin)).then_some(origin)
     }
 
+    /// The first `N` bytes of a MAC of `parts`.
     fn tag<const N: usize>(&self, parts: &[&[u8]]) -> [u8; N] {
         let mut context = hmac::Context::with_key(&self.mac);
         for part in parts {
@@ -191,8 +194,9 @@ impl ProviderAccount {
 
 /// Whether `id` has the form of the gateway's IDs.
 pub fn is_gateway_id(id: &str) -> bool {
-    let prefix = split_last_segment(id).1.split_once(ID_MARKER).map(|(prefix, _)| prefix);
-    prefix.is_some_and(|prefix| prefix.is_empty() || PREFIXES.contains(&prefix))
+    let (_, segment) = split_last_segment(id);
+    let Some((prefix, _)) = segment.split_once(ID_MARKER) else { return false };
+    prefix.is_empty() || PREFIXES.contains(&prefix)
 }
 
 /// Returns a name without the prefix that marks its owner, if it has one.
@@ -200,14 +204,19 @@ pub fn without_name_prefix(name: &str) -> Option<&str> {
     split_tag(name, NAME_MARKER).map(|(_, name)| name)
 }
 
+/// Splits `<marker><tag in base32>_<rest>` into the tag's bytes and the rest.
 fn split_tag<'a>(text: &'a str, marker: &str) -> Option<([u8; 10], &'a str)> {
     let (tag, rest) = text.strip_prefix(marker)?.split_at_checked(TAG_CHARS)?;
     Some((BASE32.decode(tag.as_bytes()).ok()?.try_into().ok()?, rest.strip_prefix('_')?))
 }
 
+/// Splits a path or URL after its last slash. Any other ID is one segment, even if it has a slash.
 fn split_last_segment(id: &str) -> (&str, &str) {
     let is_path = ["files/", "cachedContents/", "batches/"].iter().any(|directory| id.contains(directory));
-    id.split_at(id.rfind('/').filter(|_| is_path).map_or(0, |slash| slash + 1))
+    match id.rfind('/') {
+        Some(slash) if is_path => id.split_at(slash + 1),
+        _ => ("", id),
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Keeps recent output items in memory, within a fixed size. The owner that uses the most loses items first, so that one
-//! caller cannot evict the conversations of the others.
+//! Keeps recent output items in memory, within a fixed size. The owner that uses the most loses items first, so that
+//! one caller cannot evict the conversations of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,9 @@ impl ItemStore {
     pub(crate) fn insert(&self, owner: Owner, id: String, item: Bytes) {
         let mut items = self.lock();
         items.change(owner, |cache| (size(&item), cache.put(id, item)));
-        while let Some(&(_, largest)) = items.by_size.last().filter(|_| items.bytes > MAX_BYTES) {
+        while items.bytes > MAX_BYTES
+            && let Some(&(_, largest)) = items.by_size.last()
+        {
             items.change(largest, |cache| (0, cache.pop_lru().map(|(_, item)| item)));
         }
     }
@@ -37,7 +39,10 @@ impl ItemStore {
     /// The item, if it belongs to one of `owners`.
     pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<Bytes> {
         let mut items = self.lock();
-        owners.iter().find_map(|owner| items.by_owner.get_mut(owner)?.0.get(id).cloned())
+        owners.iter().find_map(|owner| {
+            let (cache, _) = items.by_owner.get_mut(owner)?;
+            cache.get(id).cloned()
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Items> {

@@ -6,7 +6,7 @@
 //!  client ◀─ gateway's ID ─ Rewriter: encrypt owner, account and ID ◀─ provider's ID ──┘
 //! ```
 //!
-//! An ID holds all that is needed, so any node serves any follow-up. The cluster stores only [`jobs`].
+//! An ID holds all that is needed, so any node serves any follow-up. The cluster stores only [`crate::jobs`].
 
 pub(crate) mod affinity;
 pub mod ids;

@@ -31,7 +31,9 @@ pub struct Scope {
     known: Vec<(String, String)>,
     /// The account that can serve the request.
     pub(crate) pin: Option<Pin>,
+    /// The request names an object by the provider's ID, so its owner is unknown.
     has_unowned: bool,
+    /// The request adds to a conversation that this gateway created.
     has_conversation: bool,
     /// Some of the objects are not in the account that gets the request.
     pub(crate) is_scattered: bool,
@@ -119,7 +121,10 @@ impl Scope {
 
     /// The owner of the objects that the request creates.
     pub(crate) fn owner_with(&self, sharing: ObjectSharing) -> Owner {
-        self.team.filter(|_| sharing == ObjectSharing::Team).unwrap_or(self.consumer)
+        match self.team {
+            Some(team) if sharing == ObjectSharing::Team => team,
+            _ => self.consumer,
+        }
     }
 
     /// Returns the origin and the provider's ID of an object of the caller. `param` is where the request names it.
@@ -137,7 +142,9 @@ impl Scope {
         let found = fields::find_in_request(body).map_err(Refusal::Malformed)?;
         let mut changes = Vec::new();
         for field in &found {
-            changes.extend(self.resolve_field(field)?.map(|value| (field, value)));
+            if let Some(value) = self.resolve_field(field)? {
+                changes.push((field, value));
+            }
         }
         if self.has_unowned && self.has_conversation {
             let message = "a conversation that this gateway created cannot take the provider's IDs; \
@@ -147,6 +154,7 @@ impl Scope {
         Ok(fields::replace(body, changes.into_iter()).map_or_else(|| body.clone(), Bytes::from))
     }
 
+    /// Returns the value that the provider must get, if it differs, and pins the request to the object's account.
     fn resolve_field(
         &mut self,
         Field { key, role, value, .. }: &Field<'_>,
@@ -154,13 +162,17 @@ impl Scope {
         let need = match role {
             Role::Own | Role::Name => return Ok(None),
             // Diagnostics are no reason to give up failover.
-            Role::Comparison if ids::is_gateway_id(value) => return Ok(Some(self.open(value, Some(key))?.1)),
+            Role::Comparison if ids::is_gateway_id(value) => {
+                let (_, provider_id) = self.open(value, Some(key))?;
+                return Ok(Some(provider_id));
+            }
             // Anthropic's messages keep the provider's IDs, unless they are part of a thread.
             Role::Comparison if key == "previous_message_id" => return Ok(None),
             Role::Reasoning => Need::Reasoning,
             Role::Reference | Role::Comparison => Need::Object,
             Role::History | Role::Compaction => Need::History,
         };
+
         let (account, resolved) = if matches!(role, Role::Reasoning | Role::Compaction) {
             let Some((account, content)) = ProviderAccount::of_reasoning(value) else { return Ok(None) };
             (account, content.to_owned())
@@ -174,6 +186,7 @@ impl Scope {
             self.has_unowned = true;
             return Ok(None);
         };
+
         self.is_scattered |= self.pin.is_some_and(|pin| pin.account != account);
         if self.pin.is_none_or(|pin| pin.need <= need) {
             self.pin = Some(Pin { account, need });
@@ -258,7 +271,10 @@ impl Rewriter {
         match (role, as_sent) {
             (Role::Name, _) => ids::without_name_prefix(value).map(str::to_owned),
             (Role::Reasoning | Role::Compaction, _) => Some(self.origin.account.mark_reasoning(value)),
-            (_, Ok(at)) => Some(known[at].1.clone()),
+            (_, Ok(at)) => {
+                let (_, client_id) = &known[at];
+                Some(client_id.clone())
+            }
             (Role::Own, _) => (self.own_ids == OwnIds::Stored).then(|| cipher.encrypt(self.origin, value)),
             (Role::History | Role::Reference | Role::Comparison, _) => {
                 (!self.origin.has_unowned).then(|| cipher.encrypt(self.origin, value))

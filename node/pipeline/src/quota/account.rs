@@ -38,7 +38,8 @@ pub(crate) struct Account {
     pub facts: ModelFacts,
     /// The ledger row of a request that gets no response.
     pub key: Arc<RowKey>,
-    /// The ways in which its responses were billed. They share a key, so that the row is found without comparing strings.
+    /// The ways in which its responses were billed. They share a key, so that the row is found without comparing
+    /// strings.
     pub(crate) billings: Arc<Mutex<Vec<Arc<Billing>>>>,
     pub(crate) usage_stats: UsageStats,
     pub(crate) learned: Arc<LearnedPrice>,
@@ -161,6 +162,7 @@ impl Account {
     }
 }
 
+/// The budgets among `covering` that a request at this price is charged to.
 fn charged(covering: &Arc<Shares>, price: Option<&Price>) -> Arc<Shares> {
     let shares = Arc::clone(covering);
     if price.is_some_and(is_free) { shares.without_cost() } else { shares }

@@ -76,7 +76,8 @@ impl CacheEntry {
     fn matches(&self, request: &BudgetRequest<'_>, candidate: usize) -> bool {
         // `Arc` compares pointers first, because `Consumer` is `Eq`.
         self.consumer.as_ref() == request.consumer
-            && (self.rule, self.candidate) == (request.rule.index, candidate)
+            && self.rule == request.rule.index
+            && self.candidate == candidate
             && *self.model == *request.model
             && self.api_key.as_deref() == request.api_key
     }

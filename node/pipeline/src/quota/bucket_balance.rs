@@ -32,25 +32,28 @@ impl BucketBalance {
     pub(super) fn read(member: &Member, share: &Share) -> Self {
         // The replica does not have the leases of a regional group.
         let is_global = member.wallet.is_global(&member.wallet.current());
-        let own_lease = share.local_bucket.lease_granted(member.wallet.now()).filter(|_| is_global);
+        let own_lease = if is_global { share.local_bucket.lease_granted(member.wallet.now()) } else { None };
         member.node.replica().with_state(|state| {
-            let ledger = state.quota();
+            let quota_state = state.quota();
             let name = share.local_bucket.name();
-            let now = stamp().max(ledger.now());
-            let budget = ledger.budget(&share.budget.budget.name);
-            let limit =
-                budget.and_then(|(budget, _)| ledger.bucket_limit(&BucketName { budget, ..name.clone() }));
+            let now = stamp().max(quota_state.now());
+            let budget = quota_state.budget(&share.budget.budget.name);
+            let limit = budget
+                .and_then(|(budget, _)| quota_state.bucket_limit(&BucketName { budget, ..name.clone() }));
             let capacity = limit.map_or(0, |limit| limit.capacity);
+
             let budget = budget.map(|(_, budget)| budget);
             let span = budget.and_then(|budget| budget.window.span_at(now));
-            let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
+            let bucket = span.and_then(|span| quota_state.bucket_at(name, span.start, now));
             let (free, full_at) = match (&bucket, budget) {
                 (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
                 (None, Some(Budget { window: Window::Rolling(_), .. })) => (capacity, Some(now)),
                 (None, _) => (capacity, span.map(|span| span.end)),
             };
+
             let in_transit = own_lease.zip(span).and_then(|((id, received), span)| {
-                let lease = ledger.leases(name, span.start).into_iter().find(|one| one.record.lease == id)?;
+                let lease =
+                    quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == id)?;
                 lease.record.granted.checked_sub(received)
             });
             let region = &member.node.member().region;
@@ -60,7 +63,7 @@ impl BucketBalance {
                 outstanding: bucket.map_or(0, |bucket| bucket.outstanding),
                 in_transit: in_transit.unwrap_or(0),
                 reserved_elsewhere: span
-                    .map_or(0, |span| ledger.reserved_elsewhere(name, span.start, region)),
+                    .map_or(0, |span| quota_state.reserved_elsewhere(name, span.start, region)),
                 until_ms: full_at
                     .filter(|full_at| *full_at != Timestamp::NEVER)
                     .map(|full_at| full_at.since(now)),

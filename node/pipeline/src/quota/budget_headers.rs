@@ -25,7 +25,8 @@ pub fn unit_name(unit: &Unit) -> &str {
     }
 }
 
-/// The header values of one bucket. All but the remaining amount rarely change, so a bucket keeps them between responses.
+/// The header values of one bucket. All but the remaining amount rarely change, so a bucket keeps them between
+/// responses.
 #[derive(Default)]
 pub(crate) struct BudgetHeaders {
     /// The limit and the seconds until the reset, from which `values` were made.
@@ -51,15 +52,18 @@ impl BudgetHeaders {
             };
             HeaderValue::try_from(text).ok()
         };
-        let inputs @ (limit, reset_s) =
-            (budget_status.limit, budget_status.until_ms.map(|until_ms| until_ms.div_ceil(1_000)));
-        if self.made_from.replace(inputs) != Some(inputs) {
-            let [name, unit] = [name, unit_name(unit)].map(|text| HeaderValue::from_str(text).ok());
+        let limit = budget_status.limit;
+        let reset_s = budget_status.until_ms.map(|until_ms| until_ms.div_ceil(1_000));
+        if self.made_from != Some((limit, reset_s)) {
+            self.made_from = Some((limit, reset_s));
+            let name = HeaderValue::from_str(name).ok();
+            let unit = HeaderValue::from_str(unit_name(unit)).ok();
             self.values = [name, unit, amount(limit), reset_s.map(HeaderValue::from)];
         }
-        for (name, value) in
-            NAMES.iter().zip(self.values.iter().cloned().chain([amount(budget_status.left())]))
-        {
+
+        let remaining = amount(budget_status.left());
+        let values = self.values.iter().cloned().chain([remaining]);
+        for (name, value) in NAMES.iter().zip(values) {
             // An upstream that is a Tollgate itself sends these headers too, so one without a value is removed.
             match value {
                 Some(value) => headers.insert(name, value),

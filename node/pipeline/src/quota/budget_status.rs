@@ -64,7 +64,8 @@ impl BudgetStatus {
     }
 }
 
-/// The budget status of a request's bucket. `is_global` tells whether the share's wallet leases from the global quota state.
+/// The budget status of a request's bucket. `is_global` tells whether the share's wallet leases from the global quota
+/// state.
 pub(super) fn budget_status(
     member: &Member,
     share: &Share,
@@ -78,11 +79,16 @@ pub(super) fn budget_status(
         let Remaining { amount, until_ms } = remaining(member, share, now);
         return BudgetStatus { limit, spent: limit.saturating_sub(amount), until_ms };
     }
+
     let own = share.local_bucket.lease_spend(now);
+    let lease = own.map(|(lease, _)| lease);
     let mut cached = share.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
-    cached.take_if(|one| {
-        one.lease != own.map(|(lease, _)| lease) || now.since(one.at) >= one.budget_status.ttl_ms(share)
-    });
+    let is_stale = |entry: &CachedBudgetStatus| {
+        entry.lease != lease || now.since(entry.at) >= entry.budget_status.ttl_ms(share)
+    };
+    if cached.as_ref().is_some_and(is_stale) {
+        *cached = None;
+    }
     let CachedBudgetStatus { at, budget_status, reported, .. } = cached.get_or_insert_with(|| {
         let is_global = is_global();
         let read = member
@@ -90,7 +96,7 @@ pub(super) fn budget_status(
             .replica()
             .with_state(|state| read(state.quota(), share.local_bucket.name(), own, is_global));
         let (budget_status, reported) = read.unwrap_or_default();
-        CachedBudgetStatus { at: now, lease: own.map(|(lease, _)| lease), budget_status, reported }
+        CachedBudgetStatus { at: now, lease, budget_status, reported }
     });
     let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(*reported));
     let until_ms = budget_status.until_ms.map(|until_ms| until_ms.saturating_sub(now.since(*at)));
@@ -107,16 +113,17 @@ pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &st
         let quota_state = state.quota();
         let (id, budget) = quota_state.budget(&compiled.budget.name)?;
         let name = BucketName { budget: id, key: Key(key.into()) };
-        let is_open =
-            quota_state.bucket(&name, budget.window.span_at(stamp().max(quota_state.now()))?.start).is_some();
+        let span = budget.window.span_at(stamp().max(quota_state.now()))?;
+        let is_open = quota_state.bucket(&name, span.start).is_some();
         Some((name.clone(), quota_state.bucket_limit(&name)?, is_open))
     })?;
     let mut budget = compiled.budget.clone();
     let wallet = member.wallet.current();
     limit.apply_to(&mut budget);
+
     // An unused bucket gets no local bucket, because callers choose some keys freely.
     let is_leased = is_open && Refill::of(&budget).fast_fill_ms().is_none();
-    let local_bucket = is_leased.then(|| wallet.local_bucket(&name, &Terms::of(&budget)).ok()).flatten();
+    let local_bucket = if is_leased { wallet.local_bucket(&name, &Terms::of(&budget)).ok() } else { None };
     let own = local_bucket.and_then(|local_bucket| local_bucket.lease_spend(member.wallet.now()));
     let is_global = member.wallet.is_global(&wallet);
     let (budget_status, reported) =
@@ -139,11 +146,10 @@ fn read(
     let until_ms = |at: Timestamp| (at < Timestamp::NEVER).then(|| at.since(now));
     let Some(view) = quota_state.bucket_at(name, span.start, now) else {
         let until_ms = until_ms(if is_rolling { now } else { span.end });
-        return Some((
-            BudgetStatus { limit: quota_state.bucket_limit(name)?.capacity, spent: 0, until_ms },
-            0,
-        ));
+        let limit = quota_state.bucket_limit(name)?.capacity;
+        return Some((BudgetStatus { limit, spent: 0, until_ms }, 0));
     };
+
     let amount = |value: i128| Amount::try_from(value.max(0)).unwrap_or(Amount::MAX);
     let (limit, spent) = if is_rolling {
         (view.limit.capacity.max(amount(view.allowed - i128::from(view.spent))), view.missing)

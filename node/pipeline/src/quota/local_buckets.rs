@@ -78,8 +78,8 @@ pub(crate) enum LocalBucketError {
     KeyTooLong { budget: String },
     /// The budget requires a session, and the request names none.
     NoSession { budget: String },
-    /// The ledger does not have the budget, or not yet.
-    NotInLedger { budget: String },
+    /// The quota state does not have the budget, or not yet.
+    NotRegistered { budget: String },
     /// The Budget is invalid, so its limit is unknown.
     InvalidBudget { budget: String },
     /// This node has reached its limit of buckets.
@@ -107,6 +107,7 @@ struct WorkerCache {
     accounts: AccountCache,
     /// Whether the cached accounts use all ledger columns.
     is_detailed: bool,
+    /// Reused for building bucket keys.
     buffer: String,
 }
 
@@ -150,7 +151,7 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
                 .replica()
                 .with_state(|state| state.quota().bypasses_groups(share.local_bucket.name()))
     };
-    account.covering.iter().any(bypasses).then(|| member.wallet.responsive_global())?
+    if account.covering.iter().any(bypasses) { member.wallet.responsive_global() } else { None }
 }
 
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
@@ -216,7 +217,7 @@ fn unleased(member: &Member, share: &Share) -> Remaining {
     }
 }
 
-/// Drops a budget from this worker's cache, after the ledger reported that the cached one is outdated.
+/// Drops a budget from this worker's cache, after the quota state reported that the cached one is outdated.
 pub(crate) fn invalidate(budget: &CompiledBudget) {
     for cache in [&CACHE, &BYPASS_CACHE] {
         cache.with_borrow_mut(|cache| {
@@ -254,10 +255,11 @@ impl WorkerCache {
             self.is_detailed = row.region.is_some();
             self.accounts.clear();
         }
+
         // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
         let is_cacheable = !request.rule.tags.uses_headers() && revision == self.revision;
         let pricing = Pricing { prices: &quota.prices, usage_stats: &member.usage_stats };
-        let cached = is_cacheable.then(|| self.accounts.find(pricing, request, row)).flatten();
+        let cached = if is_cacheable { self.accounts.find(pricing, request, row) } else { None };
         // If budgets depend on more of the request, the cached account has only the price and the ledger row.
         let has_own_shares = quota.budgets.uses_request_attributes();
         let account = if let Some(account) = cached {
@@ -287,7 +289,9 @@ impl WorkerCache {
         while !self.budgets.is_empty()
             && let Some(name) = changed.next()
         {
-            self.local_buckets -= self.budgets.remove(name).map_or(0, |removed| removed.local_buckets.len());
+            if let Some(removed) = self.budgets.remove(name) {
+                self.local_buckets -= removed.local_buckets.len();
+            }
         }
         drop(changed);
         self.accounts.clear();
@@ -326,10 +330,14 @@ impl WorkerCache {
                 Err(error) => failed = Some(error),
             }
         });
-        failed.map_or_else(|| Ok(Shares::new(shares, Some(wallet.clone()))), Err)
+        match failed {
+            Some(error) => Err(error),
+            None => Ok(Shares::new(shares, Some(wallet.clone()))),
+        }
     }
 }
 
+/// The share of the bucket `key` of a budget, from the cache or else from the wallet.
 fn share(
     Source { member, wallet }: Source<'_>,
     Cached { budgets, count }: Cached<'_>,
@@ -339,26 +347,29 @@ fn share(
     let name = compiled.budget.name.as_str();
     if budgets.get(name).is_none_or(|cached| !Arc::ptr_eq(&cached.compiled, compiled)) {
         let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
-        let id = id.ok_or_else(|| LocalBucketError::NotInLedger { budget: compiled.resource.clone() })?;
+        let id = id.ok_or_else(|| LocalBucketError::NotRegistered { budget: compiled.resource.clone() })?;
         let cached_budget =
             CachedBudget { compiled: Arc::clone(compiled), id, local_buckets: HashMap::new() };
-        *count -=
-            budgets.insert(name.to_owned(), cached_budget).map_or(0, |outdated| outdated.local_buckets.len());
+        if let Some(outdated) = budgets.insert(name.to_owned(), cached_budget) {
+            *count -= outdated.local_buckets.len();
+        }
     }
     let cached_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
     if let Some(existing) = cached_budget.local_buckets.get(key) {
         return Ok(existing.clone());
     }
+
     let key = Key(key.into());
     let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
     let mut budget = Arc::clone(&cached_budget.compiled);
     if let Some(own) = compiled.overrides.get(&key) {
-        // Until the ledger has a lower override, it would grant the budget's limit.
+        // Until the quota state has a lower override, it would grant the budget's limit.
         if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket, compiled) {
-            return Err(LocalBucketError::NotInLedger { budget: compiled.resource.clone() });
+            return Err(LocalBucketError::NotRegistered { budget: compiled.resource.clone() });
         }
         own.apply_to(&mut Arc::make_mut(&mut budget).budget);
     }
+
     let terms = Terms::of(&budget.budget);
     let local_bucket = wallet
         .local_bucket(&bucket, &terms)
@@ -372,7 +383,7 @@ fn share(
     Ok(share)
 }
 
-/// Whether the ledger limits a bucket to its configured override, or to less.
+/// Whether the quota state limits a bucket to its configured override, or to less.
 fn has_override(member: &Member, bucket: &BucketName, compiled: &CompiledBudget) -> bool {
     let enforced = member.node.replica().with_state(|state| state.quota().bucket_limit(bucket));
     enforced.zip(compiled.overrides.get(&bucket.key)).is_some_and(|(enforced, own)| !own.is_below(enforced))

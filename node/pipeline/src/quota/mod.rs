@@ -1,5 +1,5 @@
-//! Connects requests to the rate limiter (`tollgate_ratelimit`): finds the budgets, local buckets and price that apply to
-//! each request. A local bucket is this node's leases for one bucket of a budget.
+//! Connects requests to the rate limiter (`tollgate_ratelimit`): finds the budgets, local buckets and price that apply
+//! to each request. A local bucket is this node's leases for one bucket of a budget.
 
 mod account;
 mod account_cache;

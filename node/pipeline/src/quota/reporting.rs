@@ -33,6 +33,7 @@ pub(crate) fn reported_budgets(
     if let Some(Scarcest { indices, .. }) = scarcest.as_ref().filter(|cached| now < cached.until) {
         return indices.iter().map(|index| (*index, shares.budget_status(member, &shares[*index]))).collect();
     }
+
     let enforced = shares.iter().enumerate().filter(|(_, share)| {
         share.budget.budget.enforcement != Enforcement::Shadow
             && share.budget.reservation_mode != ReservationMode::Concurrency
@@ -42,11 +43,14 @@ pub(crate) fn reported_budgets(
     let budget = |index: usize| &shares[index].budget.budget;
     let ttl_ms = all.iter().map(|(index, balance)| balance.remaining().ttl_ms(budget(*index))).min();
     all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.thousandths_left()));
+
+    // Of the budgets with the same unit, only the last one is kept, which has the least left.
     let units: SmallVec<[_; INLINE_BUDGETS]> = all.iter().map(|(index, _)| &budget(*index).unit).collect();
-    let mut at = 0;
+    let mut position = 0;
     all.retain(|_| {
-        at += 1;
-        !units[at..].contains(&units[at - 1])
+        let is_last_of_unit = !units[position + 1..].contains(&units[position]);
+        position += 1;
+        is_last_of_unit
     });
     let indices = all.iter().map(|(index, _)| *index).collect();
     *scarcest = Some(Scarcest { until: now.plus(ttl_ms.unwrap_or_default()), indices });

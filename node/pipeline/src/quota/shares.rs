@@ -1,5 +1,5 @@
-//! The budgets that cover a request. A `Share` pairs one budget with the local bucket (this node's leases for one bucket)
-//! that pays for the request.
+//! The budgets that cover a request. A `Share` pairs one budget with the local bucket (this node's leases for one
+//! bucket) that pays for the request.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -56,13 +56,8 @@ impl Share {
     /// Writes Tollgate's own budget headers.
     pub(crate) fn write_headers(&self, budget_status: BudgetStatus, headers: &mut HeaderMap) {
         let budget = &self.budget.budget;
-        let cached = self.cache.headers.lock();
-        cached.unwrap_or_else(PoisonError::into_inner).write(
-            &budget.name,
-            &budget.unit,
-            budget_status,
-            headers,
-        );
+        let mut cached = self.cache.headers.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.write(&budget.name, &budget.unit, budget_status, headers);
     }
 }
 

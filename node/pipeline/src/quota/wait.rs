@@ -33,7 +33,9 @@ impl Wait {
 /// `draw` is a random number from 0 to 1.
 fn next_pause(waited: Duration, limit: Duration, draw: f64) -> Option<Duration> {
     let left = limit.checked_sub(waited).filter(|left| !left.is_zero())?;
-    Some((waited / BACKOFF_DIVISOR).clamp(MIN_PAUSE, MAX_PAUSE).mul_f64(0.5 + draw / 2.0).min(left))
+    let pause = (waited / BACKOFF_DIVISOR).clamp(MIN_PAUSE, MAX_PAUSE);
+    let jitter = 0.5 + draw / 2.0;
+    Some(pause.mul_f64(jitter).min(left))
 }
 
 #[cfg(test)]

@@ -193,14 +193,18 @@ impl BudgetRefusal {
 
 impl fmt::Display for BudgetRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // opencode retries any error whose text contains 429, 500 or the like, so a 402 has amounts only in its headers.
-        let has_amounts = self.status_and_kind().0 != StatusCode::PAYMENT_REQUIRED;
+        // opencode retries any error whose text contains 429, 500 or the like, so a 402 has amounts only in its
+        // headers.
+        let (status, _) = self.status_and_kind();
+        let has_amounts = status != StatusCode::PAYMENT_REQUIRED;
         match self {
             Self::Exhausted(state) => {
                 let budget: &dyn fmt::Display = if has_amounts { state } else { &state.budget() };
                 write!(f, "{budget} is exhausted")?;
-                let until = state.reset_after().map(format_duration);
-                until.map_or(Ok(()), |until| write!(f, "; more is available in {until}"))
+                if let Some(until) = state.reset_after() {
+                    write!(f, "; more is available in {}", format_duration(until))?;
+                }
+                Ok(())
             }
             Self::OverBudget(state) if !has_amounts => {
                 write!(f, "this request may use more than the whole limit of {}", state.budget())
@@ -224,7 +228,8 @@ impl fmt::Display for BudgetRefusal {
             ),
             Self::UnboundedTool { budget } => write!(
                 f,
-                "{budget} reserves the worst case, so each hosted tool needs a limit; set `max_uses` or `max_tool_calls`, or remove the tool"
+                "{budget} reserves the worst case, so each hosted tool needs a limit; \
+                 set `max_uses` or `max_tool_calls`, or remove the tool"
             ),
             Self::ExpressionFailed { budget } => {
                 write!(f, "the cost expression of {budget} failed for this request; see the gateway's log")

@@ -16,7 +16,7 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use crate::quota::budget_headers::BudgetHeaders;
 use crate::quota::{BudgetStatus, Remaining};
 
-/// A reset later than this (100 years) means never. The ledger uses such times for budgets that do not reset.
+/// A reset later than this (100 years) means never. The quota state uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
 
 /// Enough for two amounts plus a duration of up to 100 years or a timestamp.
@@ -169,11 +169,12 @@ pub(crate) fn write_headers(
     let limit_end = text.len();
     text.push_str(digits.format(remaining.amount.min(limit)));
     let remaining_end = text.len();
-    let until = reset_after(remaining);
-    match dialect {
-        Dialect::OpenAi => until.into_iter().for_each(|until| write_duration(until, &mut text)),
-        Dialect::Gemini | Dialect::Cohere => {}
-        Dialect::Anthropic => until.into_iter().for_each(|until| write_timestamp(now_ms, until, &mut text)),
+    if let Some(until) = reset_after(remaining) {
+        match dialect {
+            Dialect::OpenAi => write_duration(until, &mut text),
+            Dialect::Anthropic => write_timestamp(now_ms, until, &mut text),
+            Dialect::Gemini | Dialect::Cohere => {}
+        }
     }
     let text = Bytes::from(text);
     let value = |range: Range<usize>| {

@@ -10,15 +10,15 @@ use super::budget::ceil_seconds;
 #[derive(Debug)]
 pub struct NoCapacity {
     pub(crate) capacity: Arc<str>,
-    /// What it waited for.
+    /// The name of the limit that the request waited for.
     pub(crate) limit: &'static str,
     pub(crate) reason: Reason,
     pub(crate) waited: Duration,
-    /// When the requests that are ahead of it now will be gone.
+    /// The time until the requests that are now ahead in the queue will be gone.
     pub(crate) retry_after: Duration,
 }
 
-/// Why it has left.
+/// Why a request has left the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     TimedOut,

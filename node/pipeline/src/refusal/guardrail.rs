@@ -9,6 +9,7 @@ use tollgate_guardrails::Phase;
 
 use super::{Refusal, Retry};
 
+/// A request or a response that a Guardrail does not let pass.
 #[derive(Debug)]
 pub struct GuardrailRefusal {
     /// The rule, or the Guardrail if it is invalid.
@@ -19,12 +20,18 @@ pub struct GuardrailRefusal {
     pub place: Option<String>,
 }
 
+/// Why the content may not pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
+    /// A blocking rule has found something.
     Found,
+    /// The content cannot be read, and the rule blocks such content.
     Unreadable,
+    /// A value must be masked, but the content cannot be changed.
     Unmaskable,
+    /// The rule's external service gave no decision.
     ServiceFailed,
+    /// The Guardrail's configuration is invalid.
     Invalid,
 }
 
@@ -56,7 +63,9 @@ impl fmt::Display for GuardrailRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
         let phase = self.phase.name();
-        self.place.as_ref().map_or(Ok(()), |place| write!(f, "{place}: "))?;
+        if let Some(place) = &self.place {
+            write!(f, "{place}: ")?;
+        }
         let why = match self.cause {
             Cause::Found => "",
             Cause::Unreadable => {

@@ -71,7 +71,7 @@ pub enum Refusal {
         "the item `{id}` is no longer available; send the item itself, which most SDKs do if `store` is false"
     )]
     UnknownItem { id: String },
-    #[error("no route that you may use has a backend that stores {collection} for this API{}", .model.as_ref().map(|model| format!(" and serves the model `{model}`")).unwrap_or_default())]
+    #[error("{}", no_storage_message(.collection, .model.as_deref()))]
     NoStorage { collection: &'static str, model: Option<String> },
     #[error("route {route} has no usable backend; see the route's status for details")]
     NoBackend { route: String },
@@ -211,6 +211,7 @@ impl Refusal {
             };
             (error.status, HeaderMap::new(), body)
         };
+
         let mut response = Response::new(body);
         *response.status_mut() = status;
         *response.headers_mut() = headers;
@@ -295,7 +296,8 @@ impl Refusal {
 
     /// The HTTP status of the response.
     pub fn status(&self) -> StatusCode {
-        self.status_kind_and_retry().0
+        let (status, ..) = self.status_kind_and_retry();
+        status
     }
 
     /// Converts the refusal to a dialect-independent error.
@@ -384,6 +386,14 @@ impl Refusal {
     }
 }
 
+fn no_storage_message(collection: &str, model: Option<&str>) -> String {
+    let message = format!("no route that you may use has a backend that stores {collection} for this API");
+    match model {
+        Some(model) => format!("{message} and serves the model `{model}`"),
+        None => message,
+    }
+}
+
 fn forbidden_message(caller: &str, scope: Forbidden, model: &str) -> String {
     match scope {
         Forbidden::Model if !model.is_empty() => {
@@ -392,7 +402,8 @@ fn forbidden_message(caller: &str, scope: Forbidden, model: &str) -> String {
         Forbidden::Model | Forbidden::Route => format!("{caller} is not allowed to use this route"),
         Forbidden::Backend => {
             format!(
-                "no backend that could serve this request is within the `limitedTo.backends` and `limitedTo.backendLabels` of {caller}"
+                "no backend that could serve this request is within \
+                 the `limitedTo.backends` and `limitedTo.backendLabels` of {caller}"
             )
         }
         Forbidden::Gateway => format!("{caller} is not allowed to use this Gateway"),

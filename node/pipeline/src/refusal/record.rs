@@ -14,20 +14,29 @@ impl Refusal {
     pub fn record(&self, context: &mut RequestContext) {
         context.end = EndReason::Refused(self.name());
         context.budget = self.budget().or(context.budget.take());
-        // By now, a Guardrail may have restored masked values in the provider's error.
-        let is_providers = matches!(self, Self::Upstream { .. } | Self::EarlyStreamError(_));
+
+        // By now, a Guardrail may have restored masked values in the provider's error. The logs must not get those, so
+        // they get the error as its attempt recorded it.
+        let is_from_provider = matches!(self, Self::Upstream { .. } | Self::EarlyStreamError(_));
         let last = context.failed_attempts.iter().rfind(|attempt| attempt.candidate == context.candidate);
-        let original = last.filter(|last| is_providers && last.reason == self.name());
-        (context.client_message, context.provider_error) = original.map_or_else(
-            || (self.to_string(), self.provider_error().filter(|_| context.pending_check.is_none())),
-            |original| (original.message.clone(), original.provider_error.clone()),
-        );
+        if let Some(attempt) = last
+            && is_from_provider
+            && attempt.reason == self.name()
+        {
+            context.client_message = attempt.message.clone();
+            context.provider_error = attempt.provider_error.clone();
+        } else {
+            context.client_message = self.to_string();
+            context.provider_error =
+                if context.pending_check.is_none() { self.provider_error() } else { None };
+        }
+
         if let Self::ExpiredKey(client)
         | Self::Inactive(_, Some(client))
         | Self::Denied { client: Some(client), .. } = self
         {
             context.consumer = Some(Consumer::Authenticated(Arc::clone(&client.consumer)));
-            context.api_key = Some(Arc::clone(&client.key)).filter(|key| !key.is_empty());
+            context.api_key = if client.key.is_empty() { None } else { Some(Arc::clone(&client.key)) };
         }
     }
 

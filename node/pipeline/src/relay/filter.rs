@@ -89,7 +89,8 @@ impl FilteredBody {
         response.headers_mut().remove(header::CONTENT_LENGTH);
         response.map(|mut inner| {
             // A complete body keeps a known length.
-            if let (ResponseBody::Complete { chunks, .. }, false) = (&mut inner, is_stream)
+            if !is_stream
+                && let ResponseBody::Complete { chunks, .. } = &mut inner
                 && let Ok(body) = filter.apply(chunks.make_contiguous().concat().into())
             {
                 return ResponseBody::from_bytes(body);
@@ -126,7 +127,10 @@ impl FilteredBody {
     fn push(&mut self, chunk: &[u8]) -> Result<Bytes, ResponseAborted> {
         let Some(events) = &mut self.events else {
             self.pending.extend_from_slice(chunk);
-            return (self.pending.len() <= MAX_PENDING_BYTES).then(Bytes::new).ok_or(ResponseAborted);
+            if self.pending.len() > MAX_PENDING_BYTES {
+                return Err(ResponseAborted);
+            }
+            return Ok(Bytes::new());
         };
         let mut changed = Vec::new();
         let mut at = 0;

@@ -15,7 +15,7 @@ use crate::refusal::Refusal;
 
 pub(crate) type Outcome = (Result<Response<ResponseBody>, Refusal>, RequestContext);
 
-/// The forward step of a model call, as a future. If the client disconnects while the provider generates a response
+/// The attempt loop of a model call, as a future. If the client disconnects while the provider generates a response
 /// that will be billed in full, the future continues in the background.
 pub(crate) struct Forwarding {
     /// None once it has finished.
@@ -28,7 +28,8 @@ impl Future for Forwarding {
     type Output = Outcome;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
-        let outcome = ready!(self.future.as_mut().map_or(Poll::Pending, |future| future.as_mut().poll(cx)));
+        let Some(future) = &mut self.future else { return Poll::Pending };
+        let outcome = ready!(future.as_mut().poll(cx));
         self.future = None;
         Poll::Ready(outcome)
     }
@@ -36,9 +37,10 @@ impl Future for Forwarding {
 
 impl Drop for Forwarding {
     fn drop(&mut self) {
+        let Some(future) = self.future.take() else { return };
         let is_billed =
             self.was_sent.load(Ordering::Relaxed) && self.client.needs_final_usage.load(Ordering::Relaxed);
-        if let Some(future) = self.future.take().filter(|_| is_billed && !std::thread::panicking()) {
+        if is_billed && !std::thread::panicking() {
             self.client.is_gone.store(true, Ordering::Relaxed);
             // Dropping the response reads the rest of its body.
             detach(async move { drop(future.await) });

@@ -54,14 +54,16 @@ struct Parts {
     ready: VecDeque<Result<Bytes, ResponseAborted>>,
 }
 
+/// How a body is cut into the parts that are checked.
 enum Framing {
     Events(Box<Events>),
-    /// With the start of the next line.
+    /// JSON lines. The buffer has the start of the next line.
     Lines(BytesMut),
     /// A binary file.
     Unchanged,
 }
 
+/// The state of a stream of server-sent events.
 struct Events {
     splitter: Splitter,
     /// An event's carrier is its block.
@@ -114,69 +116,75 @@ impl ResponseGuard {
         Ok(())
     }
 
-    async fn read(mut self, response: Response<ResponseBody>) -> Result<Response<ResponseBody>, Refusal> {
+    /// Checks a success response: in parts if its headers show a stream, and otherwise as a whole.
+    async fn read(self, response: Response<ResponseBody>) -> Result<Response<ResponseBody>, Refusal> {
         if guardrails::is_opaque(response.headers()) {
-            return self.guard.unreadable(Phase::Response).map(|()| response);
-        } else if hyper::body::Body::is_end_stream(response.body()) {
+            self.guard.unreadable(Phase::Response)?;
             return Ok(response);
         }
-        let (mut head, mut body) = response.into_parts();
+        if hyper::body::Body::is_end_stream(response.body()) {
+            return Ok(response);
+        }
+
+        let (mut head, body) = response.into_parts();
         head.headers.remove(header::CONTENT_LENGTH);
         let is_http = matches!(self.protocol, Protocol::Http);
         let has_lines = is_http && guardrails::content_type(&head.headers).contains("ndjson");
-        if has_lines || is_http && filter::is_event_stream(&head.headers) {
+        let has_events = filter::is_event_stream(&head.headers);
+        if is_http && (has_lines || has_events) {
             // Each part is checked, but how an unknown API joins their texts cannot be told.
             self.guard.unreadable(Phase::Response)?;
         }
-        if has_lines {
-            return Ok(Response::from_parts(
-                head,
-                self.in_parts(body, Framing::Lines(BytesMut::new()), Bytes::new()),
-            ));
-        } else if filter::is_event_stream(&head.headers) {
+
+        let body = if has_lines {
+            self.in_parts(body, Framing::Lines(BytesMut::new()), Bytes::new())
+        } else if has_events {
             let stream = if let Protocol::Model(stream) = self.protocol { Some(stream) } else { None };
-            if let Some(content_type) =
-                stream.map(ClientStream::content_type).filter(|own| *own != "text/event-stream")
+            if let Some(content_type) = stream.map(ClientStream::content_type)
+                && content_type != "text/event-stream"
             {
                 head.headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
             }
             let filter = EventFilter::new(Arc::clone(&self.guard));
             let writer = stream.map(StreamWriter::new);
-            let framing = Framing::Events(Box::new(Events { splitter: Splitter::new(), filter, writer }));
-            return Ok(Response::from_parts(head, self.in_parts(body, framing, Bytes::new())));
-        }
+            let events = Box::new(Events { splitter: Splitter::new(), filter, writer });
+            self.in_parts(body, Framing::Events(events), Bytes::new())
+        } else {
+            self.read_whole(body).await?
+        };
+        Ok(Response::from_parts(head, body))
+    }
+
+    /// Collects a body and checks it. If it turns out to be a batch's results or a binary file, it is passed on in
+    /// parts.
+    async fn read_whole(mut self, mut body: ResponseBody) -> Result<ResponseBody, Refusal> {
         let mut whole = BytesMut::new();
         let mut has_line = false;
         while let Some(frame) = body.frame().await {
             let Ok(chunk) = frame.map(|frame| frame.into_data().unwrap_or_default()) else {
-                return Ok(Response::from_parts(
-                    head,
-                    ResponseBody::Guarded(stream::iter([Err(ResponseAborted)]).boxed()),
-                ));
+                return Ok(ResponseBody::Guarded(stream::iter([Err(ResponseAborted)]).boxed()));
             };
             self.memory.grow(2 * chunk.len())?;
             let is_first = whole.is_empty();
             let ends_line = !has_line && chunk.contains(&b'\n');
             whole.extend_from_slice(&chunk);
             has_line |= ends_line;
-            let is_batch = ends_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole);
-            if is_batch {
-                return Ok(Response::from_parts(
-                    head,
-                    self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()),
-                ));
-            } else if is_first && whole.len() >= 4 && files::is_binary(&whole) || whole.len() > MAX_BYTES {
+
+            if ends_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
+                return Ok(self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()));
+            }
+            let starts_binary = is_first && whole.len() >= 4 && files::is_binary(&whole);
+            let is_too_large = whole.len() > MAX_BYTES;
+            if starts_binary || is_too_large {
                 self.guard.unreadable(Phase::Response)?;
                 // A text that is too large to be checked must not pass as if it were an image.
-                (whole.len() <= MAX_BYTES || files::is_binary(&whole))
-                    .then_some(())
-                    .ok_or(Refusal::TooLarge { limit: MAX_BYTES })?;
-                return Ok(Response::from_parts(
-                    head,
-                    self.in_parts(body, Framing::Unchanged, whole.freeze()),
-                ));
+                if is_too_large && !files::is_binary(&whole) {
+                    return Err(Refusal::TooLarge { limit: MAX_BYTES });
+                }
+                return Ok(self.in_parts(body, Framing::Unchanged, whole.freeze()));
             }
         }
+
         let format = match self.protocol {
             Protocol::File => Format::File,
             Protocol::Http => Format::Foreign,
@@ -186,10 +194,10 @@ impl ResponseGuard {
             Err(refusal) if let Some(substitute) = self.substitute(&whole, &refusal) => Some(substitute),
             result => result?,
         };
-        Ok(Response::from_parts(head, ResponseBody::from_bytes(new.unwrap_or(whole.freeze()))))
+        Ok(ResponseBody::from_bytes(new.unwrap_or(whole.freeze())))
     }
 
-    /// `start` is what was read already.
+    /// Returns a body that checks each part as it arrives. `start` is what has been read of `body` already.
     fn in_parts(self, body: ResponseBody, framing: Framing, start: Bytes) -> ResponseBody {
         let parts = Parts { body: Some(body), owner: self, framing, ready: VecDeque::new() };
         let next = async |(mut parts, mut start): (Parts, Option<Bytes>)| loop {
@@ -219,7 +227,8 @@ impl ResponseGuard {
                 Ok(message)
                     if message.result_fields().is_some_and(|result| result.get("content").is_some()) =>
                 {
-                    let result = json!({"content": [{"type": "text", "text": text}], "isError": true, "resultType": "complete"});
+                    let content = json!([{"type": "text", "text": text}]);
+                    let result = json!({"content": content, "isError": true, "resultType": "complete"});
                     Message::result(message.id_or_null(), &result).to_json()
                 }
                 message => Message::failure(message.ok()?.id_or_null(), REFUSED, &text).to_json(),
@@ -262,11 +271,14 @@ impl Parts {
                 Ok(())
             }
         };
+
         if is_end || result.is_err() {
             self.body = None;
             let writer =
                 if let Framing::Events(events) = &mut self.framing { events.writer.as_mut() } else { None };
-            result.as_ref().err().inspect(|refusal| self.owner.check.refuse(refused(refusal)));
+            if let Err(refusal) = &result {
+                self.owner.check.refuse(refused(refusal));
+            }
             match (result, writer) {
                 (Err(_), None) => is_aborted = true,
                 (Err(refusal), Some(writer)) => {
@@ -275,20 +287,23 @@ impl Parts {
                     end(writer, &refusal.into_error(), &self.owner.request_id, &mut out);
                     writer.close(&mut out);
                 }
-                (Ok(()), writer) => writer.into_iter().for_each(|writer| writer.close(&mut out)),
+                (Ok(()), Some(writer)) => writer.close(&mut out),
+                (Ok(()), None) => {}
             }
         }
+
         let out = if out.len() == 1 { out.swap_remove(0) } else { out.concat().into() };
-        self.ready.extend(
-            (!out.is_empty())
-                .then_some(Ok(out))
-                .into_iter()
-                .chain(is_aborted.then_some(Err(ResponseAborted))),
-        );
+        if !out.is_empty() {
+            self.ready.push_back(Ok(out));
+        }
+        if is_aborted {
+            self.ready.push_back(Err(ResponseAborted));
+        }
     }
 }
 
 impl Events {
+    /// Takes the next chunk, or `None` at the end of the body. Appends the events that the client may get to `out`.
     async fn push(
         &mut self,
         chunk: Option<&[u8]>,
@@ -303,19 +318,25 @@ impl Events {
         {
             blocks.push(Bytes::copy_from_slice(block.raw));
         }
-        blocks.extend(chunk.is_none().then(|| Bytes::copy_from_slice(self.splitter.pending())));
+        if chunk.is_none() {
+            blocks.push(Bytes::copy_from_slice(self.splitter.pending()));
+        }
         for block in blocks {
             let data = Bytes::from(sse::parse(&block).data.into_owned());
             if data.is_empty() {
                 // A line feed may be the rest of the previous block, which can be held.
-                out.extend((block != "\n" || self.filter.is_idle()).then_some(block));
+                if block != "\n" || self.filter.is_idle() {
+                    out.push(block);
+                }
                 continue;
             }
             let result = self.filter.push(block.clone(), data.clone()).await;
             self.drain(out);
             if let Err(refusal) = result {
                 let substitute = owner.substitute(&data, &refusal).ok_or(refusal)?;
-                out.extend((!substitute.is_empty()).then(|| sse::with_data(&block, &substitute)));
+                if !substitute.is_empty() {
+                    out.push(sse::with_data(&block, &substitute));
+                }
             }
         }
         let result = if chunk.is_none() { self.filter.finish().await } else { Ok(()) };
@@ -334,6 +355,7 @@ impl Events {
     }
 }
 
+/// Like [`Events::push`], for JSON lines. `pending` keeps the start of an incomplete line.
 async fn push_lines(
     pending: &mut BytesMut,
     chunk: Option<&[u8]>,

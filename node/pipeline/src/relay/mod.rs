@@ -1,7 +1,7 @@
-//! Stream: forwards response chunks as they arrive, with end-to-end backpressure and without collecting the body.
+//! Relay: forwards response chunks as they arrive, with end-to-end backpressure and without collecting the body.
 //!
-//! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far. If the
-//! provider would bill the whole response anyway, the rest is read in the background instead.
+//! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far. If
+//! the provider would bill the whole response anyway, the rest is read in the background instead.
 
 mod coalesce;
 pub mod filter;
@@ -202,7 +202,9 @@ impl ModelStream {
     fn on_chunk(&mut self, chunk: Bytes) {
         let result = self.metered.response.processor.feed(chunk, &mut self.scratch);
         let now = Instant::now();
-        if let (Some(keep_alive), false) = (&mut self.keep_alive, self.scratch.is_empty()) {
+        if let Some(keep_alive) = &mut self.keep_alive
+            && !self.scratch.is_empty()
+        {
             keep_alive.record_activity(now);
         }
         self.buffer.extend(self.scratch.drain(..));
@@ -256,10 +258,8 @@ impl ModelStream {
     fn truncate(&mut self) {
         self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
-                let counted = self
-                    .settlement
-                    .admission()
-                    .map(|admission| admission.count(self.metered.response.processor.stats()));
+                let stats = self.metered.response.processor.stats();
+                let counted = self.settlement.admission().map(|admission| admission.count(stats));
                 self.write_truncation_comment();
                 let usage = meter::to_api_usage(counted.map(|counted| counted.usage).unwrap_or_default());
                 self.metered.response.processor.truncate(&usage, &mut self.scratch);
@@ -299,9 +299,8 @@ impl Drop for ModelStream {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         let Self::Streaming(stream) = self else { return };
-        if stream.settlement.admission().is_some_and(Admission::needs_final_usage)
-            && !std::mem::replace(&mut stream.is_detached, true)
-        {
+        if stream.settlement.admission().is_some_and(Admission::needs_final_usage) && !stream.is_detached {
+            stream.is_detached = true;
             stream.settlement.context().is_abandoned = true;
             let mut body = std::mem::replace(self, Self::from_chunks(Vec::new()));
             detach(async move { while let Some(Ok(_)) = body.frame().await {} });

@@ -77,16 +77,20 @@ pub(crate) fn unmetered(
     mut admission: Admission,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let response = forwarded.inspect_err(|refusal| {
-        // A request that the upstream may have run is charged. Any other counts only toward request limits.
-        let never_ran = matches!(
-            refusal,
-            Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::CredentialRejected { .. }
-        );
-        if never_ran || !admission.was_received() {
-            admission.fail_attempt(AttemptState::Rejected);
+    let response = match forwarded {
+        Ok(response) => response,
+        Err(refusal) => {
+            // A request that the upstream may have run is charged. Any other counts only toward request limits.
+            let never_ran = matches!(
+                refusal,
+                Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::CredentialRejected { .. }
+            );
+            if never_ran || !admission.was_received() {
+                admission.fail_attempt(AttemptState::Rejected);
+            }
+            return Err(refusal);
         }
-    })?;
+    };
     context.status = response.status();
     let mut settlement = SettlementGuard::new(admission, None, context.take());
     // An MCP stream decides later whether its call ran.

@@ -1,5 +1,5 @@
-//! Protocol upgrades such as WebSocket (RFC 9110, section 7.8). After the handshake, bytes are copied in both directions
-//! until one side closes.
+//! Protocol upgrades such as WebSocket (RFC 9110, section 7.8). After the handshake, bytes are copied in both
+//! directions until one side closes.
 
 use std::sync::Arc;
 

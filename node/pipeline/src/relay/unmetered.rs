@@ -95,7 +95,9 @@ impl Relay {
             Source::Http(body) => body.poll(cx),
             Source::Mcp(stream) => {
                 let frame = stream.poll(cx);
-                stream.take_charge().inspect(|charge| self.settlement.decide(*charge));
+                if let Some(charge) = stream.take_charge() {
+                    self.settlement.decide(charge);
+                }
                 frame
             }
         });
@@ -144,7 +146,10 @@ impl Relay {
 
 impl ProxiedBody {
     fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame {
-        if self.revoked.take_if(|revoked| revoked.as_mut().poll(cx).is_ready()).is_some() {
+        if let Some(revoked) = &mut self.revoked
+            && revoked.as_mut().poll(cx).is_ready()
+        {
+            self.revoked = None; // A finished future must not be polled again.
             return Poll::Ready(Some(Err(REVOKED)));
         }
         let Poll::Ready(frame) = Pin::new(&mut self.upstream).poll_frame(cx) else {

@@ -1,7 +1,7 @@
 //! A streamed response that starts before any backend has produced output.
 //!
 //! Keep-alives can be sent only after the response headers, but failover must remain possible after that. So for a slow
-//! request, the response body drives the forward step, and a final failure becomes an error event instead of an HTTP
+//! request, the response body drives the attempt loop, and a final failure becomes an error event instead of an HTTP
 //! status.
 
 use std::pin::Pin;
@@ -90,7 +90,10 @@ impl Waiting {
     }
 
     pub(crate) fn poll_keep_alive(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
-        self.first.take().map_or_else(|| self.keep_alive.poll(cx), Poll::Ready)
+        match self.first.take() {
+            Some(first) => Poll::Ready(first),
+            None => self.keep_alive.poll(cx),
+        }
     }
 
     fn is_stream(&self, headers: &HeaderMap) -> bool {

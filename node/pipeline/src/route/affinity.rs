@@ -10,6 +10,7 @@ use super::placement;
 use crate::call::Call;
 use crate::call::plan::Plan;
 use crate::gateway::Gateway;
+use crate::objects::affinity::Pinned;
 use crate::objects::scope::Pin;
 use crate::objects::scope::{Involvement, Need, Scope};
 use crate::refusal::Refusal;
@@ -28,9 +29,10 @@ pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Pla
         SessionAffinity::Enabled if has_choice => {
             session::hash(consumer.name(), endpoint, &call.headers, &call.body)
         }
-        SessionAffinity::Owner if has_choice => Some(
-            Scope::new(gateway.cipher(), consumer, rule.objects).owner_with(rule.objects.sharing).session(),
-        ),
+        SessionAffinity::Owner if has_choice => {
+            let scope = Scope::new(gateway.cipher(), consumer, rule.objects);
+            Some(scope.owner_with(rule.objects.sharing).session())
+        }
         SessionAffinity::Enabled | SessionAffinity::Owner | SessionAffinity::Disabled => None,
     };
 }
@@ -47,6 +49,7 @@ pub(super) fn resolve_objects(
     let Some(involvement) = Involvement::of(endpoint, &call.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     call.rewrite_body(scope.resolve(&call.body)?);
+
     // A cache can be listed, so its name must tell its account before it is sent.
     if endpoint == Endpoint::CreateCache
         && rule.objects.ids != ObjectIds::Provider
@@ -61,13 +64,14 @@ pub(super) fn resolve_objects(
         scope.pin = Some(Pin { account: origin.account, need: Need::Object });
         call.rewrite_body(names::mark_display_name(call.body.clone(), &gateway.cipher().name_prefix(origin)));
     }
+
     // If the rule lacks the backend, another one may have the same account. Otherwise the provider refuses the ID.
     plan.affinity.pinned = scope.pin.and_then(|pin| {
         let is_pinned = |index: &usize| {
             gateway.cipher().backend(&rule.candidates[*index].backend.name) == pin.account.backend
         };
         let indexes: SmallVec<_> = (0..rule.candidates.len()).filter(is_pinned).collect();
-        (!indexes.is_empty()).then(|| Box::new((pin, indexes)))
+        (!indexes.is_empty()).then(|| Box::new(Pinned { pin, candidates: indexes }))
     });
     scope.is_scattered |= scope.pin.is_some() && plan.affinity.pinned.is_none();
     plan.objects = Some(Box::new((scope, involvement)));

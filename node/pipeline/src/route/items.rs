@@ -1,5 +1,5 @@
-//! Lets a client refer to the output items of a translated response by ID, as it can at OpenAI. The node that served the
-//! response keeps them, and other nodes fetch them from it.
+//! Lets a client refer to the output items of a translated response by ID, as it can at OpenAI. The node that served
+//! the response keeps them, and other nodes fetch them from it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +42,9 @@ pub(crate) async fn expand(
     for (index, id) in ids.iter().enumerate() {
         if !found.contains_key(id) {
             match gateway.items.get(&owners, id) {
-                Some(item) => _ = found.insert(id.clone(), item),
+                Some(item) => {
+                    found.insert(id.clone(), item);
+                }
                 None => found.extend(fetch(gateway, &owners, &ids[index..]).await),
             }
         }
@@ -65,10 +67,11 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
     let Some(target) = holder.and_then(address) else { return BTreeMap::new() };
     let is_there = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == holder;
     let ids: Vec<String> = ids.iter().take(16 * MAX_IDS).filter(is_there).take(MAX_IDS).cloned().collect();
+
     let peer_query = node.peer_query().clone();
     let asking = owners.iter().map(|owner| owner.0).collect::<Vec<_>>();
     // The connections between nodes belong to the cluster's runtime.
-    let call = gateway.member.runtime().spawn(async move {
+    let task = gateway.member.runtime().spawn(async move {
         let mut result = Vec::new();
         loop {
             let query = PeerRequest::Items(ItemQuery {
@@ -83,7 +86,8 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
             }
         }
     });
-    let result = call.await.ok().flatten().unwrap_or_default();
+
+    let result = task.await.ok().flatten().unwrap_or_default();
     let fetched: BTreeMap<String, &RawValue> = serde_json::from_slice(&result).unwrap_or_default();
     let keep = |(id, item): (String, &RawValue)| {
         let item = Bytes::from(item.get().to_owned());
@@ -109,6 +113,8 @@ pub fn respond(gateway: &Gateway, ItemQuery { owners, ids, offset }: &ItemQuery)
         }
     }
     parts.push(Bytes::from_static(b"}"));
+
+    // The page is the `PAGE_BYTES` of the joined parts that start at `offset`.
     let mut page = Vec::new();
     let mut skipped = *offset;
     for part in parts {

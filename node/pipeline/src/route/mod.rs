@@ -23,12 +23,14 @@ pub(crate) fn find(config: &ActiveConfig, call: &Call) -> Option<Matched> {
     let listener = (*listener)?;
     if let Some(index) = call.rule {
         return config.snapshot.routes.rules().get(index).cloned().map(Matched::Object);
-    } else if kind.endpoint().is_some() {
+    }
+    if kind.endpoint().is_some() {
         let rule = config.snapshot.routes.find_including_protected(listener, host, &peek.model, headers)?;
         return Some(Matched::Model(Arc::clone(rule)));
     }
+
     let query = uri.query().unwrap_or_default();
-    let find = |path| {
+    let find = |path: &str| {
         config.snapshot.http.find(&HttpMatchInput {
             host,
             listener_id: listener,
@@ -40,9 +42,13 @@ pub(crate) fn find(config: &ActiveConfig, call: &Call) -> Option<Matched> {
     };
     let found = find(uri.path())?;
     // An upstream may decode an escaped slash. That must not lead to a path that another rule protects.
-    let decoded = path::decode_slashes(uri.path());
-    let is_same = |path| find(path).is_some_and(|other| Arc::ptr_eq(&other.rule, &found.rule));
-    decoded.as_deref().is_none_or(is_same).then(|| Matched::Http(found))
+    if let Some(decoded) = path::decode_slashes(uri.path()) {
+        let is_same_rule = find(&decoded).is_some_and(|other| Arc::ptr_eq(&other.rule, &found.rule));
+        if !is_same_rule {
+            return None;
+        }
+    }
+    Some(Matched::Http(found))
 }
 
 /// Builds the plan from the rule that the caller was authorized for.
@@ -66,6 +72,7 @@ pub(crate) async fn plan(
             affinity::resolve_objects(ingress.gateway, endpoint, &mut plan, call)?;
         }
     }
+
     let has_backend = match matched {
         // Claims that authentication added as headers can select a rule of another kind.
         Matched::Http(found) if call.kind == Kind::McpMessage => {

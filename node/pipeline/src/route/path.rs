@@ -13,8 +13,11 @@ pub fn normalize(uri: &mut Uri) {
 
 /// Removes `prefix` if the path is below it. A reverse proxy may have done that already.
 pub fn strip_prefix(uri: &mut Uri, prefix: &str) {
-    let rest = uri.path().strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-    if let Some(rest) = rest.filter(|_| !prefix.is_empty()) {
+    if prefix.is_empty() {
+        return;
+    }
+    let Some(rest) = uri.path().strip_prefix(prefix) else { return };
+    if rest.is_empty() || rest.starts_with('/') {
         let path = if rest.is_empty() { "/" } else { rest }.to_owned();
         set_path(uri, &path);
     }
@@ -36,7 +39,8 @@ fn normalized(path: &str) -> Option<String> {
         return None;
     }
     let decoded = decode_escapes(path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
-    Some(resolve_segments(&decoded)).filter(|result| result != path)
+    let resolved = resolve_segments(&decoded);
+    if resolved == path { None } else { Some(resolved) }
 }
 
 /// Returns the path as seen by an upstream that treats `%2F` and `%5C` as `/`. None if it contains neither.

@@ -1,5 +1,5 @@
-//! Chooses the account for a new object. Health and distance are ignored, so that all nodes keep an owner's objects in one
-//! account, where they can be used together.
+//! Chooses the account for a new object. Health and distance are ignored, so that all nodes keep an owner's objects in
+//! one account, where they can be used together.
 
 use tollgate_api::endpoint::{Dialect, Schema};
 use tollgate_config::ActiveConfig;
@@ -42,6 +42,7 @@ pub fn in_rule(
     {
         return Some((Rank::HasReference, candidate, pin.account.key));
     }
+
     let session = scope.owner_with(rule.objects.sharing).session();
     let states = rule.candidates.iter().enumerate().map(|(index, candidate)| {
         let is_eligible = api(&candidate.backend).serves(dialect)
@@ -61,7 +62,8 @@ pub fn in_rule(
     let candidate = &rule.candidates[index];
     let keys = config.upstream(candidate)?.auth.keys.iter().flat_map(|keys| keys.numbers());
     let key = keys.min_by_key(|number| choice::session_draw(session, number.to_le_bytes())).unwrap_or(0);
-    Some((if is_first_party(&candidate.backend) { Rank::FirstParty } else { Rank::Compatible }, index, key))
+    let rank = if is_first_party(&candidate.backend) { Rank::FirstParty } else { Rank::Compatible };
+    Some((rank, index, key))
 }
 
 fn is_first_party(backend: &Backend) -> bool {

@@ -114,8 +114,11 @@ impl AccountClient {
     /// Whether the account is an Azure resource, whose `/openai/v1` API a backend can also call with OpenAI's schema.
     pub fn is_azure(&self) -> bool {
         let Backend { schema, endpoints, .. } = &*self.candidate().backend;
-        let is_azure = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Host { host, .. } if host.ends_with(".azure.com"));
-        *schema == Schema::AzureOpenAi || endpoints.iter().any(is_azure)
+        let is_azure_host = |host: &str| host.ends_with(".azure.com");
+        *schema == Schema::AzureOpenAi
+            || endpoints
+                .iter()
+                .any(|endpoint| matches!(endpoint, Endpoint::Host { host, .. } if is_azure_host(host)))
     }
 
     /// Whether the account is the client's own, so that no other node could call it.
@@ -138,22 +141,29 @@ impl AccountClient {
             query.iter().filter(|(name, _)| !credentials::is_account_parameter(name)).cloned().collect();
         let path = api(backend).path(segments, &query).map_err(Refusal::Untranslatable)?;
         let (upstream, endpoint, mut request) = self.begin(method, &path)?;
+
         let (body, signed, timeout) = match payload {
             Payload::Json(body) => (Segments::from(body.clone()).into(), Some(body.into()), TIMEOUT),
             Payload::Form { chunks, length, content_type } => {
                 let headers = request.headers_mut();
                 let content_type = content_type.or_else(|| self.headers.get(header::CONTENT_TYPE).cloned());
-                content_type.map(|value| headers.insert(header::CONTENT_TYPE, value));
-                headers.extend(length.map(|length| (header::CONTENT_LENGTH, HeaderValue::from(length))));
+                if let Some(content_type) = content_type {
+                    headers.insert(header::CONTENT_TYPE, content_type);
+                }
+                if let Some(length) = length {
+                    headers.append(header::CONTENT_LENGTH, HeaderValue::from(length));
+                }
                 (UpstreamBody::Channel(chunks), None, UPLOAD_TIMEOUT)
             }
         };
         let credential = self.authenticate(upstream, &mut request, signed.as_ref()).await?;
         let request = request.map(|()| body);
+
         // A failure may be the client's, so it does not count against the circuit breaker.
-        let response = with_timeout(Some(timeout), transport::start(endpoint, request)).await;
-        let response =
-            response.ok_or(SendError::Timeout(timeout)).and_then(|sent| sent.map_err(SendError::Connection));
+        let response = match with_timeout(Some(timeout), transport::start(endpoint, request)).await {
+            Some(result) => result.map_err(SendError::Connection),
+            None => Err(SendError::Timeout(timeout)),
+        };
         let response = response.map_err(|error| error.into_refusal(backend.name.to_string()))?;
         self.check_status(response, &credential).await
     }

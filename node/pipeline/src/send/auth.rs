@@ -93,9 +93,11 @@ impl CredentialRequest<'_> {
         let backend = self.backend;
         if let Some(signer) = &upstream.auth.signer {
             return Box::pin(self.sign(signer, headers)).await;
-        } else if credentials::client_key(backend, self.client).is_some() {
+        }
+        if credentials::client_key(backend, self.client).is_some() {
             return Ok(Credential::ClientOrNone);
-        } else if let Some(tokens) = &upstream.auth.tokens {
+        }
+        if let Some(tokens) = &upstream.auth.tokens {
             let token = Box::pin(with_timeout(self.timeout, tokens.current()))
                 .await
                 .ok_or(CredentialError::TimedOut)?;
@@ -183,7 +185,8 @@ impl Credential {
 
 /// The transport has masked all but short secrets. Its masks have their secret's length, which is hidden here.
 fn redact(text: &str, secret: &str) -> String {
-    text.replace(secret, REDACTED).replace(&format!("{REDACTED:*<0$}", secret.len()), REDACTED)
+    let padded_mask = format!("{REDACTED:*<width$}", width = secret.len());
+    text.replace(secret, REDACTED).replace(&padded_mask, REDACTED)
 }
 
 /// Skips a key that an API other than a model's has rejected, for the calls to that API. It may work for the others.
@@ -253,7 +256,10 @@ impl Attempt<'_> {
         let is_rejected = is_unauthorized || status == StatusCode::PAYMENT_REQUIRED;
         match &call.credential {
             Credential::Key(key) => {
-                let keys = call.upstream.auth.keys.as_ref().filter(|_| is_rejected)?;
+                if !is_rejected {
+                    return None;
+                }
+                let keys = call.upstream.auth.keys.as_ref()?;
                 let backend = self.backend_name();
                 let number = key.number();
                 tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
@@ -265,15 +271,19 @@ impl Attempt<'_> {
                 }
                 Some(if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key })
             }
-            Credential::Token(token) => is_unauthorized.then(|| {
-                call.upstream.auth.tokens.iter().for_each(|tokens| tokens.report_rejected(token));
-                Cause::Backend
-            }),
-            Credential::Signature(keys) => (is_unauthorized || status == StatusCode::FORBIDDEN).then(|| {
-                call.upstream.auth.signer.iter().for_each(|signer| signer.report_rejected(keys));
-                Cause::Backend
-            }),
-            Credential::ClientOrNone => None,
+            Credential::Token(token) if is_unauthorized => {
+                if let Some(tokens) = &call.upstream.auth.tokens {
+                    tokens.report_rejected(token);
+                }
+                Some(Cause::Backend)
+            }
+            Credential::Signature(keys) if is_unauthorized || status == StatusCode::FORBIDDEN => {
+                if let Some(signer) = &call.upstream.auth.signer {
+                    signer.report_rejected(keys);
+                }
+                Some(Cause::Backend)
+            }
+            Credential::Token(_) | Credential::Signature(_) | Credential::ClientOrNone => None,
         }
     }
 }

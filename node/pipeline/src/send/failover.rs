@@ -55,29 +55,32 @@ impl<'a> Failover<'a> {
     /// Decides what follows a failure, and goes to that candidate.
     pub(crate) fn advance(&mut self, error: &AttemptError) -> Next {
         let larger_context =
-            self.has_context_fallback().then(|| self.choose(&self.without_context_fallbacks()));
+            if self.has_context_fallback() { self.choose(&self.without_context_fallbacks()) } else { None };
         if self.role() == Role::Primary {
             self.avoided_primary = None;
         }
+        let may_retry = !self.is_part && !error.is_past_deadline();
         let alternatives = Alternatives {
             current: self.index,
             role: self.role(),
             avoided_primary: self.avoided_primary,
             may_add_load: true,
-            max_retries: self.max_retries().filter(|_| !self.is_part && !error.is_past_deadline()),
+            max_retries: if may_retry { self.max_retries() } else { None },
             has_policy: self.has_policy(),
             may_change_key: !self.routed.plan.affinity.is_bound(),
             backend: self.choose(&self.tried),
-            larger_context: larger_context.flatten(),
+            larger_context,
         };
         let cause = self.cause_of(error);
         let before = self.retries;
         let mut next = self.retries.next(cause, error.remedy, alternatives);
         if next.adds_load() && !self.has_policy() && !self.routed.gateway.retries.spend() {
+            // The node's retry budget is exhausted, so the decision is made again without that option.
             self.retries = before;
             next =
                 self.retries.next(cause, error.remedy, Alternatives { may_add_load: false, ..alternatives });
         }
+
         if let Next::LargerContext(_) = next {
             self.tried = self.without_context_fallbacks();
         } else if let Next::Back(_) | Next::BackLater(_) = next {
@@ -108,7 +111,8 @@ impl<'a> Failover<'a> {
         if error.cause == Cause::Backend && error.is_unfit() {
             return Cause::Unfit;
         }
-        if matches!(error.refusal, Refusal::UpstreamTimeout { timeout, .. } if Some(timeout) == policy.headers_timeout)
+        if let Refusal::UpstreamTimeout { timeout, .. } = error.refusal
+            && Some(timeout) == policy.headers_timeout
         {
             return Cause::Slow;
         }

@@ -39,6 +39,7 @@ pub(crate) fn poll_next(
 }
 
 impl Attempt<'_> {
+    /// Reads the stream to its end, or until a budget is exhausted, and returns it as a complete response.
     pub(crate) async fn gather(
         &self,
         mut response: ModelResponse,
@@ -66,15 +67,18 @@ impl Attempt<'_> {
                     *truncated_by = Some(admission.exhausted_budget());
                     return Ok(());
                 };
-                if !self.feed(breaker, frame, processor, &mut chunks)? || processor.stats().failed {
+                let is_open = self.feed(breaker, frame, processor, &mut chunks)?;
+                if !is_open || processor.stats().failed {
                     return Ok::<_, AttemptError>(());
                 }
             }
         };
+
         let timeout = self.read_timeout();
-        with_timeout(timeout, read)
-            .await
-            .ok_or_else(|| self.timed_out_after(breaker, timeout).mid_response())??;
+        let Some(result) = with_timeout(timeout, read).await else {
+            return Err(self.timed_out_after(breaker, timeout).mid_response());
+        };
+        result?;
         if !processor.stats().failed {
             self.record_success(breaker);
         }

@@ -1,7 +1,7 @@
 //! Updates a backend's health from its response, and finds the cause of a failure.
 //!
-//! Rate limits and overloads are recorded per model, and other failures per endpoint. Health moves everybody's calls, so
-//! nothing is recorded that one caller can bring about alone.
+//! Rate limits and overloads are recorded per model, and other failures per endpoint. Health moves everybody's calls,
+//! so nothing is recorded that one caller can bring about alone.
 
 use std::time::Duration;
 
@@ -58,6 +58,8 @@ impl Attempt<'_> {
         retry_after: Option<Duration>,
     ) -> Cause {
         let breaker = &call.endpoint.breaker;
+        let listed_statuses = &self.plan.rule.retry_policy.statuses;
+        let is_listed = |status: u16| listed_statuses.iter().flatten().any(|range| range.contains(&status));
         let cause = match status.as_u16() {
             _ if let Some(cause) = self.record_rejection(call, status, retry_after) => cause,
             429 => return self.record_throttle(breaker, call.credential.key(), retry_after),
@@ -65,18 +67,7 @@ impl Attempt<'_> {
             // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
             501 | 505 => return Cause::Backend,
             408 | 500..=599 => return self.record_failure(breaker),
-            status
-                if self
-                    .plan
-                    .rule
-                    .retry_policy
-                    .statuses
-                    .iter()
-                    .flatten()
-                    .any(|range| range.contains(&status)) =>
-            {
-                Cause::Transient
-            }
+            status if is_listed(status) => Cause::Transient,
             // Another backend may have the credit or the model that this one lacks.
             402..=404 => Cause::Backend,
             // Bedrock returns 424 when the model failed but the service is healthy.
@@ -137,7 +128,10 @@ impl Attempt<'_> {
         if self.has_own_account() {
             return Cause::Backend;
         }
-        tracing::warn!(backend = %candidate.backend.name, "the provider account has no credit or has reached a spend limit");
+        tracing::warn!(
+            backend = %candidate.backend.name,
+            "the provider account has no credit or has reached a spend limit"
+        );
         let keys = self.plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
         let Some((key, keys)) = key.zip(keys) else {
             return self.record_rate_limit(breaker, None, Some(KEYLESS_ACCOUNT_PAUSE));

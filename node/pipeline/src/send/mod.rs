@@ -117,7 +117,9 @@ impl<'a> Attempt<'a> {
         mut prepared: PreparedRequest,
     ) -> Result<Addressed<'u>, AttemptError> {
         let PreparedRequest { path, headers, body, .. } = &mut prepared;
-        self.tracking.picker_headers.as_ref().inspect(|own| own.write(headers));
+        if let Some(picker_headers) = &self.tracking.picker_headers {
+            picker_headers.write(headers);
+        }
         let request = UpstreamRequest { model: &self.model, method: &Method::POST, path, headers, body };
         let selection = EndpointSelection::select(upstream, self.gateway.elapsed_ms(), request).await;
         let selection = selection.map_err(|error| self.selection_error(error, &prepared.response_context))?;
@@ -140,6 +142,7 @@ impl<'a> Attempt<'a> {
                 }
                 sent => sent?,
             };
+
         let call = UpstreamCall { upstream, endpoint: &endpoint, credential };
         let in_flight = selection.record_response(&endpoint, &response);
         let (head, PermitBody { body, permit, redactor }) = response.into_parts();
@@ -147,11 +150,11 @@ impl<'a> Attempt<'a> {
         if let Some(id) = context::upstream_request_id(response.headers()) {
             let _only_the_first_is_kept = self.tracking.upstream_request_id.set(id);
         }
+
         let status = response.status();
         if status.is_success() {
-            self.tracking
-                .has_spilled
-                .store(response.headers().contains_key(&SPILLOVER_HEADER), Ordering::Relaxed);
+            let has_spilled = response.headers().contains_key(&SPILLOVER_HEADER);
+            self.tracking.has_spilled.store(has_spilled, Ordering::Relaxed);
             let reply = self
                 .read_response(response, &call, prepared.response_context.with_id(self.request_id))
                 .await?;
@@ -167,8 +170,8 @@ impl<'a> Attempt<'a> {
             Err(Box::pin(self.read_error(response, &call, &prepared)).await)
         } else {
             // A client that followed the redirect would bypass the gateway.
-            Err(self
-                .invalid_response(&endpoint.breaker, &format!("status {status}; redirects are not followed")))
+            let reason = format!("status {status}; redirects are not followed");
+            Err(self.invalid_response(&endpoint.breaker, &reason))
         }
     }
 
@@ -199,8 +202,8 @@ impl<'a> Attempt<'a> {
                 Err(AttemptError::new(refusal, Cause::StaleConnection))
             }
             Err(error @ SendError::Connection(_)) => {
-                Err(AttemptError::new(error.into_refusal(self.backend_name()), Cause::Transient)
-                    .started_if_sent(was_sent))
+                let refusal = error.into_refusal(self.backend_name());
+                Err(AttemptError::new(refusal, Cause::Transient).started_if_sent(was_sent))
             }
         }
     }
@@ -226,7 +229,7 @@ impl<'a> Attempt<'a> {
         let rule = &self.plan.rule;
         let remaining =
             self.tracking.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        let idle = rule.stream_idle_timeout.filter(|_| self.call.peek.stream);
+        let idle = if self.call.peek.stream { rule.stream_idle_timeout } else { None };
         [remaining, rule.attempt_timeout, idle].into_iter().flatten().min()
     }
 
@@ -239,11 +242,8 @@ impl<'a> Attempt<'a> {
         let has_fast_headers = peek.stream
             || endpoint.only_counts()
             || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);
-        self.plan
-            .rule
-            .retry_policy
-            .headers_timeout
-            .filter(|_| has_fast_headers && self.failover.has_fallback())
+        let timeout = self.plan.rule.retry_policy.headers_timeout?;
+        (has_fast_headers && self.failover.has_fallback()).then_some(timeout)
     }
 
     fn timed_out(&self, endpoint: &Endpoint) -> AttemptError {

@@ -54,6 +54,7 @@ impl Attempt<'_> {
         if content_type(&head.headers).starts_with("text/html") {
             return Err(self.invalid_response(&endpoint.breaker, "it is an HTML page"));
         }
+
         let response_context = response_context
             .with_node(self.gateway.member.node.id())
             .with_clock(|| clock::unix_ms() / 1_000)
@@ -63,6 +64,7 @@ impl Attempt<'_> {
             let is_streaming = matches!(processor.mode(), Mode::Stream | Mode::Gather);
             call.upstream.capabilities.record_streaming(is_streaming);
         }
+
         let content = match processor.mode() {
             // An empty body has nothing to parse.
             Mode::Pass
@@ -83,20 +85,15 @@ impl Attempt<'_> {
                     with_timeout(self.read_timeout(), Limited::new(body, MAX_COLLECTED_BYTES).collect())
                         .await;
                 let collected = collected.ok_or_else(|| self.timed_out(endpoint).mid_response())?;
-                let bytes = collected
-                    .map_err(|_| {
-                        self.invalid_response(&endpoint.breaker, "incomplete or oversized body")
-                            .mid_response()
-                    })?
-                    .to_bytes();
+                let invalid = |reason: &str| self.invalid_response(&endpoint.breaker, reason).mid_response();
+                let bytes = collected.map_err(|_| invalid("incomplete or oversized body"))?.to_bytes();
                 let mut chunks = Vec::new();
-                let result = processor.feed(bytes, &mut chunks).and_then(|()| processor.finish(&mut chunks));
-                result.map_err(|error| {
-                    self.invalid_response(&endpoint.breaker, &error.message).mid_response()
-                })?;
+                processor.feed(bytes, &mut chunks).map_err(|error| invalid(&error.message))?;
+                processor.finish(&mut chunks).map_err(|error| invalid(&error.message))?;
                 Content::Complete(chunks)
             }
         };
+
         // A stream counts as a success only after it has produced output.
         if matches!(processor.mode(), Mode::Pass | Mode::Collect) && !processor.stats().failed {
             self.record_success(&endpoint.breaker);
@@ -116,12 +113,14 @@ impl Attempt<'_> {
         while length <= MAX_SHORT_BYTES {
             // A body of known length ends with its last byte, so it is not polled again.
             let frame = if body.is_end_stream() {
-                Some(None)
+                None
             } else {
-                with_timeout(self.read_timeout(), body.frame()).await
+                let frame = with_timeout(self.read_timeout(), body.frame()).await;
+                frame.ok_or_else(|| self.timed_out(endpoint).mid_response())?
             };
-            let frame = frame.ok_or_else(|| self.timed_out(endpoint).mid_response())?;
-            length += frame.iter().flatten().filter_map(Frame::data_ref).map(Bytes::len).sum::<usize>();
+            if let Some(Ok(frame)) = &frame {
+                length += frame.data_ref().map_or(0, Bytes::len);
+            }
             if !self.feed(&endpoint.breaker, frame, processor, &mut chunks)? {
                 return Ok(Content::Complete(chunks));
             }
@@ -145,9 +144,8 @@ impl Attempt<'_> {
             }
             None => processor.finish(chunks),
         };
-        result
-            .map(|()| is_open)
-            .map_err(|error| self.invalid_response(breaker, &error.message).mid_response())
+        result.map_err(|error| self.invalid_response(breaker, &error.message).mid_response())?;
+        Ok(is_open)
     }
 
     /// Fails if a 200 response reports a failure and the client has received no output, so that the request fails over
@@ -185,7 +183,9 @@ impl Attempt<'_> {
         }
         let idle_timeout = self.plan.rule.stream_idle_timeout;
         let deadline = self.tracking.deadline;
-        headers.extend(processor.dropped().header_value().map(|names| (dropped::HEADER, names)));
+        if let Some(names) = processor.dropped().header_value() {
+            headers.append(dropped::HEADER, names);
+        }
         ModelResponse {
             status,
             headers,
@@ -204,7 +204,7 @@ impl Attempt<'_> {
         &self,
         response: Response<UpstreamResponse>,
         call: &UpstreamCall<'_>,
-        PreparedRequest { response_context, added_fields: added, output_cap, may_fall_back_to_chat, .. }: &PreparedRequest,
+        request: &PreparedRequest,
     ) -> AttemptError {
         let status = response.status();
         let retry_after = parse_retry_after(response.headers());
@@ -212,8 +212,10 @@ impl Attempt<'_> {
         let collected =
             with_timeout(Some(ERROR_TIMEOUT), Limited::new(body, MAX_ERROR_BYTES).collect()).await;
         let is_readable = !head.headers.contains_key(header::CONTENT_ENCODING);
-        let body = collected.and_then(Result::ok).filter(|_| is_readable);
-        let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+        let body = match collected {
+            Some(Ok(collected)) if is_readable => collected.to_bytes(),
+            _ => Bytes::new(),
+        };
         let effective_status = exchange::effective_status(status, &body);
         let is_account_limit =
             status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
@@ -226,14 +228,20 @@ impl Attempt<'_> {
         };
         let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
         let cause = if is_too_long { self.retry_on_overflow(cause) } else { cause };
-        let rejected_fields = added.named_in(status, &body);
-        let rejected_cap = output_cap.filter(|_| exchange::is_cap_too_large(status, &body));
-        let remedy =
-            rejected_cap.map(Remedy::SmallerCap).or(rejected_fields.is_any().then_some(Remedy::FewerFields));
+
+        let rejected_fields = request.added_fields.named_in(status, &body);
+        let remedy = match request.output_cap {
+            Some(cap) if exchange::is_cap_too_large(status, &body) => Some(Remedy::SmallerCap(cap)),
+            _ if rejected_fields.is_any() => Some(Remedy::FewerFields),
+            _ => None,
+        };
         self.tracking.was_sent.store(false, Ordering::Relaxed); // A retry has not been sent yet.
-        let body = response_context.error(status, call.credential.redact(body), self.request_id);
+
+        let body = request.response_context.error(status, call.credential.redact(body), self.request_id);
         let mut headers = hop::error_headers(&head.headers);
-        headers.extend(is_account_limit.then_some((SHOULD_RETRY, HeaderValue::from_static("false"))));
+        if is_account_limit {
+            headers.append(SHOULD_RETRY, HeaderValue::from_static("false"));
+        }
         let refusal =
             self.client_refusal(call, Statuses { status, effective_status }, ErrorContent { headers, body });
         let error = AttemptError {
@@ -241,7 +249,7 @@ impl Attempt<'_> {
             rejected_fields,
             ..AttemptError::new(refusal, cause)
         };
-        let is_other_api = *may_fall_back_to_chat && error.is_unknown_path();
+        let is_other_api = request.may_fall_back_to_chat && error.is_unknown_path();
         AttemptError { remedy: if is_other_api { Some(Remedy::ChatApi) } else { remedy }, ..error }
     }
 }

@@ -93,14 +93,9 @@ impl ToolServer {
             if let Some(secrets) = UrlSecrets::find(uri.path(), uri.query().unwrap_or_default()) {
                 outgoing.extensions_mut().insert(secrets);
             }
-            match transport::send(
-                gateway,
-                endpoint,
-                outgoing,
-                Sending { timeout: Some(request.timeout), blame: Blame::AnyFailure },
-            )
-            .await
-            {
+
+            let sending = Sending { timeout: Some(request.timeout), blame: Blame::AnyFailure };
+            match transport::send(gateway, endpoint, outgoing, sending).await {
                 Ok(response) => {
                     endpoint.breaker.record_success();
                     return Ok((response, endpoint.address().to_owned()));
@@ -124,11 +119,13 @@ impl ToolServer {
     pub fn has_other_replica(&self, gateway: &Gateway, address: &str) -> bool {
         let config = gateway.config.latest();
         let Some(upstream) = config.upstreams.get(&self.name()) else { return false };
+        // Endpoints are chosen in turn, so one of two choices differs from `address` if any does.
         let next = || upstream.sticky_endpoint(None, gateway.elapsed_ms());
         !address.is_empty() && [next(), next()].into_iter().flatten().any(|other| other.address() != address)
     }
 
     fn name(&self) -> ResourceName {
-        ResourceName::new(self.0.as_str(), self.1.as_str())
+        let Self(namespace, name) = self;
+        ResourceName::new(namespace.as_str(), name.as_str())
     }
 }

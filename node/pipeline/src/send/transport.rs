@@ -81,7 +81,9 @@ pub(crate) fn start(
         // llama.cpp closes the connection after every stream, without saying so. It discards a request that arrives
         // meanwhile without a reset, so the failure would be charged.
         let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");
-        if is_llama_cpp == connection.is_none() {
+        let was_known_to_keep = connection.is_none();
+        // The shared flag is written only when it changes.
+        if is_llama_cpp == was_known_to_keep {
             keeps_connections.store(!is_llama_cpp, Ordering::Relaxed);
         }
         if is_llama_cpp

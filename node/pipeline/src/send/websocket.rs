@@ -49,11 +49,13 @@ impl AccountClient {
         let (upstream, _, mut head) = self.begin(Method::GET, path)?;
         head.headers_mut().remove(header::CONTENT_TYPE);
         let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
+
         let (Parts { uri, headers, .. }, ()) = head.into_parts();
         let request = uri.to_string().replacen("http", "ws", 1).into_client_request();
         let mut request = request.map_err(|_| self.unreachable("its URI is invalid"))?;
         let mut redactor = Redactor::new(&headers, None);
         request.headers_mut().extend(headers);
+
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(MAX_MESSAGE_BYTES));
@@ -85,7 +87,9 @@ impl AccountClient {
         credential: &Credential,
     ) -> Refusal {
         let status = response.status();
-        credential.key().inspect(|key| pause(key, &response, self.gateway.elapsed_ms()));
+        if let Some(key) = credential.key() {
+            pause(key, &response, self.gateway.elapsed_ms());
+        }
         if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
             Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() }
         } else if status.is_client_error() || status.is_server_error() {

@@ -26,7 +26,7 @@ const PROVISIONED: &str = "provisioned";
 const SPILLOVER: &str = "spillover";
 /// Max billings that an account remembers. Upstreams choose the model names.
 const MAX_BILLINGS: usize = 32;
-/// Max rows of a response besides the main one. Further calls stay in that.
+/// Max rows of a response besides the main one. Further calls are added to the main row.
 const MAX_OTHER_ROWS: usize = 8;
 
 /// What is known about an attempt that has ended.
@@ -52,18 +52,28 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
+    /// The sum of all rows.
     pub(crate) fn total(&self) -> Row {
         let mut total = self.main;
-        self.others.iter().for_each(|(_, row)| total.merge(row));
+        for (_, row) in &self.others {
+            total.merge(row);
+        }
         Row { cost_nano_usd: total.cost_nano_usd.min(MAX_AMOUNT), ..total }
     }
 
+    /// Adds usage to the row of `model`, or to the main row if the model cannot have a row of its own.
     fn add(&mut self, model: Option<&str>, source: PriceSource, row: Row) {
-        let key = model.map(|model| self.key.billed(None, model, source)).filter(|key| *key != *self.key);
-        match (self.others.iter().position(|(known, _)| Some(known) == key.as_ref()), key) {
-            (Some(index), _) => self.others[index].1.merge(&row),
-            (None, Some(key)) if self.others.len() < MAX_OTHER_ROWS => self.others.push((key, row)),
-            (None, _) => self.main.merge(&row),
+        let Some(model) = model else {
+            self.main.merge(&row);
+            return;
+        };
+        let key = self.key.billed(None, model, source);
+        if let Some((_, existing)) = self.others.iter_mut().find(|(known, _)| *known == key) {
+            existing.merge(&row);
+        } else if key != *self.key && self.others.len() < MAX_OTHER_ROWS {
+            self.others.push((key, row));
+        } else {
+            self.main.merge(&row);
         }
     }
 }
@@ -82,6 +92,7 @@ impl Bill<'_> {
             has_other_models,
         };
         let billing = self.billing(model, circumstances);
+
         let has_spillover_tier =
             || billing.price.as_ref().is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)));
         let tier = if details.is_provisioned {
@@ -93,19 +104,22 @@ impl Bill<'_> {
         };
         let bill =
             Bill { price: billing.price.as_ref(), terms: BillingTerms { tier, ..self.terms }, ..*self };
-        let stated = stated.filter(|_| billing.source == PriceSource::Provider).map(|stated| stated.nano_usd);
+        let stated = match stated {
+            Some(stated) if billing.source == PriceSource::Provider => Some(stated.nano_usd),
+            _ => None,
+        };
+
         if !has_other_models {
             // A stated charge includes the fees of hosted tools, which say nothing about the price of tokens.
+            let is_about_tools = |name: &str| name.contains("tool") || name.contains("sources");
             let has_tools = counted.extra.searches != Searches::default()
-                || details
-                    .unknown_fields
-                    .iter()
-                    .any(|name| name.contains("tool") || name.contains("sources"));
-            bill.learn(&counted.usage, stated.filter(|_| !has_tools));
+                || details.unknown_fields.iter().any(|name| is_about_tools(name));
+            bill.learn(&counted.usage, if has_tools { None } else { stated });
         }
         bill.rows(outcome, &billing, stated)
     }
 
+    /// The price and the ledger row for a response that names `model`. The account caches the result.
     fn billing(&self, model: Option<&str>, circumstances: Circumstances) -> Arc<Billing> {
         let mut known = self.account.billings.lock().unwrap_or_else(PoisonError::into_inner);
         let is_same =
@@ -125,31 +139,46 @@ impl Bill<'_> {
         let own_key = &self.account.key;
         let requested = self.candidate.model(&self.account.key.model);
         let found =
-            self.find_price((&requested, model), circumstances).filter(|found| !found.price.is_provisional());
+            self.find_price(&requested, model, circumstances).filter(|found| !found.price.is_provisional());
         let is_by_served = found.as_ref().is_some_and(|found| Some(found.model) == model);
-        let price =
-            found.map(|found| found.price).filter(|price| Some(price) != self.price).or(self.price.cloned());
+        let price = match found {
+            Some(found) if Some(&found.price) != self.price => Some(found.price),
+            _ => self.price.cloned(),
+        };
+
         let listed = source_of(price.as_deref());
-        let rules = [
-            (is_provisioned, PriceSource::Provisioned),
-            (has_stated_charge && listed != PriceSource::PriceList, PriceSource::Provider),
-            (is_by_served && listed == PriceSource::CatalogRequested, PriceSource::CatalogServed),
-        ];
-        let source = rules.into_iter().find(|(applies, _)| *applies).map_or(listed, |(_, source)| source);
-        let is_client_paid = own_key.value(Column::Account).ends_with(CLIENT_IDENTITY);
-        let account =
-            delivery.key.filter(|_| !is_client_paid).map(|key| self.candidate.backend.account(Some(key)));
+        let source = if is_provisioned {
+            PriceSource::Provisioned
+        } else if has_stated_charge && listed != PriceSource::PriceList {
+            PriceSource::Provider
+        } else if is_by_served && listed == PriceSource::CatalogRequested {
+            PriceSource::CatalogServed
+        } else {
+            listed
+        };
+
+        let mut key = Arc::clone(own_key);
+        let own_account = own_key.value(Column::Account);
         // Only the rows of model calls have an account.
-        let key = Some(own_key).filter(|key| !key.value(Column::Account).is_empty());
-        let key = key.map(|key| key.billed(account.as_deref(), model.unwrap_or(&requested), source));
-        let key = key.filter(|key| key != &**own_key).map_or_else(|| Arc::clone(own_key), Arc::new);
+        if !own_account.is_empty() {
+            let is_client_paid = own_account.ends_with(CLIENT_IDENTITY);
+            let account = match delivery.key {
+                Some(number) if !is_client_paid => Some(self.candidate.backend.account(Some(number))),
+                _ => None,
+            };
+            let billed = own_key.billed(account.as_deref(), model.unwrap_or(&requested), source);
+            if billed != **own_key {
+                key = Arc::new(billed);
+            }
+        }
         Billing { model: model.map(Into::into), circumstances, price, source, key }
     }
 
     /// Looks up the price of a response, unless that of the request applies.
     fn find_price<'m>(
         &self,
-        (requested, served): (&'m str, Option<&'m str>),
+        requested: &'m str,
+        served: Option<&'m str>,
         circumstances: Circumstances,
     ) -> Option<FoundPrice<'m>> {
         let find = |names, own| {
@@ -164,9 +193,12 @@ impl Bill<'_> {
         if served == requested {
             return self.price.map(|price| FoundPrice { price: Arc::clone(price), model: served });
         }
-        find((if circumstances.has_other_models { served } else { requested }, served), OwnPrices::Use)
+        let requested = if circumstances.has_other_models { served } else { requested };
+        find((requested, served), OwnPrices::Use)
     }
 
+    /// Builds the rows of the main call, of each other model call, and of the search fees. If the provider has `stated`
+    /// a charge, the main row gets all of it.
     fn rows(&self, outcome: &Outcome<'_>, billing: &Billing, stated: Option<Amount>) -> Charge {
         let Outcome { mut counted, details, assumed_audio_ms, .. } = *outcome;
         let key = Arc::clone(&billing.key);
@@ -174,13 +206,13 @@ impl Bill<'_> {
         let is_priced = self.price.is_some() || stated.is_some();
         let prices = self.price_version_hash() | u32::from(is_priced);
         let certainty = counted.certainty;
-        let row = |usage, cost_nano_usd| match (
-            Row { usage, cost_nano_usd, prices, ..Row::default() },
-            certainty,
-        ) {
-            (row, Certainty::Reported) => row,
-            (row, Certainty::Estimated) => Row { estimated_usage: usage, ..row },
-            (row, Certainty::Unknown) => Row { unknown_usage: usage, ..row },
+        let row = |usage, cost_nano_usd| {
+            let row = Row { usage, cost_nano_usd, prices, ..Row::default() };
+            match certainty {
+                Certainty::Reported => row,
+                Certainty::Estimated => Row { estimated_usage: usage, ..row },
+                Certainty::Unknown => Row { unknown_usage: usage, ..row },
+            }
         };
         let searches = std::mem::take(&mut counted.extra.searches);
         if details.includes_main_call {
@@ -192,17 +224,23 @@ impl Bill<'_> {
             requests: 1,
             estimated_requests: u64::from(certainty == Certainty::Estimated),
             unknown_requests: u64::from(certainty == Certainty::Unknown),
-            ..row(counted.usage, stated.unwrap_or_else(|| self.cost(None, (&counted, audio_ms), source)))
+            ..row(counted.usage, stated.unwrap_or_else(|| self.cost(None, &counted, audio_ms, source)))
         };
         let mut charge = Charge { key, main, others: Vec::new(), is_priced };
+
         for call in &details.calls {
             let model = call.model.as_deref();
             let counted = meter::count_call(call);
-            let own = model.and_then(|_| self.price(model)).filter(|_| stated.is_none());
-            let source = own.map_or(source, |price| source_of(Some(&price)));
-            let cost = if stated.is_some() { 0 } else { self.cost(model, (&counted, call.audio_ms), source) };
+            if stated.is_some() {
+                charge.add(model, source, row(counted.usage, 0));
+                continue;
+            }
+            let own_price = if model.is_some() { self.price(model) } else { None };
+            let source = own_price.map_or(source, |price| source_of(Some(&price)));
+            let cost = self.cost(model, &counted, call.audio_ms, source);
             charge.add(model, source, row(counted.usage, cost));
         }
+
         if stated.is_none() {
             self.report_unknown(details, source);
             let fees = self.price.map_or(0, |price| search_fees(price, searches));
@@ -218,7 +256,8 @@ impl Bill<'_> {
     fn cost(
         &self,
         model: Option<&str>,
-        (counted, audio_ms): (&MeteredUsage, u64),
+        counted: &MeteredUsage,
+        audio_ms: u64,
         source: PriceSource,
     ) -> Amount {
         let price = self.price(model);
@@ -227,13 +266,16 @@ impl Bill<'_> {
             billing::record_unpriced(&self.candidate.backend.name, model.unwrap_or(&main));
         }
         let Some(price) = price.or(self.price(None)) else { return 0 };
-        // Provisioned throughput is paid in advance: <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
+
+        // Provisioned throughput is paid in advance, so its factor is 0:
+        // <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
         let prepaid = (source == PriceSource::Provisioned && !price.has_term(self.terms.tier)).then_some(0);
         let window = self.window_factor(&price);
         let mut prices = price.for_terms(self.terms);
         for factor in [prepaid, window, price.off_peak_factor(self.account.key.hour)].into_iter().flatten() {
             prices = Cow::Owned(prices.times(factor));
         }
+
         let full = prices.cost(&counted.usage, &counted.extra);
         let cached_input = counted.usage.cached_input;
         let tokens = if window.is_some() || !self.lacks_discount(&price) {
@@ -241,6 +283,7 @@ impl Bill<'_> {
         } else if self.candidate.backend.schema == Schema::Anthropic {
             full.div_ceil(2)
         } else {
+            // The batch discount halves everything but the cached input.
             let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
             full.midpoint(prices.cost(&cached, &ExtraUsage::default()))
         };
@@ -268,37 +311,45 @@ impl Bill<'_> {
         let is_expected = self.price.map(Arc::as_ptr) == requested.map(Arc::as_ptr)
             && stated.is_none()
             && self.terms.tier.as_str() != SPILLOVER;
-        if usage.total == 0 || self.is_batch || is_expected && learned.is_empty() {
+        if usage.total == 0 || self.is_batch || (is_expected && learned.is_empty()) {
             return;
         }
+
         let tokens = [usage.input.max(1), usage.output.max(1)];
         let mut prices = token_prices(self.price, self.terms, tokens);
-        let covered = prices
-            .iter()
-            .zip(tokens)
-            .map(|(price, count)| u128::from(*price) * u128::from(count))
-            .sum::<u128>();
-        if let Some(charged) =
-            stated.map(|stated| u128::from(stated) * 1_000_000).filter(|charged| *charged > covered)
-        {
-            let evenly = charged.div_ceil(u128::from(usage.total));
-            let raised = |price| {
-                if covered == 0 {
-                    evenly
-                } else {
-                    charged.saturating_mul(u128::from(price)).div_ceil(covered)
-                }
-            };
-            prices = prices.map(|price| PerMillion::try_from(raised(price)).unwrap_or(PerMillion::MAX));
+        if let Some(stated) = stated {
+            prices = raise_to_cover(prices, tokens, usage.total, stated);
         }
-        let tier = Some(self.terms.tier).filter(|tier| tier.as_str() != SPILLOVER).unwrap_or_default();
+
+        // Admission cannot know that a request will spill over, so it has assumed the default tier.
+        let tier = if self.terms.tier.as_str() == SPILLOVER { TermValue::default() } else { self.terms.tier };
         let expected = token_prices(requested, BillingTerms { tier, ..self.terms }, tokens);
-        learned.record(if prices.iter().zip(expected).any(|(price, expected)| *price > expected) {
-            prices
-        } else {
-            [0; 2]
-        });
+        let exceeds_expected = prices.iter().zip(expected).any(|(price, expected)| *price > expected);
+        learned.record(if exceeds_expected { prices } else { [0; 2] });
     }
+}
+
+/// Scales the prices of input and of output up until `tokens` cost the `stated` charge.
+fn raise_to_cover(
+    prices: [PerMillion; 2],
+    tokens: [u64; 2],
+    total_tokens: u64,
+    stated: Amount,
+) -> [PerMillion; 2] {
+    let charged = u128::from(stated) * 1_000_000;
+    let covered: u128 =
+        prices.iter().zip(tokens).map(|(price, count)| u128::from(*price) * u128::from(count)).sum();
+    if charged <= covered {
+        return prices;
+    }
+    prices.map(|price| {
+        let raised = if covered == 0 {
+            charged.div_ceil(u128::from(total_tokens))
+        } else {
+            charged.saturating_mul(u128::from(price)).div_ceil(covered)
+        };
+        PerMillion::try_from(raised).unwrap_or(PerMillion::MAX)
+    })
 }
 
 /// The highest prices of input and of output in a request with so many tokens.
@@ -308,13 +359,14 @@ fn token_prices(
     [input, output]: [u64; 2],
 ) -> [PerMillion; 2] {
     let Some(prices) = price.map(|price| price.for_terms(terms)) else { return [0; 2] };
-    let [prompt, all] =
-        [0, output].map(|output| prices.max_cost(&UsageBounds { input, output, ..UsageBounds::default() }));
-    [(prompt, input), (all - prompt, output)]
-        .map(|(cost, count)| cost.saturating_mul(1_000_000).div_ceil(count))
+    let max_cost = |output| prices.max_cost(&UsageBounds { input, output, ..UsageBounds::default() });
+    let per_million = |cost: Amount, count| cost.saturating_mul(1_000_000).div_ceil(count);
+    let input_cost = max_cost(0);
+    let output_cost = max_cost(output) - input_cost;
+    [per_million(input_cost, input), per_million(output_cost, output)]
 }
 
-/// Service tiers and factors do not affect these.
+/// The fees for searches. Service tiers and factors do not affect them.
 fn search_fees(price: &Price, searches: Searches) -> Amount {
     if searches == Searches::default() {
         return 0;
