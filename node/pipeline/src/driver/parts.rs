@@ -32,6 +32,7 @@ impl Attempt<'_> {
         let mut in_flight: FuturesUnordered<_> =
             unsent.by_ref().take(MAX_CONCURRENT_PARTS).map(send).collect();
         let mut responses = Vec::with_capacity(parts.len());
+        // The joined response gets the status, headers and timeouts of the part that arrives first.
         let mut first = None;
         let mut failure = None;
         let mut length = 0;
@@ -43,7 +44,9 @@ impl Attempt<'_> {
                     responses.push((index, (*processor, body)));
                     first.get_or_insert((status, headers, deadline, idle_timeout));
                 }
-                Err(error) => _ = failure.get_or_insert(error),
+                Err(error) => {
+                    failure.get_or_insert(error);
+                }
             }
             if length > MAX_JOINED_BYTES {
                 failure.get_or_insert_with(|| self.join_error("the joined response is too large"));
@@ -52,6 +55,7 @@ impl Attempt<'_> {
                 in_flight.extend(unsent.next().map(send));
             }
         }
+
         responses.sort_by_key(|(index, _)| *index);
         if let Some(error) = failure {
             let typical_input = |index: usize| Bound::default().typical_input(parts[index].len());
@@ -60,6 +64,7 @@ impl Attempt<'_> {
                 .map(|(index, (processor, _))| meter::count(processor.stats(), typical_input(*index)).usage);
             return Err(AttemptError { spent: spent.reduce(Usage::plus).map(Box::new), ..error });
         }
+
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =
             responses.into_iter().map(|(_, result)| result).collect();
         let (processor, body) =
@@ -84,8 +89,8 @@ impl Attempt<'_> {
     /// Sends one part and reads its complete response.
     async fn call_part(&self, part: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
         let mut response = self.send_part(part).await?;
-        let (mut chunks, rest) = match std::mem::replace(&mut response.content, Content::Complete(Vec::new()))
-        {
+        let content = std::mem::replace(&mut response.content, Content::Complete(Vec::new()));
+        let (mut chunks, rest) = match content {
             Content::Complete(chunks) => (chunks, None),
             Content::Streaming(chunks, rest) => (chunks, Some(rest)),
         };

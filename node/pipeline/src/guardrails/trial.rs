@@ -23,13 +23,14 @@ pub struct Trial {
     pub text: Result<String, Refusal>,
 }
 
-/// Without a node, no service is asked.
+/// Passes `text` through one Guardrail. Its external services are asked only if `node` is given.
 pub async fn run(
     guardrail: &Arc<Guardrail>,
     (phase, text): (Phase, &str),
     node: Option<(&Arc<Gateway>, &Arc<ActiveConfig>)>,
 ) -> Trial {
-    let services = node.map(|node| Services::new(node, &Consumer::Anonymous, "", "guardrail-test"));
+    let services = node
+        .map(|(gateway, config)| Services::new(gateway, config, &Consumer::Anonymous, "", "guardrail-test"));
     let guard = match Guard::new(vec![Arc::clone(guardrail)], Masks::new(b"", ""), services) {
         Ok(guard) => guard,
         Err(invalid) => {
