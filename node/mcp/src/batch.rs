@@ -10,7 +10,7 @@ use tollgate_api::mcp::{BATCHING, JsonRpcError, Kind, Message};
 use tollgate_telemetry::context::RequestContext;
 
 use super::context::McpContext;
-use super::request::describe;
+use super::message::describe;
 use super::response::{ErrorFormat, empty_response, sse_event};
 use super::response_stream::{Chunk, McpStream, Sink, generate};
 use super::transport::is_event_stream;

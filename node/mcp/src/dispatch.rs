@@ -9,11 +9,18 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::call::ServerCall;
 use super::context::McpContext;
-use super::request::Content;
 use super::response::{method_not_allowed, result_response};
 use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::driver::Admitted;
 use tollgate_pipeline::refusal::Refusal;
+
+pub(crate) enum Content {
+    /// A GET or DELETE request.
+    None,
+    /// A request that names a tool, prompt, resource or task.
+    Call(ServerCall),
+    Other(Message),
+}
 
 impl McpContext {
     /// Returns when the response headers are known.

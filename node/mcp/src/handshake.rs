@@ -17,7 +17,7 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::connection::{Action, Event};
 use super::context::McpContext;
-use super::health::gather;
+use super::gather::gather;
 use super::link::Link;
 use super::response::{json_response, result_response};
 use super::session::{BackendSession, ClientSession};

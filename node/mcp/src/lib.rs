@@ -1,9 +1,10 @@
 //! The MCP proxy: several MCP servers behind one path (Model Context Protocol, Streamable HTTP).
 //!
 //! ```text
-//! request                   parses the message, decrypts the session, authorizes, finds the server that owns the tool
+//! request                   parses the message or the batch, decrypts the session
+//! message                   finds the server that owns the tool, authorizes
 //! the driver                admits tool calls
-//!               dispatch ┬  handshake, lists, listen, notify    go to every server; `health` skips slow ones
+//!               dispatch ┬  handshake, lists, listen, notify    go to every server; `gather` skips slow ones
 //!                        └  call                                goes to one server
 //!
 //! link ┬ transport    directly, if the client has its own session with the server, or both are stateless
@@ -18,18 +19,21 @@
 
 mod authorization;
 mod batch;
+mod cache;
 mod call;
 pub mod connection;
 mod context;
 mod credentials;
 mod dispatch;
 mod endpoint;
+mod gather;
 mod handshake;
 mod health;
 mod link;
 mod list_cache;
 mod listen;
 mod lists;
+mod message;
 mod notify;
 mod relayed;
 mod request;
@@ -37,6 +41,7 @@ mod response;
 pub(crate) mod response_stream;
 mod session;
 mod state;
+mod sync;
 mod transport;
 mod watchdog;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tollgate_api::mcp::Fields;
 
-use super::state::Cache;
+use super::cache::Cache;
 
 /// The max time that a list is cached.
 const MAX_TTL: Duration = Duration::from_hours(1);

@@ -12,7 +12,7 @@ use tollgate_api::mcp::{
 };
 
 use super::context::McpContext;
-use super::health::{self, gather};
+use super::gather::{gather, probe};
 use super::link::Link;
 use super::list_cache::ListKey;
 use super::response::result_response;
@@ -34,7 +34,7 @@ impl McpContext {
         {
             let is_unsupported = matches!(outcome, Err(Failure::Rejected(error)) if error.error_code() == Some(UNKNOWN_METHOD));
             if !matches!(outcome, Ok(_) | Err(Failure::Challenge(..))) && !is_unsupported {
-                health::probe(link.clone(), request.clone());
+                probe(link.clone(), request.clone());
             }
         }
         if !links.is_empty() && outcomes.iter().all(Result::is_err) {

@@ -1,38 +1,20 @@
-//! Turns an MCP request into a call: reads the message and the session, and finds the server that it is for.
+//! Serves one HTTP request to an MCP endpoint: authenticates it, and reads its session and its messages.
 
 use std::sync::Arc;
 
-use http::{Method, Response, StatusCode};
+use http::{Method, Response};
 use tollgate_api::json::{forwarded_message_bytes, parsed_bytes};
-use tollgate_api::mcp::{
-    CAPABILITIES_META, JsonRpcError, Kind, Message, STATELESS, Subject, VERSION_META, is_stateless,
-};
-use tollgate_api::spans::Format;
+use tollgate_api::mcp::Message;
 use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::kind::Kind as CallKind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
-use tollgate_pipeline::driver::Authorized;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_telemetry::context::RequestContext;
-use tollgate_telemetry::mcp::McpMessageInfo;
 
 use super::batch::Batch;
-use super::call::ServerCall;
-use super::connection::QuestionId;
-use super::context::{McpClient, McpContext, check_audience};
-use super::relayed::ServerError;
-use super::session::random_id;
+use super::context::{Client, McpClient, McpContext, check_audience};
+use super::message::describe;
 use super::state::McpGateway;
-use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
-use crate::context::Client;
-
-pub(crate) enum Content {
-    /// A GET or DELETE request.
-    None,
-    /// A request that names a tool, prompt, resource or task.
-    Call(ServerCall),
-    Other(Message),
-}
 
 /// Serves one request to an MCP endpoint.
 pub async fn serve(
@@ -74,158 +56,4 @@ pub async fn serve(
         Some(messages) => Box::pin(Batch::new(mcp, messages)?.serve(authorized, context)).await,
         None => mcp.serve_message(message, authorized, context).await,
     }
-}
-
-/// The details of a message for logs and metrics.
-pub(crate) fn describe(message: &Message) -> McpMessageInfo {
-    let method = if *message.kind() == Kind::Response { "response" } else { message.method() };
-    let id = message.id().map(ToOwned::to_owned);
-    McpMessageInfo { method: method.to_owned(), id, ..McpMessageInfo::default() }
-}
-
-impl McpContext {
-    /// Admits and forwards one message, or a GET or DELETE request.
-    pub(super) async fn serve_message(
-        self: &Arc<Self>,
-        message: Option<Message>,
-        mut authorized: Authorized,
-        context: &mut RequestContext,
-    ) -> Result<Response<ResponseBody>, Refusal> {
-        let mut request = Content::None;
-        if let Some(message) = message {
-            if self.client.is_stateless && !self.server_checks_headers(&message).await? {
-                self.check_headers(&message)?;
-            }
-            request = self.resolve(message).await?;
-        }
-        if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &request
-        {
-            context.original_model.clone_from(tool);
-            context.set_rule(&self.route.rules[link.index]);
-            // The request that started a suspended call has paid for it.
-            if resumes.is_none() {
-                authorized.select_tool(&self.servers, link.index, tool);
-            }
-        }
-        if let Content::Call(ServerCall { message, .. }) | Content::Other(message) = &request
-            && authorized.is_guarded(context)?
-            && let Some(masked) = authorized.guard(&message.to_json(), Format::API, context).await?
-        {
-            request = self.resolve(Message::read(&masked)?).await?;
-        }
-        if let Content::Call(ServerCall { message, .. }) = &request {
-            authorized.record(|| message.to_json(), context)?;
-        }
-        let mut admitted = authorized.admit(context).await?;
-        let mut response = self.forward(request, &mut admitted, context).await;
-        let error =
-            response.as_mut().ok().and_then(|response| response.extensions_mut().remove::<ServerError>()?.0);
-        if let Some(message) = &mut context.mcp {
-            message.error = error;
-        }
-        admitted.respond(response, context).await
-    }
-
-    /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
-    async fn resolve(self: &Arc<Self>, message: Message) -> Result<Content, Refusal> {
-        let method = message.method();
-        // The stateless protocol has `subscriptions/listen` instead.
-        let is_removed =
-            self.client.is_stateless && matches!(method, "resources/subscribe" | "resources/unsubscribe");
-        let subject = match (message.kind(), Subject::of(&message)) {
-            // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
-            (Kind::Notification { .. }, _) if !method.starts_with("notifications/") => {
-                let reason = "a request needs an `id`; only `notifications/` methods have none";
-                return Err(JsonRpcError::invalid(reason).into());
-            }
-            (Kind::Request { .. }, _)
-                if is_removed || method == "tasks/list" || method.starts_with("notifications/") =>
-            {
-                return Err(JsonRpcError::unknown_method(method, self.client.is_stateless).into());
-            }
-            (Kind::Request { .. }, Some(subject)) => subject,
-            (Kind::Request { .. }, None) if Subject::is_required(method) => {
-                return Err(JsonRpcError::invalid_params(format!(
-                    "the params of {method} do not name a target"
-                ))
-                .into());
-            }
-            (Kind::Request { .. } | Kind::Notification { .. } | Kind::Response, _) => {
-                return Ok(Content::Other(message));
-            }
-        };
-        let (index, mut server_subject) =
-            self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
-        self.authorize(index, &message, Some(&server_subject))?;
-        let link = self.link(index);
-        let mut node = None;
-        if let Subject::Task(client_id) = &subject {
-            // The only server reports an unknown task itself, after the checks that precede that.
-            let unknown = self.is_passthrough().then(|| (random_id(), None));
-            let id;
-            (id, node) = link.own_task(client_id).or(unknown).ok_or_else(|| unknown_subject(&subject))?;
-            server_subject = Subject::Task(id);
-        }
-        let state = self.client.is_stateless.then(|| message.params().text("requestState")).flatten();
-        let resumes = state.and_then(|state| QuestionId::of_request_state(&self.gateway, &state)?.node);
-        Ok(Content::Call(ServerCall { link, message, subject: Some(server_subject), node, resumes }))
-    }
-
-    /// A stateless server validates the headers itself, if it receives the message unchanged.
-    async fn server_checks_headers(self: &Arc<Self>, message: &Message) -> Result<bool, Refusal> {
-        let is_list = tollgate_api::mcp::list_member(message.method()).is_some();
-        if !self.is_passthrough()
-            || is_list && !self.is_unfiltered(0)
-            || self.selected_servers().next().is_none()
-        {
-            return Ok(false);
-        }
-        let link = self.link(0);
-        Ok(link.direct_session().await.map_err(|failure| link.refusal(failure))?.is_some())
-    }
-
-    /// Checks that the MCP headers match the body, because intermediaries may rely on the headers alone.
-    fn check_headers(&self, message: &Message) -> Result<(), JsonRpcError> {
-        let headers = &self.head.headers;
-        let missing = |key: &str| JsonRpcError {
-            status: StatusCode::BAD_REQUEST,
-            ..JsonRpcError::invalid_params(format!("`_meta` is missing {key}"))
-        };
-        let meta = message.meta();
-        let version = meta.text(VERSION_META).ok_or_else(|| missing(VERSION_META))?;
-        if *message.kind() != Kind::Response && meta.get(CAPABILITIES_META).is_none() {
-            return Err(missing(CAPABILITIES_META));
-        }
-        if header_str(headers, VERSION_HEADER) != Some(&version) {
-            return Err(JsonRpcError::header_mismatch(format!(
-                "the {VERSION_HEADER} header does not match `_meta`"
-            )));
-        }
-        if version != STATELESS && is_stateless(&version) {
-            return Err(JsonRpcError::unsupported_version(&version, &[STATELESS.to_owned()]));
-        }
-        if header_str(headers, METHOD_HEADER) != Some(message.method()) {
-            return Err(JsonRpcError::header_mismatch(
-                "the mcp-method header does not match the message's method",
-            ));
-        }
-        let subject = Subject::of(message).filter(|subject| !matches!(subject, Subject::Task(_)));
-        let header_name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
-        match subject.filter(|_| message.method() != "completion/complete") {
-            Some(subject) if header_name.as_deref() != Some(subject.text()) => Err(
-                JsonRpcError::header_mismatch("the mcp-name header does not match the name or URI in params"),
-            ),
-            Some(_) | None => Ok(()),
-        }
-    }
-}
-
-fn unknown_subject(subject: &Subject) -> Refusal {
-    let (kind, name) = match subject {
-        Subject::Tool(name) => ("tool", name),
-        Subject::Prompt(name) => ("prompt", name),
-        Subject::Resource(name) => ("resource", name),
-        Subject::Task(name) => ("task", name),
-    };
-    JsonRpcError::invalid_params(format!("Unknown {kind}: {name}")).into()
 }

@@ -1,16 +1,15 @@
 //! A node's MCP state: its connections to servers, and bounded caches.
 
-use std::hash::Hash;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use lru::LruCache;
 use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::pools::{self, Resource};
 
+use super::cache::Cache;
 use super::connection::{Pool, Waiters};
 use super::health::Health;
 use super::list_cache::ListCache;
@@ -18,8 +17,6 @@ use super::session::StateCipher;
 
 /// The max number of open streams for server-initiated messages.
 const MAX_STREAMS: usize = 10_000;
-/// The max size of each cache. The least recently used entry is evicted.
-const MAX_CACHE_ENTRIES: usize = 10_000;
 /// How long a fact about a server is cached. The server may later be replaced by a different version.
 const SERVER_TTL: Duration = Duration::from_mins(5);
 /// How long a session is remembered as ended or lost.
@@ -94,43 +91,4 @@ impl McpState {
     pub(super) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
     }
-}
-
-/// A bounded map whose entries expire.
-pub(crate) struct Cache<K, V> {
-    entries: Mutex<LruCache<K, (V, Instant, Duration)>>,
-    ttl: Duration,
-}
-
-impl<K: Hash + Eq, V: Clone> Cache<K, V> {
-    pub(super) fn new(ttl: Duration) -> Self {
-        Self { entries: Mutex::new(LruCache::unbounded()), ttl }
-    }
-
-    pub(super) fn get(&self, key: &K) -> Option<V> {
-        let mut entries = lock(&self.entries);
-        let (value, inserted, ttl) = entries.get(key)?;
-        (inserted.elapsed() < *ttl).then(|| value.clone())
-    }
-
-    pub(super) fn insert(&self, key: K, value: V) {
-        self.insert_for(key, value, self.ttl);
-    }
-
-    pub(super) fn insert_for(&self, key: K, value: V, ttl: Duration) {
-        let mut entries = lock(&self.entries);
-        entries.put(key, (value, Instant::now(), ttl));
-        if entries.len() > MAX_CACHE_ENTRIES {
-            entries.pop_lru();
-        }
-    }
-
-    pub(super) fn remove(&self, key: &K) {
-        lock(&self.entries).pop(key);
-    }
-}
-
-/// Locks a mutex whose data stays consistent even if a holder panics.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

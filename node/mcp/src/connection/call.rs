@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tollgate_api::mcp::{Kind, LISTEN, Message, add_stateless_meta};
 
 use super::{Client, Closed, Connection, Transport, questions, roots};
-use crate::state::lock;
+use crate::sync::lock;
 use crate::transport::{Failure, within};
 
 /// A server that does not respond to a ping within this time is replaced.

@@ -27,7 +27,7 @@ use super::questions::{self, INPUT_TIMEOUT};
 use super::waiters::Reply;
 use super::{Client, Connection, Event, roots, streamable};
 use crate::session::hash;
-use crate::state::lock;
+use crate::sync::lock;
 use crate::transport::{CALL_TIMEOUT, Failure, within};
 
 /// The max number of input rounds in one call.

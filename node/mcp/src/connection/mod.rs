@@ -35,8 +35,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tollgate_api::mcp::{Fields, Kind, Message, ParamHeaders};
 
 use super::session::BackendSession;
-use super::state::{McpGateway, lock};
+use super::state::McpGateway;
 use super::transport::{Failure, SHORT_TIMEOUT, Target, within};
+use crate::sync::lock;
 use mux::Mux;
 pub(crate) use operation::{Action, Client, Event, Events, Operation, Spec};
 pub(crate) use peers::{Placement, broadcast, dispatch, node_of_principal};

@@ -13,7 +13,8 @@ use super::exchange::{Exchange, call_owner};
 use super::waiters::Reply;
 use super::{Closed, Connection, QuestionId, Transport, streamable, subscriptions};
 use crate::session::BackendSession;
-use crate::state::{McpGateway, lock};
+use crate::state::McpGateway;
+use crate::sync::lock;
 use crate::transport::{Failure, SHORT_TIMEOUT, Target};
 
 /// The max number of events queued for a slow client.

@@ -12,7 +12,8 @@ use tollgate_crds::McpTransport;
 use super::programs::{Installed, Programs};
 use super::subscriptions::Subscriptions;
 use super::{Closed, Connection, Spec, open, process};
-use crate::state::{McpGateway, lock};
+use crate::state::McpGateway;
+use crate::sync::lock;
 use crate::transport::Failure;
 
 /// The max number of connections on one node.

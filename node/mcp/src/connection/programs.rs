@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tollgate_config::mcp_servers::{self, Program};
 use tollgate_config::read_files_as_is;
 
-use crate::state::lock;
+use crate::sync::lock;
 use crate::transport::Failure;
 
 /// The min time between two reads of the files: periodic, and for an unknown name.

@@ -10,7 +10,7 @@ use tollgate_api::mcp::{Fields, Message, REFUSED, UNKNOWN_METHOD};
 
 use super::mux::Recipient;
 use super::{Connection, QuestionId, roots};
-use crate::state::lock;
+use crate::sync::lock;
 
 /// How long to wait for the client's input, which may come from a person.
 pub(super) const INPUT_TIMEOUT: Duration = Duration::from_mins(10);

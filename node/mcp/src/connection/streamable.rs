@@ -11,7 +11,7 @@ use tollgate_api::mcp::{Kind, Message, ParamHeaders};
 
 use super::{Closed, Connection, Transport};
 use crate::session::BackendSession;
-use crate::state::lock;
+use crate::sync::lock;
 use crate::transport::{
     Backoff, CALL_TIMEOUT, EventReader, Failure, Outgoing, SHORT_TIMEOUT, encode_header_value,
     is_event_stream, read_response,

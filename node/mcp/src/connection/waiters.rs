@@ -10,7 +10,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tollgate_api::mcp::Message;
 
 use super::Event;
-use crate::state::{McpGateway, lock};
+use crate::state::McpGateway;
+use crate::sync::lock;
 
 /// The encryption scope of `requestState`. It is not a valid route name.
 const STATE_SCOPE: &str = "requestState";

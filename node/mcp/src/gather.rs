@@ -1,0 +1,115 @@
+//! Queries several servers so that a slow one delays nobody, and announces a skipped server when it is back.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout, timeout_at};
+use tollgate_api::mcp::{Message, UNKNOWN_METHOD};
+use tollgate_crds::McpTransport;
+
+use super::health::{Health, MAX_PROBES, PROBE_PERIOD};
+use super::link::Link;
+use super::sync::lock;
+use super::transport::{Backoff, Failure, SHORT_TIMEOUT, negotiate};
+
+/// How long a server that timed out last time is awaited, once another server has responded.
+const SLOW_SERVER_WAIT: Duration = Duration::from_millis(500);
+
+impl Link {
+    fn health(&self) -> &Health {
+        &self.context.gateway.mcp.health
+    }
+
+    /// Each principal has its own process, but all use the same HTTP server.
+    fn health_key(&self) -> String {
+        if self.server().transport == McpTransport::Stdio {
+            self.principal.clone()
+        } else {
+            self.server_key()
+        }
+    }
+}
+
+/// Queries every link. Once one has succeeded, the others get at most `patience` from the start.
+pub(crate) async fn gather<T, F>(
+    links: &[Link],
+    patience: Duration,
+    query: impl Fn(Link) -> F,
+) -> Vec<Result<T, Failure>>
+where
+    F: Future<Output = Result<T, Failure>>,
+{
+    let started = Instant::now();
+    let was_slow: Vec<bool> =
+        links.iter().map(|link| link.health().slow.get(&link.health_key()).is_some()).collect();
+    let mut results: Vec<Option<Result<T, Failure>>> = links.iter().map(|_| None).collect();
+    let mut pending = FuturesUnordered::new();
+    for (position, link) in links.iter().enumerate() {
+        let result = query(link.clone());
+        pending.push(async move { (position, result.await) });
+    }
+    loop {
+        let awaits_healthy =
+            results.iter().zip(&was_slow).any(|(result, was_slow)| result.is_none() && !was_slow);
+        let next = if results.iter().flatten().any(Result::is_ok) {
+            let wait = if awaits_healthy { patience } else { SLOW_SERVER_WAIT };
+            timeout_at(started + wait, pending.next()).await.ok().flatten()
+        } else {
+            pending.next().await
+        };
+        let Some((position, result)) = next else { break };
+        results[position] = Some(result);
+    }
+    let finish = |(link, result): (&Link, Option<Result<T, Failure>>)| {
+        let result = result.unwrap_or(Err(Failure::Timeout(started.elapsed())));
+        // A process that is still starting gets the full time for its first list.
+        let is_starting = link.server().transport == McpTransport::Stdio && started.elapsed() < SHORT_TIMEOUT;
+        match &result {
+            Err(Failure::Timeout(_)) if !is_starting => link.health().slow.insert(link.health_key(), ()),
+            Err(_) => {}
+            Ok(_) => link.health().slow.remove(&link.health_key()),
+        }
+        result.inspect_err(
+            |failure| tracing::warn!(server = %link.server().name, ?failure, "skipping an MCP server"),
+        )
+    };
+    links.iter().zip(results).map(finish).collect()
+}
+
+/// Repeats a failed list request in the background, and tells the principal's listeners when it succeeds.
+pub(crate) fn probe(link: Link, mut request: Message) {
+    let mut probed = lock(&link.health().probed);
+    if probed.len() >= MAX_PROBES || !probed.insert(link.principal.clone()) {
+        return;
+    }
+    drop(probed);
+    tokio::spawn(async move {
+        let recover = async {
+            let mut backoff = Backoff::new();
+            loop {
+                backoff.wait(Duration::ZERO).await;
+                request.set_id(&negotiate::request_id());
+                let session = link.context.client.session.as_ref();
+                if session
+                    .is_some_and(|session| link.context.gateway.mcp.ended_sessions.get(&session.id).is_some())
+                {
+                    return false;
+                }
+                let response = link.request(&request).await;
+                if response
+                    .is_ok_and(|response| response.error_code().is_none_or(|code| code == UNKNOWN_METHOD))
+                {
+                    return true;
+                }
+            }
+        };
+        let has_recovered = timeout(PROBE_PERIOD, recover).await == Ok(true);
+        let health = link.health();
+        lock(&health.probed).remove(&link.principal);
+        if has_recovered {
+            health.slow.remove(&link.health_key());
+            let _there_may_be_no_listener = health.recovered.send(link.principal.clone());
+        }
+    });
+}
