@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use tollgate_api::mcp::{Kind, Message, Subject, stateless_status};
 use tollgate_telemetry::context::RequestContext;
 
-use super::connection::{self, Action, Event, Events, Operation, Placement};
+use super::broker::{self, Action, Event, Events, Operation, Placement};
 use super::link::Link;
 use super::relayed::{Relayed, ServerError};
 use super::response::{json_response, set_sse_headers};
@@ -83,7 +83,8 @@ impl ServerCall {
         let events = if let Some(node) = self.resumes {
             let operation =
                 Operation::Resume { principal: link.principal.clone(), request: self.message.clone() };
-            Box::pin(connection::dispatch(&link.context.gateway, operation, Placement::Require(node))).await
+            Box::pin(broker::dispatch(&link.context.gateway.broker(), operation, Placement::Require(node)))
+                .await
         } else {
             link.connect(Action::Request(self.message.clone()), self.node)
         };

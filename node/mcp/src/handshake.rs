@@ -15,7 +15,7 @@ use tollgate_api::mcp::{
 use tollgate_crds::McpTransport;
 use tollgate_telemetry::context::RequestContext;
 
-use super::connection::{Action, Event};
+use super::broker::{Action, Event};
 use super::context::McpContext;
 use super::gather::gather;
 use super::link::Link;
@@ -206,7 +206,8 @@ impl Link {
         let gateway = &*self.context.gateway;
         let server = self.server().name.clone();
         if self.server().transport == McpTransport::Http {
-            let initialize = |target| async move { negotiate::initialize(gateway, &target, request).await };
+            let initialize =
+                |target| async move { negotiate::initialize(gateway.http(), &target, request).await };
             match self.with_target(initialize).await {
                 Ok(Negotiated { session, info }) => {
                     // Without a session, the client's own notification is not forwarded.
@@ -228,11 +229,12 @@ impl Link {
 
     async fn discover(&self) -> Result<Fields, Failure> {
         let gateway = &*self.context.gateway;
-        let may_be_stateless = gateway.mcp.protocols.get(&self.server_key()) != Some(false);
+        let may_be_stateless = gateway.mcp.servers.is_stateless.get(&self.server_key()) != Some(false);
         if self.server().transport == McpTransport::Http
             && may_be_stateless
-            && let Some(info) =
-                self.with_target(|target| async move { negotiate::discover(gateway, &target).await }).await?
+            && let Some(info) = self
+                .with_target(|target| async move { negotiate::discover(gateway.http(), &target).await })
+                .await?
         {
             return Ok(info);
         }

@@ -8,7 +8,7 @@
 //!                        └  call                                goes to one server
 //!
 //! link ┬ transport    directly, if the client has its own session with the server, or both are stateless
-//!      └ connection   otherwise, through a connection that the gateway owns
+//!      └ broker       otherwise, through a connection that the gateway owns
 //! ```
 //!
 //! Whatever the gateway keeps or issues for a client belongs to one *principal* (see `link`). A client's session is
@@ -19,6 +19,7 @@
 
 mod authorization;
 mod batch;
+mod broker;
 mod cache;
 mod call;
 pub mod connection;

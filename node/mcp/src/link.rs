@@ -12,7 +12,7 @@ use http::Response;
 use tollgate_api::mcp::{Kind, Message, Naming, Relay};
 use tollgate_crds::{McpServer, McpTransport};
 
-use super::connection::{self, Action, Client, Event, Events, Operation, Placement, Spec};
+use super::broker::{self, Action, Client, Event, Events, Operation, Placement, Spec};
 use super::context::McpContext;
 use super::response_stream::generate;
 use super::session::{BackendSession, random_id};
@@ -88,10 +88,10 @@ impl Link {
         } else if !client.is_stateless {
             return Ok(Some(BackendSession::default())); // The client has skipped `initialize`.
         }
-        let is_stateless = if let Some(cached) = gateway.mcp.protocols.get(&self.server_key()) {
+        let is_stateless = if let Some(cached) = gateway.mcp.servers.is_stateless.get(&self.server_key()) {
             cached
         } else {
-            let discover = |target| async move { negotiate::discover(gateway, &target).await };
+            let discover = |target| async move { negotiate::discover(gateway.http(), &target).await };
             Box::pin(self.with_target(discover)).await?.is_some()
         };
         Ok(is_stateless.then(BackendSession::stateless))
@@ -138,7 +138,9 @@ impl Link {
     ) -> Result<Response<PermitBody>, Failure> {
         let gateway = &*self.context.gateway;
         let response = self
-            .with_target(|target| async move { target.send_in(gateway, session, outgoing, timeout).await })
+            .with_target(
+                |target| async move { target.send_in(gateway.http(), session, outgoing, timeout).await },
+            )
             .await;
         if let (Err(Failure::SessionLost), Some(key)) = (&response, self.lost_key()) {
             gateway.mcp.lost_sessions.insert(key, ());
@@ -156,7 +158,7 @@ impl Link {
             let action = &action;
             let relay = |target| async move {
                 let operation = Operation::Use(Box::new(link.spec(target)), action.clone());
-                let mut events = connection::dispatch(&link.context.gateway, operation, placement).await;
+                let mut events = broker::dispatch(&link.context.gateway.broker(), operation, placement).await;
                 while let Some(event) = events.next().await {
                     match event {
                         Event::Failed(failure) => return Err(failure),
@@ -180,7 +182,7 @@ impl Link {
         if self.context.client.session.is_none() {
             let is_local = self.server().transport == McpTransport::Stdio
                 || gateway.mcp.sessionless.get(&self.server_key()).is_some();
-            return if is_local { None } else { connection::node_of_principal(gateway, &self.principal) };
+            return if is_local { None } else { broker::node_of_principal(gateway, &self.principal) };
         }
         let needs_state =
             !matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));

@@ -16,7 +16,7 @@ use tollgate_api::mcp::{
 };
 use tollgate_telemetry::context::RequestContext;
 
-use super::connection::{Action, Event, selects_list_change};
+use super::broker::{Action, Event, selects_list_change};
 use super::context::McpContext;
 use super::link::Link;
 use super::relayed::Relayed;

@@ -13,8 +13,8 @@ use tollgate_pipeline::refusal::Refusal;
 use tollgate_telemetry::context::RequestContext;
 use tollgate_telemetry::mcp::McpMessageInfo;
 
+use super::broker::QuestionId;
 use super::call::ServerCall;
-use super::connection::QuestionId;
 use super::context::McpContext;
 use super::dispatch::Content;
 use super::relayed::ServerError;
@@ -112,7 +112,8 @@ impl McpContext {
             server_subject = Subject::Task(id);
         }
         let state = self.client.is_stateless.then(|| message.params().text("requestState")).flatten();
-        let resumes = state.and_then(|state| QuestionId::of_request_state(&self.gateway, &state)?.node);
+        let resumes =
+            state.and_then(|state| QuestionId::of_request_state(&self.gateway.mcp.cipher, &state)?.node);
         Ok(Content::Call(ServerCall { link, message, subject: Some(server_subject), node, resumes }))
     }
 

@@ -10,7 +10,8 @@ use serde_json::value::RawValue;
 use tokio::time::timeout;
 use tollgate_api::mcp::{JsonRpcError, Message, Naming, rewrite_related_task};
 
-use super::connection::{self, Action, Event, Operation, Placement, QuestionId};
+use super::broker::{self, Action, Event, Operation, Placement, QuestionId};
+use super::connection::apply_notice;
 use super::context::McpContext;
 use super::link::Link;
 use super::response::empty_response;
@@ -57,9 +58,9 @@ impl McpContext {
             return false;
         };
         let notice = McpNotice::Cancelled { session: session.id.clone(), request: request.get().to_owned() };
-        let is_local = connection::apply_notice(&self.gateway, notice.clone());
+        let is_local = apply_notice(&self.gateway, notice.clone());
         if !is_local {
-            connection::broadcast(&self.gateway, &PeerRequest::McpNotice(notice));
+            broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
         }
         is_local
     }
@@ -101,13 +102,13 @@ impl McpContext {
     async fn answer(&self, question: QuestionId, links: &[Link], response: &Message) -> bool {
         let Some(node) = question.node else {
             let Ok(response) = serde_json::value::to_raw_value(response) else { return false };
-            return connection::broadcast(&self.gateway, &PeerRequest::McpResponse(response))
+            return broker::broadcast(&self.gateway.broker(), &PeerRequest::McpResponse(response))
                 .await
                 .unwrap_or(false);
         };
         let principals = links.iter().map(|link| link.principal.clone()).collect();
         let operation = Operation::Respond { principals, response: response.clone() };
-        let mut events = connection::dispatch(&self.gateway, operation, Placement::Require(node)).await;
+        let mut events = broker::dispatch(&self.gateway.broker(), operation, Placement::Require(node)).await;
         matches!(events.next().await, Some(Event::Ready(_)))
     }
 
@@ -122,8 +123,8 @@ impl McpContext {
         let notice = McpNotice::SessionEnded(
             self.client.session.as_ref().map(|session| session.id.clone()).unwrap_or_default(),
         );
-        connection::apply_notice(&self.gateway, notice.clone());
-        let told = connection::broadcast(&self.gateway, &PeerRequest::McpNotice(notice));
+        apply_notice(&self.gateway, notice.clone());
+        let told = broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
         let _done_or_slow = timeout(DELIVERY_WAIT, async { tokio::join!(deleted, told) }).await;
         empty_response(StatusCode::NO_CONTENT)
     }
@@ -154,7 +155,7 @@ impl Link {
         let gateway = &*self.context.gateway;
         let outgoing = &Outgoing::delete(session);
         let delete = |target: Target| async move {
-            target.send(gateway, &session.address, outgoing, SHORT_TIMEOUT).await.map(drop)
+            target.send(gateway.http(), &session.address, outgoing, SHORT_TIMEOUT).await.map(drop)
         };
         if let Err(failure) = self.with_target(delete).await {
             tracing::debug!(?failure, "cannot end the session on an MCP server");

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use tollgate_api::mcp::{Block, EventCursor, LISTEN, Message, Outcome, REFUSED, Relay};
 use tollgate_telemetry::context::EndReason;
 
-use super::connection::{Event, Events, QuestionId};
+use super::broker::{Event, Events, QuestionId};
 use super::link::Link;
 use super::response::{failure_event, sse_event};
 use super::response_stream::{Chunk, McpStream, Sink};
@@ -150,7 +150,8 @@ impl Relayed {
     /// continues, so its first round is.
     pub(super) fn charge(&self) -> Option<Charge> {
         let mcp = &self.link.context;
-        let is_suspended = |state: &String| QuestionId::of_request_state(&mcp.gateway, state).is_some();
+        let is_suspended =
+            |state: &String| QuestionId::of_request_state(&mcp.gateway.mcp.cipher, state).is_some();
         match &self.relay.outcome {
             Outcome::Pending | Outcome::Running
                 if mcp.client.is_stateless && !mcp.client.capabilities.is_empty() =>

@@ -9,16 +9,15 @@ use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::pools::{self, Resource};
 
+use super::broker::{Broker, BrokerState, Pool, Waiters};
 use super::cache::Cache;
-use super::connection::{Pool, Waiters};
 use super::health::Health;
 use super::list_cache::ListCache;
 use super::session::StateCipher;
+use super::transport::{HttpClient, SERVER_TTL, ServerCaches};
 
 /// The max number of open streams for server-initiated messages.
 const MAX_STREAMS: usize = 10_000;
-/// How long a fact about a server is cached. The server may later be replaced by a different version.
-const SERVER_TTL: Duration = Duration::from_mins(5);
 /// How long a session is remembered as ended or lost.
 const SESSION_TTL: Duration = Duration::from_hours(24);
 
@@ -26,6 +25,18 @@ const SESSION_TTL: Duration = Duration::from_hours(24);
 pub struct McpGateway {
     pub pipeline: Arc<Gateway>,
     pub mcp: McpState,
+}
+
+impl McpGateway {
+    /// A handle to the connections that the gateway owns.
+    pub(crate) fn broker(&self) -> Broker {
+        Broker { pipeline: Arc::clone(&self.pipeline), state: Arc::clone(&self.mcp.broker) }
+    }
+
+    /// The client for direct requests to servers.
+    pub(crate) fn http(&self) -> HttpClient<'_> {
+        HttpClient { pipeline: &self.pipeline, servers: &self.mcp.servers }
+    }
 }
 
 impl std::ops::Deref for McpGateway {
@@ -38,20 +49,15 @@ impl std::ops::Deref for McpGateway {
 
 /// The MCP state that all requests on a node share.
 pub struct McpState {
-    pub(super) cipher: StateCipher,
-    pub pool: Pool,
-    pub(super) waiters: Waiters,
+    pub(super) cipher: Arc<StateCipher>,
+    pub pool: Arc<Pool>,
+    pub(super) broker: Arc<BrokerState>,
+    pub(super) servers: Arc<ServerCaches>,
     pub(super) health: Health,
-    pub(super) list_cache: ListCache,
+    pub(super) list_cache: Arc<ListCache>,
     pub(super) streams: Arc<pools::Pool>,
-    /// For each server, whether it is stateless.
-    pub(super) protocols: Cache<String, bool>,
     /// The servers that are not stateless, but issue no session IDs.
     pub(super) sessionless: Cache<String, ()>,
-    /// For each server, the path to which it redirects.
-    pub(super) redirects: Cache<String, String>,
-    /// The servers that accept their bare token only as a bearer token.
-    pub(super) needs_bearer: Cache<String, ()>,
     /// Exchanged access tokens, by a hash of the exchange settings and the user's token.
     pub(super) tokens: Cache<String, String>,
     /// The sessions that their clients have ended.
@@ -65,17 +71,27 @@ impl McpState {
     /// `files` may define stdio servers.
     pub fn new(member: &Member, files: Vec<PathBuf>) -> Self {
         let identity = member.node.identity();
-        Self {
-            cipher: StateCipher::new(identity.secret().clone(), identity.name().cluster),
-            pool: Pool::new(files),
+        let cipher = Arc::new(StateCipher::new(identity.secret().clone(), identity.name().cluster));
+        let pool = Arc::new(Pool::new(files));
+        let list_cache = Arc::new(ListCache::new());
+        let servers = Arc::new(ServerCaches::new());
+        let broker = Arc::new(BrokerState {
+            pool: Arc::clone(&pool),
             waiters: Waiters::default(),
+            cipher: Arc::clone(&cipher),
+            list_cache: Arc::clone(&list_cache),
+            servers: Arc::clone(&servers),
+        });
+
+        Self {
+            cipher,
+            pool,
+            broker,
+            servers,
             health: Health::new(),
-            list_cache: ListCache::new(),
+            list_cache,
             streams: pools::Pool::new(Resource::Streams, MAX_STREAMS),
-            protocols: Cache::new(SERVER_TTL),
             sessionless: Cache::new(SERVER_TTL),
-            redirects: Cache::new(SERVER_TTL),
-            needs_bearer: Cache::new(SERVER_TTL),
             tokens: Cache::new(Duration::ZERO),
             ended_sessions: Cache::new(SESSION_TTL),
             lost_sessions: Cache::new(SESSION_TTL),

@@ -1,5 +1,6 @@
 //! The HTTP client for MCP servers. It knows nothing of the gateway's own clients.
 
+mod client;
 pub(crate) mod negotiate;
 mod outgoing;
 mod reader;
@@ -13,6 +14,7 @@ use tollgate_api::mcp::Message;
 
 use tollgate_pipeline::refusal::Refusal;
 
+pub(crate) use client::{HttpClient, SERVER_TTL, ServerCaches};
 pub(crate) use outgoing::{
     METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER, VERSION_HEADER, decode_header_value,
     encode_header_value, header_str,

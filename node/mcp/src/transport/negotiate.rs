@@ -5,9 +5,10 @@ use http::StatusCode;
 use serde_json::json;
 use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS, add_stateless_meta};
 
-use super::{Failure, Outgoing, SESSION_HEADER, SHORT_TIMEOUT, Target, header_str, read_response, within};
+use super::{
+    Failure, HttpClient, Outgoing, SESSION_HEADER, SHORT_TIMEOUT, Target, header_str, read_response, within,
+};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 
 /// A session, and the server's description of itself.
 pub(crate) struct Negotiated {
@@ -17,14 +18,14 @@ pub(crate) struct Negotiated {
 
 /// Sends `request`, an `initialize`. If the server rejects it, tries `server/discover`.
 pub(crate) async fn initialize(
-    gateway: &McpGateway,
+    client: HttpClient<'_>,
     target: &Target,
     request: &Message,
 ) -> Result<Negotiated, Failure> {
     let mut session = BackendSession::default();
     let attempt = async {
         let (response, address) =
-            target.send(gateway, "", &Outgoing::post(request, &session), SHORT_TIMEOUT).await?;
+            target.send(client, "", &Outgoing::post(request, &session), SHORT_TIMEOUT).await?;
         session.id = header_str(response.headers(), SESSION_HEADER).map(str::to_owned);
         session.address = address;
         let response = read_response(response, request.id_or_null()).await?;
@@ -36,7 +37,7 @@ pub(crate) async fn initialize(
             Ok(Negotiated { session: BackendSession { version, ..session }, info })
         }
         Err(failure @ (Failure::Rejected(_) | Failure::Status(400..=405))) => {
-            let info = discover(gateway, target).await.ok().flatten().ok_or(failure)?;
+            let info = discover(client, target).await.ok().flatten().ok_or(failure)?;
             Ok(Negotiated { session: BackendSession::stateless(), info })
         }
         Err(failure) => Err(failure),
@@ -44,24 +45,24 @@ pub(crate) async fn initialize(
 }
 
 /// Sends `server/discover` and caches whether the server is stateless. Returns `None` if it is not.
-pub(crate) async fn discover(gateway: &McpGateway, target: &Target) -> Result<Option<Fields>, Failure> {
-    let mut response = send_discover(gateway, target).await?;
+pub(crate) async fn discover(client: HttpClient<'_>, target: &Target) -> Result<Option<Fields>, Failure> {
+    let mut response = send_discover(client, target).await?;
     // Retry once if the error lists the stateless version as supported.
     let data = response.as_ref().and_then(Message::error).and_then(|error| error.object("data"));
     if data.is_some_and(|data| lists_stateless(&data, "supported")) {
-        response = send_discover(gateway, target).await?;
+        response = send_discover(client, target).await?;
     }
     let info = response.as_ref().and_then(stateless_info);
-    gateway.mcp.protocols.insert(target.key.clone(), info.is_some());
+    client.servers.is_stateless.insert(target.key.clone(), info.is_some());
     Ok(info)
 }
 
 /// Fails if the outcome says nothing about the server's protocol.
-async fn send_discover(gateway: &McpGateway, target: &Target) -> Result<Option<Message>, Failure> {
+async fn send_discover(client: HttpClient<'_>, target: &Target) -> Result<Option<Message>, Failure> {
     let request = discover_request();
     let outgoing = Outgoing::post(&request, &BackendSession::stateless());
     let attempt = async {
-        let (response, _) = target.send(gateway, "", &outgoing, SHORT_TIMEOUT).await?;
+        let (response, _) = target.send(client, "", &outgoing, SHORT_TIMEOUT).await?;
         if let status @ (403 | 408 | 429 | 502..) = response.status().as_u16() {
             return Err(Failure::Status(status));
         }
@@ -76,19 +77,19 @@ async fn send_discover(gateway: &McpGateway, target: &Target) -> Result<Option<M
 /// Whether a response with `status` means that the server has forgotten the session or changed its protocol. The
 /// specification requires 404, but many servers send 400, and both have other causes. A second request tells them apart.
 pub(super) async fn is_lost(
-    gateway: &McpGateway,
+    client: HttpClient<'_>,
     target: &Target,
     session: &BackendSession,
     status: StatusCode,
 ) -> bool {
     let is_suspect = |status: StatusCode| matches!(status.as_u16(), 400 | 404 | 410);
     if session.is_stateless() {
-        return status == StatusCode::BAD_REQUEST && matches!(discover(gateway, target).await, Ok(None));
+        return status == StatusCode::BAD_REQUEST && matches!(discover(client, target).await, Ok(None));
     } else if session.version.is_none() || !is_suspect(status) {
         return false;
     }
     let ping = Outgoing::post(&Message::request(&request_id(), "ping", &json!({})), session);
-    let response = target.send(gateway, &session.address, &ping, SHORT_TIMEOUT).await;
+    let response = target.send(client, &session.address, &ping, SHORT_TIMEOUT).await;
     response.is_ok_and(|(response, _)| is_suspect(response.status()))
 }
 

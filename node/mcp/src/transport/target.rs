@@ -7,9 +7,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri, header};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tollgate_crds::McpTransport;
 
-use super::{Failure, Outgoing, header_str, negotiate};
+use super::{Failure, HttpClient, Outgoing, header_str, negotiate};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
 
@@ -40,18 +39,18 @@ impl Target {
     /// Sends a request in a session, and fails with `SessionLost` if the session cannot be used any more.
     pub(crate) async fn send_in(
         &self,
-        gateway: &McpGateway,
+        client: HttpClient<'_>,
         session: &BackendSession,
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<Response<PermitBody>, Failure> {
-        match self.send(gateway, &session.address, outgoing, timeout).await {
+        match self.send(client, &session.address, outgoing, timeout).await {
             Ok((response, _))
-                if Box::pin(negotiate::is_lost(gateway, self, session, response.status())).await =>
+                if Box::pin(negotiate::is_lost(client, self, session, response.status())).await =>
             {
                 Err(Failure::SessionLost)
             }
-            Err(Failure::NotSent(_)) if self.backend.has_other_replica(gateway, &session.address) => {
+            Err(Failure::NotSent(_)) if self.backend.has_other_replica(client.pipeline, &session.address) => {
                 Err(Failure::SessionLost)
             }
             result => result.map(|(response, _)| response),
@@ -65,14 +64,14 @@ impl Target {
     /// because early releases added that scheme to the values of `mcpServers` files.
     pub(crate) async fn send(
         &self,
-        gateway: &McpGateway,
+        client: HttpClient<'_>,
         address: &str,
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
-        let send = |token| self.send_with(gateway, (address, token), outgoing, timeout);
+        let send = |token| self.send_with(client, (address, token), outgoing, timeout);
         let bearer = self.bare_token_as_bearer();
-        let known = &gateway.mcp.needs_bearer;
+        let known = &client.servers.needs_bearer;
         let starts_with_bearer = bearer.is_some() && known.get(&self.key).is_some();
         let result = send(bearer.as_ref().filter(|_| starts_with_bearer)).await;
         if bearer.is_none() || !matches!(result, Err(Failure::CredentialRejected)) {
@@ -101,7 +100,7 @@ impl Target {
     /// Sends a request, with another `Authorization` value if one is given, and follows redirects.
     async fn send_with(
         &self,
-        gateway: &McpGateway,
+        client: HttpClient<'_>,
         (address, authorization): (&str, Option<&HeaderValue>),
         outgoing: &Outgoing,
         timeout: Duration,
@@ -113,7 +112,7 @@ impl Target {
             headers.insert(header::AUTHORIZATION, value.clone());
         }
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
-        let path = outgoing.path.clone().or_else(|| gateway.mcp.redirects.get(&self.key));
+        let path = outgoing.path.clone().or_else(|| client.servers.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
             let full_path = match self.query.as_ref().filter(|query| !path.contains(*query)) {
@@ -125,7 +124,7 @@ impl Target {
             let request =
                 ToolRequest { address: &address, method, path: &full_path, headers: &headers, body, timeout };
             let response;
-            (response, address) = self.backend.send(gateway, request).await?;
+            (response, address) = self.backend.send(client.pipeline, request).await?;
             if let Some(rejection) = self.rejection(&response) {
                 return Err(rejection);
             } else if !response.status().is_redirection() {
@@ -137,7 +136,7 @@ impl Target {
             })?;
             // Only this redirect is remembered: it is common, and a server that changes its mind redirects back.
             if path.trim_end_matches('/') == self.path.trim_end_matches('/') {
-                gateway.mcp.redirects.insert(self.key.clone(), path.clone());
+                client.servers.redirects.insert(self.key.clone(), path.clone());
             }
         }
         Err(Failure::NotSent("too many redirects".to_owned()))

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use http::Uri;
 use tollgate_api::mcp::Message;
 
-use super::{Closed, Connection};
+use super::{Broker, Closed, Connection};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 use crate::transport::{
     CALL_TIMEOUT, EventReader, Failure, Outgoing, SHORT_TIMEOUT, Target, is_event_stream,
 };
@@ -21,11 +20,11 @@ pub(super) struct MessageEndpoint {
 
 /// Opens the event stream.
 pub(super) async fn connect(
-    gateway: &McpGateway,
+    broker: &Broker,
     target: &Target,
 ) -> Result<(MessageEndpoint, EventReader), Failure> {
     let outgoing = Outgoing::get(&BackendSession::default(), None);
-    let (response, address) = target.send(gateway, "", &outgoing, SHORT_TIMEOUT).await?;
+    let (response, address) = target.send(broker.http(), "", &outgoing, SHORT_TIMEOUT).await?;
     if !response.status().is_success() {
         return Err(Failure::Status(response.status().as_u16()));
     }
@@ -82,7 +81,8 @@ pub(super) async fn post(
     let outgoing =
         Outgoing { path: Some(endpoint.path.clone()), ..Outgoing::post(message, &BackendSession::default()) };
     let target = connection.target();
-    let (response, _) = target.send(&connection.gateway, &endpoint.address, &outgoing, CALL_TIMEOUT).await?;
+    let (response, _) =
+        target.send(connection.broker.http(), &endpoint.address, &outgoing, CALL_TIMEOUT).await?;
     match response.status().as_u16() {
         200..300 => {
             EventReader::new(response.into_body()).drain();

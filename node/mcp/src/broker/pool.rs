@@ -11,8 +11,7 @@ use tollgate_crds::McpTransport;
 
 use super::programs::{Installed, Programs};
 use super::subscriptions::Subscriptions;
-use super::{Closed, Connection, Spec, open, process};
-use crate::state::McpGateway;
+use super::{Broker, Closed, Connection, Spec, open, process};
 use crate::sync::lock;
 use crate::transport::Failure;
 
@@ -22,7 +21,7 @@ const MAX_CONNECTIONS: usize = 10_000;
 const MAX_PROCESSES_PER_PRINCIPAL: usize = 4;
 /// How long an unused HTTP connection stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Pool {
     slots: Mutex<HashMap<Key, Arc<Slot>>>,
@@ -169,6 +168,12 @@ impl Pool {
         }
     }
 
+    /// Closes idle connections, and stops the processes whose configuration has changed.
+    pub(crate) fn maintain(&self) {
+        self.programs.reload();
+        self.close_unneeded();
+    }
+
     fn close_unneeded(&self) {
         for connection in self.find(|_| true) {
             let installed = connection.program();
@@ -198,15 +203,6 @@ fn evict(connections: &[Arc<Connection>]) -> bool {
     unused.min_by_key(|(since, _)| *since).map(|(_, connection)| connection.close(Closed::Unused)).is_some()
 }
 
-/// Closes idle connections, and stops the processes whose configuration has changed. Never returns.
-pub async fn maintain(gateway: Arc<McpGateway>) {
-    loop {
-        sleep(MAINTENANCE_INTERVAL).await;
-        gateway.mcp.pool.programs.reload();
-        gateway.mcp.pool.close_unneeded();
-    }
-}
-
 impl Slot {
     /// The connection, if it is usable.
     pub(super) fn current(&self) -> Option<Arc<Connection>> {
@@ -216,7 +212,7 @@ impl Slot {
     /// Returns the connection, and opens it if needed. Opening continues if the caller stops waiting.
     pub(super) async fn connect(
         self: &Arc<Self>,
-        gateway: &Arc<McpGateway>,
+        broker: &Broker,
         spec: &Spec,
     ) -> Result<Arc<Connection>, Failure> {
         let mut current = None;
@@ -238,11 +234,11 @@ impl Slot {
             // After a failure, the server may use another protocol.
             let negotiated = spec.negotiated.clone().filter(|_| is_new);
             let slot = Arc::clone(self);
-            let gateway = Arc::clone(gateway);
+            let broker = broker.clone();
             let target = spec.target.clone();
             tokio::spawn(async move {
                 let server = target.server.clone();
-                let opened = open::open(&gateway, &slot, target, negotiated).await;
+                let opened = open::open(&broker, &slot, target, negotiated).await;
                 let opened = opened.inspect_err(|failure| {
                     tracing::warn!(server, ?failure, "cannot connect to an MCP server");
                 });

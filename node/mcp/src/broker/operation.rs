@@ -11,9 +11,8 @@ use tollgate_api::mcp::{Fields, Kind, Message};
 
 use super::exchange::{Exchange, call_owner};
 use super::waiters::Reply;
-use super::{Closed, Connection, QuestionId, Transport, streamable, subscriptions};
+use super::{Broker, Closed, Connection, QuestionId, Transport, streamable, subscriptions};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 use crate::sync::lock;
 use crate::transport::{Failure, SHORT_TIMEOUT, Target};
 
@@ -83,21 +82,21 @@ pub(crate) type Events = BoxStream<'static, Event>;
 
 impl Operation {
     /// Starts the operation on this node.
-    pub(super) fn start(self, gateway: &Arc<McpGateway>) -> Events {
+    pub(super) fn start(self, broker: &Broker) -> Events {
         let (events, mut receiver) = mpsc::channel(EVENT_QUEUE_CAPACITY);
-        let waiters = &gateway.mcp.waiters;
+        let waiters = &broker.state.waiters;
         match self {
-            Self::Use(spec, action) => drop(tokio::spawn(run(Arc::clone(gateway), spec, action, events))),
+            Self::Use(spec, action) => drop(tokio::spawn(run(broker.clone(), spec, action, events))),
             Self::Respond { principals, response } => {
                 let id = QuestionId::of_message(&response);
                 let reply = Reply { message: response, events: None };
                 if id.is_some_and(|id| waiters.deliver(id, |owner| principals.contains(owner), reply)) {
-                    return stream::iter([Event::Ready(gateway.member.node.id())]).boxed();
+                    return stream::iter([Event::Ready(broker.node_id())]).boxed();
                 }
             }
             Self::Resume { principal, request } => {
                 let state = request.params().text("requestState").unwrap_or_default();
-                let id = QuestionId::of_request_state(gateway, &state);
+                let id = QuestionId::of_request_state(&broker.state.cipher, &state);
                 let owner = call_owner(&principal, &request);
                 let expired = Message::failure(request.id_or_null(), -32_602, EXPIRED);
                 let reply = Reply { message: request, events: Some(events) };
@@ -117,22 +116,22 @@ impl Operation {
 
 const EXPIRED: &str = "requestState has expired, was already used, or belongs to another request; repeat the request without it";
 
-async fn run(gateway: Arc<McpGateway>, spec: Box<Spec>, action: Action, mut events: mpsc::Sender<Event>) {
+async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::Sender<Event>) {
     let result = match action {
-        Action::Connect => describe(&gateway, &spec, &events).await,
-        Action::Notify(message) => return notify(&gateway, &spec, message).await,
+        Action::Connect => describe(&broker, &spec, &events).await,
+        Action::Notify(message) => return notify(&broker, &spec, message).await,
         Action::Listen(filter) => tokio::select! {
-            result = listen(&gateway, &spec, filter, &events) => result,
+            result = listen(&broker, &spec, filter, &events) => result,
             () = events.closed() => Ok(()),
         },
         Action::Request(request) => {
-            let running = gateway.mcp.waiters.track(&gateway, &spec.client.id, request.id_or_null());
+            let running = broker.state.waiters.track(&broker, &spec.client.id, request.id_or_null());
             let client = Arc::new(spec.client.clone());
             let cancelled = Arc::clone(&running.cancelled);
             let mut exchange = Exchange { client, request, events, cancelled };
-            let mut result = serve(&gateway, &spec, &mut exchange).await;
+            let mut result = serve(&broker, &spec, &mut exchange).await;
             if matches!(result, Err(Failure::SessionLost)) {
-                result = serve(&gateway, &spec, &mut exchange).await;
+                result = serve(&broker, &spec, &mut exchange).await;
             }
             events = exchange.events;
             result
@@ -143,27 +142,23 @@ async fn run(gateway: Arc<McpGateway>, spec: Box<Spec>, action: Action, mut even
     }
 }
 
-async fn describe(
-    gateway: &Arc<McpGateway>,
-    spec: &Spec,
-    events: &mpsc::Sender<Event>,
-) -> Result<(), Failure> {
-    let connection = gateway.mcp.pool.slot(spec)?.connect(gateway, spec).await?;
+async fn describe(broker: &Broker, spec: &Spec, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
+    let connection = broker.state.pool.slot(spec)?.connect(broker, spec).await?;
     let info = connection.negotiated.get().map(|handshake| handshake.info.clone()).unwrap_or_default();
-    for event in [Event::Ready(gateway.member.node.id()), Event::Info(info)] {
+    for event in [Event::Ready(broker.node_id()), Event::Info(info)] {
         let _client_may_be_gone = events.send(event).await;
     }
     Ok(())
 }
 
-async fn serve(gateway: &Arc<McpGateway>, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
-    let slot = gateway.mcp.pool.slot(spec)?;
+async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
+    let slot = broker.state.pool.slot(spec)?;
     let connection = tokio::select! {
-        connection = slot.connect(gateway, spec) => connection?,
+        connection = slot.connect(broker, spec) => connection?,
         () = exchange.events.closed() => return Ok(()),
         () = exchange.cancelled.notified() => return Ok(()),
     };
-    let _client_may_be_gone = exchange.events.send(Event::Ready(gateway.member.node.id())).await;
+    let _client_may_be_gone = exchange.events.send(Event::Ready(broker.node_id())).await;
     if spec.client.is_stateless
         && matches!(&connection.transport, Transport::Http(session) if session.id.is_none())
     {
@@ -188,8 +183,8 @@ async fn serve(gateway: &Arc<McpGateway>, spec: &Spec, exchange: &mut Exchange) 
     exchange.run(&connection).await
 }
 
-async fn notify(gateway: &Arc<McpGateway>, spec: &Spec, message: Message) {
-    let connection = gateway.mcp.pool.slot(spec).ok().and_then(|slot| slot.current());
+async fn notify(broker: &Broker, spec: &Spec, message: Message) {
+    let connection = broker.state.pool.slot(spec).ok().and_then(|slot| slot.current());
     let Some(connection) =
         connection.filter(|connection| !connection.is_shared() && !connection.is_stateless())
     else {
@@ -204,18 +199,18 @@ async fn notify(gateway: &Arc<McpGateway>, spec: &Spec, message: Message) {
 
 /// Streams until a connection fails. After an idle connection is closed, it continues with the next one.
 async fn listen(
-    gateway: &Arc<McpGateway>,
+    broker: &Broker,
     spec: &Spec,
     filter: Option<Fields>,
     events: &mpsc::Sender<Event>,
 ) -> Result<(), Failure> {
-    let slot = gateway.mcp.pool.slot(spec)?;
+    let slot = broker.state.pool.slot(spec)?;
     let client = Arc::new(spec.client.clone());
     let uris = filter
         .as_ref()
         .and_then(|filter| serde_json::from_str(filter.get("resourceSubscriptions")?.get()).ok());
     let uris: Vec<String> = uris.unwrap_or_default();
-    let mut connection = slot.connect(gateway, spec).await?;
+    let mut connection = slot.connect(broker, spec).await?;
     loop {
         let (id, mut inbox) = lock(&connection.mux).add_listener(Arc::clone(&client), filter.clone());
         let listening = Listening { connection: Arc::clone(&connection), id, client: &client };
@@ -225,7 +220,7 @@ async fn listen(
         if !connection.is_stateless() {
             subscriptions::subscribe(&connection, added).await;
         }
-        let _client_may_be_gone = events.send(Event::Ready(gateway.member.node.id())).await;
+        let _client_may_be_gone = events.send(Event::Ready(broker.node_id())).await;
         let closed = loop {
             tokio::select! {
                 biased;

@@ -70,7 +70,7 @@ fn ask(
         }
         return;
     }
-    let waiter = connection.gateway.mcp.waiters.register(&connection.gateway, client.principal.clone());
+    let waiter = connection.broker.state.waiters.register(&connection.broker, client.principal.clone());
     request.set_id(&waiter.id.to_string());
     if inbox.try_send(request).is_err() {
         return refuse(REFUSED, "the client is not reading");
@@ -94,7 +94,7 @@ fn ask(
 /// Fails a request that was queued for a client, but never sent.
 pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
     match QuestionId::of_message(request) {
-        Some(id) => connection.gateway.mcp.waiters.withdraw(id),
+        Some(id) => connection.broker.state.waiters.withdraw(id),
         None => connection.write_later(Message::failure(
             request.id_or_null(),
             REFUSED,

@@ -9,8 +9,8 @@ use serde_json::value::RawValue;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tollgate_api::mcp::Message;
 
-use super::Event;
-use crate::state::McpGateway;
+use super::{Broker, Event};
+use crate::session::StateCipher;
 use crate::sync::lock;
 
 /// The encryption scope of `requestState`. It is not a valid route name.
@@ -44,24 +44,24 @@ pub(super) struct Reply {
 /// Waits for one reply. Dropping it withdraws the question.
 pub(super) struct Waiter {
     pub(super) id: QuestionId,
-    gateway: Arc<McpGateway>,
+    broker: Broker,
     reply: oneshot::Receiver<Reply>,
 }
 
 /// Makes a request cancellable until it is dropped.
 pub(super) struct Running {
     pub(super) cancelled: Arc<Notify>,
-    gateway: Arc<McpGateway>,
+    broker: Broker,
     key: RequestKey,
 }
 
 impl Waiters {
     /// Registers a question that only `owner` may answer.
-    pub(super) fn register(&self, gateway: &Arc<McpGateway>, owner: String) -> Waiter {
-        let id = QuestionId { token: rand::random(), node: Some(gateway.member.node.id()) };
+    pub(super) fn register(&self, broker: &Broker, owner: String) -> Waiter {
+        let id = QuestionId { token: rand::random(), node: Some(broker.node_id()) };
         let (sender, reply) = oneshot::channel();
         lock(&self.questions).insert(id.token, (owner, sender));
-        Waiter { id, gateway: Arc::clone(gateway), reply }
+        Waiter { id, broker: broker.clone(), reply }
     }
 
     /// Returns `false` if no question of an accepted owner has this ID.
@@ -76,14 +76,14 @@ impl Waiters {
         lock(&self.questions).remove(&id.token);
     }
 
-    pub(super) fn track(&self, gateway: &Arc<McpGateway>, session: &str, request: &RawValue) -> Running {
+    pub(super) fn track(&self, broker: &Broker, session: &str, request: &RawValue) -> Running {
         let key = (session.to_owned(), request.get().to_owned());
         let cancelled = Arc::new(Notify::new());
         lock(&self.running).insert(key.clone(), Arc::clone(&cancelled));
-        Running { cancelled, gateway: Arc::clone(gateway), key }
+        Running { cancelled, broker: broker.clone(), key }
     }
 
-    pub(super) fn cancel_all(&self, session: &str) {
+    pub(crate) fn cancel_all(&self, session: &str) {
         lock(&self.running)
             .iter()
             .filter(|(key, _)| key.0 == session)
@@ -108,13 +108,13 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        self.gateway.mcp.waiters.withdraw(self.id);
+        self.broker.state.waiters.withdraw(self.id);
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let mut running = lock(&self.gateway.mcp.waiters.running);
+        let mut running = lock(&self.broker.state.waiters.running);
         // The client may have reused the ID.
         if running.get(&self.key).is_some_and(|cancelled| Arc::ptr_eq(cancelled, &self.cancelled)) {
             running.remove(&self.key);
@@ -129,13 +129,13 @@ impl QuestionId {
     }
 
     /// The question that a stateless client's `requestState` refers to, if the gateway issued it.
-    pub(crate) fn of_request_state(gateway: &McpGateway, state: &str) -> Option<Self> {
-        Self::parse(&gateway.mcp.cipher.decrypt::<String>(STATE_SCOPE, state)?)
+    pub(crate) fn of_request_state(cipher: &StateCipher, state: &str) -> Option<Self> {
+        Self::parse(&cipher.decrypt::<String>(STATE_SCOPE, state)?)
     }
 
     /// It is encrypted, so that it differs from the state of a server that is itself a Tollgate.
-    pub(super) fn to_request_state(self, gateway: &McpGateway) -> String {
-        gateway.mcp.cipher.encrypt(STATE_SCOPE, &self.to_string())
+    pub(super) fn to_request_state(self, cipher: &StateCipher) -> String {
+        cipher.encrypt(STATE_SCOPE, &self.to_string())
     }
 
     fn parse(text: &str) -> Option<Self> {

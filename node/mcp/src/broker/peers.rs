@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use serde_json::value::RawValue;
 use tokio::task::JoinHandle;
 use tollgate_api::mcp::Message;
-use tollgate_cluster::run::RelayHandler;
 use tollgate_crds::McpTransport;
 
 use super::waiters::Reply;
-use super::{Action, Event, Events, Operation, QuestionId};
+use super::{Action, Broker, Event, Events, Operation, QuestionId};
 use crate::session::hash;
-use crate::state::McpGateway;
 use crate::transport::Failure;
-use tollgate_pipeline::peer::{McpNotice, PeerRequest};
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::peer::PeerRequest;
 
 /// How long another node has to accept an operation or a notice.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,64 +33,61 @@ pub(crate) enum Placement {
 }
 
 /// The node of this region that holds a principal's session. Rendezvous hashing moves few sessions when nodes change.
-pub(crate) fn node_of_principal(gateway: &McpGateway, principal: &str) -> Option<u64> {
+pub(crate) fn node_of_principal(gateway: &Gateway, principal: &str) -> Option<u64> {
     let local = &gateway.member.node;
     let nearby = local.presumed_live(|_, member| member.region == local.member().region).into_iter();
     nearby.max_by_key(|node| hash([principal.as_bytes(), &node.to_le_bytes()]))
 }
 
 /// Starts an operation.
-pub(crate) async fn dispatch(
-    gateway: &Arc<McpGateway>,
-    operation: Operation,
-    placement: Placement,
-) -> Events {
-    let local = gateway.member.node.id();
+pub(crate) async fn dispatch(broker: &Broker, operation: Operation, placement: Placement) -> Events {
+    let local = broker.node_id();
     let (Placement::Prefer(Some(home)) | Placement::Require(home)) = placement else {
-        return start_anywhere(gateway, operation).await;
+        return start_anywhere(broker, operation).await;
     };
     let is_required = matches!(placement, Placement::Require(_));
     if home == local {
-        return if is_required { operation.start(gateway) } else { start_anywhere(gateway, operation).await };
+        return if is_required { operation.start(broker) } else { start_anywhere(broker, operation).await };
     }
-    let is_live = || !gateway.member.node.presumed_live(|node, _| node == home).is_empty();
+    let is_live = || !broker.pipeline.member.node.presumed_live(|node, _| node == home).is_empty();
     if (is_required || is_live())
-        && let Some(events) = Box::pin(start_on(gateway, home, &operation)).await
+        && let Some(events) = Box::pin(start_on(broker, home, &operation)).await
     {
         return events;
     }
     if is_required {
         return failed(Failure::NotSent("the node that has this task or call is unavailable".to_owned()));
     }
-    start_anywhere(gateway, operation).await
+    start_anywhere(broker, operation).await
 }
 
 /// Starts an operation locally or, if this node lacks the stdio server, on the first node that has it.
-async fn start_anywhere(gateway: &Arc<McpGateway>, operation: Operation) -> Events {
-    if !can_serve(gateway, &operation) {
-        let local = &gateway.member.node;
+async fn start_anywhere(broker: &Broker, operation: Operation) -> Events {
+    if !can_serve(broker, &operation) {
+        let local = &broker.pipeline.member.node;
         for node in local.presumed_live(|node, _| node != local.id()) {
-            if let Some(events) = Box::pin(start_on(gateway, node, &operation)).await {
+            if let Some(events) = Box::pin(start_on(broker, node, &operation)).await {
                 return events;
             }
         }
     }
-    operation.start(gateway)
+    operation.start(broker)
 }
 
-fn can_serve(gateway: &McpGateway, operation: &Operation) -> bool {
+/// Whether this node has what the operation needs. A stdio server is defined only on some nodes.
+pub(crate) fn can_serve(broker: &Broker, operation: &Operation) -> bool {
     let Operation::Use(spec, _) = operation else { return true };
     spec.target.transport != McpTransport::Stdio
-        || gateway.mcp.pool.programs.require(&spec.target.server).is_ok()
+        || broker.state.pool.programs.require(&spec.target.server).is_ok()
 }
 
 /// Returns `None` if the operation may be tried elsewhere.
-async fn start_on(gateway: &McpGateway, node: u64, operation: &Operation) -> Option<Events> {
+async fn start_on(broker: &Broker, node: u64, operation: &Operation) -> Option<Events> {
     let interrupted = || Failure::Interrupted("the node that holds its connection failed".to_owned());
     let request = Bytes::from(serde_json::to_vec(operation).expect("an operation is plain JSON"));
-    let peer_query = gateway.member.node.peer_query().clone();
+    let peer_query = broker.pipeline.member.node.peer_query().clone();
     // The connections between nodes belong to the cluster's runtime.
-    let opening = gateway.member.runtime().spawn(async move {
+    let opening = broker.pipeline.member.runtime().spawn(async move {
         let mut responses = peer_query.relay(node, request, PEER_TIMEOUT).await?;
         responses.next().await.transpose().map(|first| first.map(|_| responses))
     });
@@ -110,48 +107,28 @@ fn failed(failure: Failure) -> Events {
     stream::iter([Event::Failed(failure)]).boxed()
 }
 
-/// Serves the operations of other nodes.
-pub fn relay_handler(gateway: Arc<McpGateway>) -> RelayHandler {
-    Arc::new(move |request| {
-        let operation = serde_json::from_slice::<Operation>(&request).ok().filter(|operation| {
-            can_serve(&gateway, operation)
-                && !(matches!(operation, Operation::Use(..)) && gateway.mcp.is_draining())
-        });
-        let Some(operation) = operation else { return stream::empty().boxed() };
-        let is_listener = matches!(operation, Operation::Use(_, Action::Listen(_)));
-        let in_flight = (!is_listener).then(|| Arc::clone(&gateway.mcp.pool.peer_requests));
-        let encode = |event: Event| Bytes::from(serde_json::to_vec(&event).expect("an event is plain JSON"));
-        let end = stream::once(async move { drop(in_flight) }).flat_map(|()| stream::empty());
-        stream::iter([ACCEPTED]).chain(operation.start(&gateway).map(encode)).chain(end).boxed()
-    })
-}
-
-/// Applies a notice on this node. Returns whether it concerned something here.
-pub fn apply_notice(gateway: &McpGateway, notice: McpNotice) -> bool {
-    match notice {
-        McpNotice::Cancelled { session, request } => gateway.mcp.waiters.cancel(&session, &request),
-        McpNotice::SessionEnded(session) => {
-            gateway.mcp.waiters.cancel_all(&session);
-            gateway.mcp.pool.end_session(&session);
-            gateway.mcp.ended_sessions.insert(session, ());
-            true
-        }
-    }
+/// Runs another node's operation, and returns the encoded responses.
+pub(crate) fn serve_peer(broker: &Broker, operation: Operation) -> BoxStream<'static, Bytes> {
+    let is_listener = matches!(operation, Operation::Use(_, Action::Listen(_)));
+    let in_flight = (!is_listener).then(|| Arc::clone(&broker.state.pool.peer_requests));
+    let encode = |event: Event| Bytes::from(serde_json::to_vec(&event).expect("an event is plain JSON"));
+    let end = stream::once(async move { drop(in_flight) }).flat_map(|()| stream::empty());
+    stream::iter([ACCEPTED]).chain(operation.start(broker).map(encode)).chain(end).boxed()
 }
 
 /// Delivers a client's response that a released node has received. That node does not say whose it is.
-pub fn deliver_response(gateway: &McpGateway, response: &RawValue) -> bool {
+pub(crate) fn deliver_response(broker: &Broker, response: &RawValue) -> bool {
     Message::read(response.get().as_bytes()).is_ok_and(|message| {
         let id = QuestionId::of_message(&message);
         let reply = Reply { message, events: None };
-        id.is_some_and(|id| gateway.mcp.waiters.deliver(id, |_| true, reply))
+        id.is_some_and(|id| broker.state.waiters.deliver(id, |_| true, reply))
     })
 }
 
 /// Sends a request to all other nodes, also if the result is not awaited. The result is whether it concerned one.
-pub(crate) fn broadcast(gateway: &McpGateway, request: &PeerRequest) -> JoinHandle<bool> {
-    let query = gateway.member.node.peer_query().clone().query_all(request.encode(), PEER_TIMEOUT);
-    gateway.member.runtime().spawn(async {
+pub(crate) fn broadcast(broker: &Broker, request: &PeerRequest) -> JoinHandle<bool> {
+    let query = broker.pipeline.member.node.peer_query().clone().query_all(request.encode(), PEER_TIMEOUT);
+    broker.pipeline.member.runtime().spawn(async {
         query.await.iter().any(|reply| reply.response.as_ref().is_ok_and(|response| response == "true"))
     })
 }

@@ -1,5 +1,5 @@
-//! The connections to MCP servers that the gateway owns: child processes, legacy SSE streams, and Streamable HTTP
-//! sessions for clients that have none of their own with the server.
+//! The broker runs clients' requests on connections that the gateway owns: child processes, legacy SSE streams, and
+//! Streamable HTTP sessions for clients that have none of their own with the server.
 //!
 //! ```text
 //! Operation ─ peers ─▶ operation ─ pool ─▶ Connection ┬ process      stdio
@@ -22,6 +22,7 @@ mod process;
 mod programs;
 mod questions;
 mod roots;
+mod state;
 mod streamable;
 mod subscriptions;
 mod waiters;
@@ -35,16 +36,16 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tollgate_api::mcp::{Fields, Kind, Message, ParamHeaders};
 
 use super::session::BackendSession;
-use super::state::McpGateway;
+use super::sync::lock;
 use super::transport::{Failure, SHORT_TIMEOUT, Target, within};
-use crate::sync::lock;
 use mux::Mux;
 pub(crate) use operation::{Action, Client, Event, Events, Operation, Spec};
-pub(crate) use peers::{Placement, broadcast, dispatch, node_of_principal};
-pub use peers::{apply_notice, deliver_response, relay_handler};
-pub(crate) use pool::Pool;
-pub use pool::maintain;
+pub(crate) use peers::{
+    Placement, broadcast, can_serve, deliver_response, dispatch, node_of_principal, serve_peer,
+};
+pub(crate) use pool::{MAINTENANCE_INTERVAL, Pool};
 use programs::Installed;
+pub(crate) use state::{Broker, BrokerState};
 use subscriptions::Subscriptions;
 pub(crate) use subscriptions::selects_list_change;
 pub(crate) use waiters::{QuestionId, Waiters};
@@ -54,7 +55,7 @@ const MAX_QUESTIONS: usize = 64;
 
 /// One connection to a server.
 struct Connection {
-    gateway: Arc<McpGateway>,
+    broker: Broker,
     transport: Transport,
     /// The address and the credentials of the latest request.
     target: Mutex<Arc<Target>>,
@@ -97,14 +98,9 @@ struct Handshake {
 }
 
 impl Connection {
-    fn new(
-        gateway: &Arc<McpGateway>,
-        transport: Transport,
-        target: Target,
-        subscriptions: Subscriptions,
-    ) -> Arc<Self> {
+    fn new(broker: &Broker, transport: Transport, target: Target, subscriptions: Subscriptions) -> Arc<Self> {
         Arc::new(Self {
-            gateway: Arc::clone(gateway),
+            broker: broker.clone(),
             mux: Mutex::new(Mux::new(&transport)),
             transport,
             target: Mutex::new(Arc::new(target)),
@@ -169,7 +165,7 @@ impl Connection {
             Kind::Request { .. } => questions::route(self, message, origin),
             Kind::Notification { method } => {
                 if method.ends_with("/list_changed") {
-                    self.gateway.mcp.list_cache.invalidate(&self.target().key);
+                    self.broker.state.list_cache.invalidate(&self.target().key);
                 }
                 lock(&self.mux).notify(message, origin, &self.subscriptions);
             }

@@ -165,7 +165,7 @@ impl Exchange {
         question: &Message,
         rounds: &mut usize,
     ) -> Option<Fields> {
-        let gateway = &connection.gateway;
+        let broker = &connection.broker;
         let mut request = Fields::default();
         request.set("method", question.method());
         request.set("params", &question.params());
@@ -175,18 +175,18 @@ impl Exchange {
                 return None;
             }
             let waiter =
-                gateway.mcp.waiters.register(gateway, call_owner(&self.client.principal, &self.request));
+                broker.state.waiters.register(broker, call_owner(&self.client.principal, &self.request));
             let mut requests = Fields::default();
             let mut result = Fields::default();
             requests.set(INPUT_KEY, &request);
             result.set("resultType", "input_required");
             result.set("inputRequests", &requests);
-            result.set("requestState", &waiter.id.to_request_state(gateway));
+            result.set("requestState", &waiter.id.to_request_state(&broker.state.cipher));
             self.send(Message::result(self.request.id_or_null(), &result)).await;
             let Reply { message, events } = timeout(INPUT_TIMEOUT, waiter.reply()).await.ok()??;
             self.events = events?;
             self.request = message;
-            let _client_may_be_gone = self.events.send(Event::Ready(gateway.member.node.id())).await;
+            let _client_may_be_gone = self.events.send(Event::Ready(broker.node_id())).await;
             if let Some(answer) =
                 self.request.params().object("inputResponses").and_then(|all| all.object(INPUT_KEY))
             {
@@ -201,10 +201,10 @@ impl Exchange {
         connection: &Connection,
         required: &Fields,
     ) -> Result<Option<Fields>, Failure> {
-        let gateway = &connection.gateway;
+        let broker = &connection.broker;
         let requests = required.object("inputRequests").unwrap_or_default();
         let ask = |(name, request): (String, Fields)| async move {
-            let waiter = gateway.mcp.waiters.register(gateway, self.client.principal.clone());
+            let waiter = broker.state.waiters.register(broker, self.client.principal.clone());
             let method = request.text("method");
             let params = request.object("params").unwrap_or_default();
             self.send(Message::request(&waiter.id.to_string(), &method.unwrap_or_default(), &params)).await;

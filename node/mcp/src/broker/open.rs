@@ -8,9 +8,10 @@ use tollgate_crds::McpTransport;
 
 use super::operation::start_receiving;
 use super::pool::Slot;
-use super::{Closed, Connection, Handshake, Transport, legacy_sse, process, streamable, subscriptions};
+use super::{
+    Broker, Closed, Connection, Handshake, Transport, legacy_sse, process, streamable, subscriptions,
+};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 use crate::transport::negotiate::{self, Negotiated};
 use crate::transport::{Failure, SHORT_TIMEOUT, Target, within};
 
@@ -19,20 +20,20 @@ const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// `negotiated` replaces the handshake with a Streamable HTTP server.
 pub(super) async fn open(
-    gateway: &Arc<McpGateway>,
+    broker: &Broker,
     slot: &Slot,
     target: Target,
     negotiated: Option<BackendSession>,
 ) -> Result<Arc<Connection>, Failure> {
-    let pool = &gateway.mcp.pool;
+    let pool = &broker.state.pool;
     pool.reserve_connection()?;
     let create = |transport| {
-        let connection = Connection::new(gateway, transport, target.clone(), slot.subscriptions.clone());
+        let connection = Connection::new(broker, transport, target.clone(), slot.subscriptions.clone());
         pool.add(&slot.key, &connection);
         connection
     };
     let open_sse = || async {
-        let (endpoint, events) = within(SHORT_TIMEOUT, legacy_sse::connect(gateway, &target)).await?;
+        let (endpoint, events) = within(SHORT_TIMEOUT, legacy_sse::connect(broker, &target)).await?;
         let connection = create(Transport::Sse(endpoint));
         tokio::spawn(legacy_sse::receive(Arc::clone(&connection), events));
         handshake(connection, slot, SHORT_TIMEOUT).await
@@ -55,7 +56,7 @@ pub(super) async fn open(
         }
         (McpTransport::Http, None) => {
             let request = negotiate::initialize_request(&slot.key.capabilities);
-            match negotiate::initialize(gateway, &target, &request).await {
+            match negotiate::initialize(broker.http(), &target, &request).await {
                 Ok(Negotiated { session, info }) => {
                     let handshake = Handshake { info, is_stateless: session.is_stateless() };
                     finish_http(create(Transport::Http(session)), handshake).await?
@@ -75,7 +76,7 @@ pub(super) async fn open(
 async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Result<Arc<Connection>, Failure> {
     let has_session = matches!(&connection.transport, Transport::Http(session) if session.id.is_some());
     if has_session {
-        let transports = Arc::clone(&connection.gateway.mcp.pool.transports);
+        let transports = Arc::clone(&connection.broker.state.pool.transports);
         tokio::spawn(streamable::end_when_closed(Arc::clone(&connection), transports));
     }
     if !handshake.is_stateless {

@@ -74,7 +74,8 @@ async fn send(
     session: &BackendSession,
     outgoing: &Outgoing,
 ) -> Result<Response<PermitBody>, Failure> {
-    let response = connection.target().send_in(&connection.gateway, session, outgoing, CALL_TIMEOUT).await;
+    let response =
+        connection.target().send_in(connection.broker.http(), session, outgoing, CALL_TIMEOUT).await;
     if matches!(response, Err(Failure::SessionLost)) {
         connection.close(Closed::Failed("the server has forgotten the session".to_owned()));
     }
@@ -152,7 +153,8 @@ pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<(
     let Transport::Http(session) = &connection.transport else { return };
     let target = connection.target();
     let outgoing = Outgoing::delete(session);
-    if let Err(failure) = target.send(&connection.gateway, &session.address, &outgoing, DELETE_TIMEOUT).await
+    if let Err(failure) =
+        target.send(connection.broker.http(), &session.address, &outgoing, DELETE_TIMEOUT).await
     {
         tracing::debug!(?failure, "cannot end the session on an MCP server");
     }

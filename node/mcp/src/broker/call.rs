@@ -178,7 +178,7 @@ impl Drop for OpenCall {
         }
         let questions = lock(&connection.mux).questions_of(self.id);
         for question in questions {
-            connection.gateway.mcp.waiters.withdraw(question);
+            connection.broker.state.waiters.withdraw(question);
         }
         // For a stateless HTTP server, closing the response stream is the cancellation.
         let is_closed = connection.is_stateless() && matches!(connection.transport, Transport::Http(_));
