@@ -44,7 +44,8 @@ impl AuthCache {
         let signer = backend.aws.as_ref().map(|aws| {
             let source = (aws.clone(), credential_egress(backend));
             let keyring = self.keyrings.get(&source).or_else(|| previous.keyrings.get(&source)).cloned();
-            let keyring = keyring.unwrap_or_else(|| Arc::new(Keyring::new(aws, source.1.clone(), runtime)));
+            let (_, egress) = &source;
+            let keyring = keyring.unwrap_or_else(|| Arc::new(Keyring::new(aws, egress.clone(), runtime)));
             self.keyrings.insert(source, Arc::clone(&keyring));
             Signer::new(aws, keyring)
         });
@@ -66,10 +67,13 @@ impl AuthCache {
         if let Some((_, tokens)) = self.tokens.iter().find(|(existing, _)| existing == account) {
             return Ok(Arc::clone(tokens));
         }
-        let tokens = match previous.tokens.iter().find(|(existing, _)| existing == account) {
-            Some((_, tokens)) => Arc::clone(tokens),
-            None => Arc::new(tokens::start_renewal(account.0.clone(), account.1.clone(), runtime)?),
-        };
+        let tokens =
+            if let Some((_, tokens)) = previous.tokens.iter().find(|(existing, _)| existing == account) {
+                Arc::clone(tokens)
+            } else {
+                let (account, egress) = account.clone();
+                Arc::new(tokens::start_renewal(account, egress, runtime)?)
+            };
         self.tokens.push((account.clone(), Arc::clone(&tokens)));
         Ok(tokens)
     }

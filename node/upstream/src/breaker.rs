@@ -181,7 +181,8 @@ impl Breaker {
 
     /// The end of the cooldown, if the breaker has opened on this node since the last success.
     pub fn open_until(&self) -> Option<u64> {
-        Some(self.open_until_ms.load(Ordering::Relaxed)).filter(|until_ms| *until_ms > 0)
+        let until_ms = self.open_until_ms.load(Ordering::Relaxed);
+        if until_ms > 0 { Some(until_ms) } else { None }
     }
 
     /// Marks the address as suspect, because other nodes report failures.

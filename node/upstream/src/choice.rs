@@ -60,12 +60,14 @@ pub fn next(candidates: impl Iterator<Item = CandidateState> + Clone, random: u3
     let tier = candidates.clone().filter(is_selectable).map(|candidate| candidate.priority).min();
     let is_preferred =
         |candidate: &CandidateState| Some(candidate.priority) == tier && is(Readiness::Ready)(candidate);
-    let ready =
-        pick(candidates.clone(), random, is_preferred).or_else(|| pick(candidates.clone(), random, usable));
-    let found = ready.or_else(|| pick(candidates.clone(), random, is(Readiness::Paused)));
-    found.or_else(|| is_first_attempt.then(|| pick(candidates, random, is(Readiness::Unhealthy))).flatten())
+
+    pick(candidates.clone(), random, is_preferred)
+        .or_else(|| pick(candidates.clone(), random, usable))
+        .or_else(|| pick(candidates.clone(), random, is(Readiness::Paused)))
+        .or_else(|| if is_first_attempt { pick(candidates, random, is(Readiness::Unhealthy)) } else { None })
 }
 
+/// Picks by weight among the eligible candidates of the best priority and distance.
 fn pick(
     candidates: impl Iterator<Item = CandidateState> + Clone,
     random: u32,
@@ -80,6 +82,7 @@ fn pick(
     let in_tier = move |candidate: &CandidateState| {
         (candidate.priority, candidate.distance) == tier && eligible(candidate)
     };
+
     // Weighted rendezvous hashing: a session moves only if its own candidate becomes ineligible.
     let scores = candidates.clone().enumerate().filter(|(_, candidate)| in_tier(candidate));
     let scores = scores.filter_map(|(index, candidate)| {
@@ -89,6 +92,7 @@ fn pick(
     if let Some((index, _)) = scores.max_by(|(_, a), (_, b)| a.total_cmp(b)) {
         return Some(index);
     }
+
     let total: u64 = candidates.clone().filter(in_tier).map(|candidate| u64::from(candidate.weight)).sum();
     let mut point = (u64::from(random) * total) >> 32;
     for (index, candidate) in candidates.enumerate() {

@@ -209,11 +209,13 @@ impl Stream for UnixStream {
 
 impl Stream for TlsStream<Box<dyn Stream>> {
     fn is_h2(&self) -> bool {
-        self.get_ref().1.alpn_protocol() == Some(b"h2")
+        let (_, session) = self.get_ref();
+        session.alpn_protocol() == Some(b"h2")
     }
 
     fn take_error(&self) -> Option<io::Error> {
-        self.get_ref().0.take_error()
+        let (stream, _) = self.get_ref();
+        stream.take_error()
     }
 }
 

@@ -108,7 +108,8 @@ pub fn client_key<'a>(backend: &Backend, client: &'a HeaderMap) -> Option<&'a st
     let policy = backend.credential_override.as_ref()?;
     let sent = client.get(&policy.header)?.to_str().ok()?;
     // The override header may be `Authorization`.
-    Some(sent.strip_prefix("Bearer ").unwrap_or(sent).trim()).filter(|key| !key.is_empty())
+    let key = sent.strip_prefix("Bearer ").unwrap_or(sent).trim();
+    if key.is_empty() { None } else { Some(key) }
 }
 
 /// Returns the AWS keys that the client sent for `backend`, if the policy allows an override. An incomplete pair is an
@@ -120,7 +121,7 @@ pub fn client_aws_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<A
     let name = |part: &str| HeaderName::try_from(format!("{}{part}", policy.header)).ok();
     let sent = |part: &str| {
         let value = client.get(name(part)?)?.to_str().ok()?.trim();
-        Some(value.to_owned()).filter(|value| !value.is_empty())
+        if value.is_empty() { None } else { Some(value.to_owned()) }
     };
     let missing = match (sent("access-key-id"), sent("secret-access-key")) {
         (Some(access_key_id), Some(secret)) => {

@@ -85,23 +85,27 @@ fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
         "PS256" => &signature::RSA_PSS_SHA256,
         "PS384" => &signature::RSA_PSS_SHA384,
         "PS512" => &signature::RSA_PSS_SHA512,
-        _ => {
-            let curve = match algorithm {
-                "ES256" => &signature::ECDSA_P256_SHA256_FIXED_SIGNING,
-                "ES384" => &signature::ECDSA_P384_SHA384_FIXED_SIGNING,
-                _ => return Err(format!("unsupported signing algorithm {algorithm}")),
-            };
-            let random = SystemRandom::new();
-            let pair = EcdsaKeyPair::from_pkcs8(curve, pkcs8(key)?.secret_pkcs8_der(), &random);
-            let signed = pair.map_err(|error| signing_error(&error))?.sign(&random, text);
-            return signed.map(|signed| signed.as_ref().to_vec()).map_err(|error| signing_error(&error));
-        }
+        "ES256" => return sign_ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, key, text),
+        "ES384" => return sign_ecdsa(&signature::ECDSA_P384_SHA384_FIXED_SIGNING, key, text),
+        _ => return Err(format!("unsupported signing algorithm {algorithm}")),
     };
     let pair =
         RsaKeyPair::from_pkcs8(pkcs8(key)?.secret_pkcs8_der()).map_err(|error| signing_error(&error))?;
     let mut signed = vec![0; pair.public().modulus_len()];
     pair.sign(encoding, &SystemRandom::new(), text, &mut signed).map_err(|error| signing_error(&error))?;
     Ok(signed)
+}
+
+fn sign_ecdsa(
+    curve: &'static signature::EcdsaSigningAlgorithm,
+    key: &[u8],
+    text: &[u8],
+) -> Result<Vec<u8>, String> {
+    let random = SystemRandom::new();
+    let pair = EcdsaKeyPair::from_pkcs8(curve, pkcs8(key)?.secret_pkcs8_der(), &random)
+        .map_err(|error| signing_error(&error))?;
+    let signed = pair.sign(&random, text).map_err(|error| signing_error(&error))?;
+    Ok(signed.as_ref().to_vec())
 }
 
 /// Parses a private key in PKCS #8 PEM format.

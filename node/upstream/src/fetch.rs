@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, Uri, header};
+use http::{HeaderValue, Method, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -65,9 +65,9 @@ pub async fn download(url: &str, max_bytes: usize) -> Result<Bytes, String> {
         if head.status.is_success() {
             return Ok(body);
         }
-        let location = head.headers.get(header::LOCATION).filter(|_| head.status.is_redirection());
-        let Some(location) = location.and_then(|location| location.to_str().ok()) else {
-            return Err(format!("the server returned {}", head.status));
+        let location = match head.headers.get(header::LOCATION).map(HeaderValue::to_str) {
+            Some(Ok(location)) if head.status.is_redirection() => location,
+            Some(_) | None => return Err(format!("the server returned {}", head.status)),
         };
         uri = redirect_target(&uri, location)
             .ok_or_else(|| format!("refusing an invalid or insecure redirect to `{location}`"))?;
@@ -80,7 +80,7 @@ fn redirect_target(from: &Uri, location: &str) -> Option<Uri> {
     let target = Url::parse(&from.to_string()).ok()?.join(location).ok()?;
     let is_allowed =
         target.scheme() == "https" || (target.scheme() == "http" && from.scheme_str() == Some("http"));
-    target.as_str().parse().ok().filter(|_| is_allowed)
+    if is_allowed { target.as_str().parse().ok() } else { None }
 }
 
 /// Sends a request and returns the response body. Any status other than 2xx is an error.
@@ -119,8 +119,8 @@ fn secrets_of(request: &FetchRequest) -> Vec<String> {
         Ok(_) | Err(_) => form_urlencoded::parse(request.body()).into_owned().collect(),
     };
     let in_body = fields.into_iter().filter(|(name, _)| is_secret(name)).map(|(_, value)| value);
-    let in_query =
-        request.uri().query().unwrap_or_default().split('&').filter_map(|pair| Some(pair.split_once('=')?.1));
+    let pairs = request.uri().query().unwrap_or_default().split('&');
+    let in_query = pairs.filter_map(|pair| pair.split_once('=')).map(|(_, value)| value);
     let login = request
         .headers()
         .get(header::AUTHORIZATION)
@@ -156,8 +156,8 @@ pub(super) fn build_request(
     request.map_err(|error| format!("cannot build a request for {}: {error}", tollgate_crds::redact_url(uri)))
 }
 
-/// Sends one request on a connection of its own, and reads the whole response. It follows no redirect, and the caller sets
-/// the timeout.
+/// Sends one request on a connection of its own, and reads the whole response. It follows no redirect, and the caller
+/// sets the timeout.
 pub async fn send_once(
     request: Request<Bytes>,
     egress: &Egress,
@@ -213,7 +213,8 @@ fn error_detail(body: &str, fallback: Option<&str>) -> String {
 pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     let (text, _) = rest.split_once(&format!("</{name}>"))?;
-    Some(text.trim()).filter(|text| !text.is_empty())
+    let text = text.trim();
+    if text.is_empty() { None } else { Some(text) }
 }
 
 /// An error's message followed by that of its cause, which hyper's messages omit.

@@ -176,6 +176,7 @@ impl Upstreams {
         let previous_auth = std::mem::take(&mut *auth_cache);
         let mut capabilities = self.capabilities.lock().unwrap_or_else(PoisonError::into_inner);
         let previous_capabilities = std::mem::take(&mut *capabilities);
+
         let mut retained =
             Retained { workers: self.workers, transports: HashMap::new(), breakers: HashMap::new() };
         let mut resolved = HashMap::new();
@@ -201,6 +202,7 @@ impl Upstreams {
                 Err(reason) => unusable.push(UnusableBackend { backend: backend.name.clone(), reason }),
             }
         }
+
         self.pools.retain(&snapshot.backends);
         *transports = retained.transports;
         *breakers = retained.breakers;
@@ -252,7 +254,7 @@ fn resolve(
             retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
         retained.breakers.insert(name, Arc::clone(&breaker));
         endpoints
-            .push(Endpoint { grpc_clients, ..Endpoint::new((scheme.clone(), authority), clients, breaker) });
+            .push(Endpoint { grpc_clients, ..Endpoint::new(scheme.clone(), authority, clients, breaker) });
     }
     Ok(Upstream {
         endpoints,
@@ -333,7 +335,7 @@ impl Upstream {
         }
         let (scheme, clients) = self.picker_transport.clone()?;
         let authority = Authority::try_from(address).ok().filter(|address| address.port().is_some())?;
-        Some(Cow::Owned(Endpoint::new((scheme, authority), clients, Arc::default())))
+        Some(Cow::Owned(Endpoint::new(scheme, authority, clients, Arc::default())))
     }
 
     /// The distance to the nearest endpoint.
@@ -388,7 +390,7 @@ impl Upstream {
 }
 
 impl Endpoint {
-    fn new((scheme, authority): (Scheme, Authority), clients: PerWorker, breaker: Arc<Breaker>) -> Self {
+    fn new(scheme: Scheme, authority: Authority, clients: PerWorker, breaker: Arc<Breaker>) -> Self {
         Self {
             scheme,
             authority,
@@ -412,7 +414,10 @@ impl Endpoint {
             let content_type = headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
             content_type.and_then(|text| text.split(['+', ';']).next()) == Some("application/grpc")
         };
-        let clients = self.grpc_clients.as_ref().filter(|_| is_grpc()).unwrap_or(&self.clients);
+        let clients = match &self.grpc_clients {
+            Some(clients) if is_grpc() => clients,
+            Some(_) | None => &self.clients,
+        };
         clients[workers::index().min(clients.len() - 1)].acquire()
     }
 

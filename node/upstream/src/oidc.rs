@@ -86,7 +86,9 @@ fn token_request(
     let OidcClient { client_id, client_secret, scopes, audience, .. } = client;
     let scope = scopes.join(" ");
     let mut fields = vec![("grant_type", "client_credentials")];
-    fields.extend((!scope.is_empty()).then_some(("scope", scope.as_str())));
+    if !scope.is_empty() {
+        fields.push(("scope", scope.as_str()));
+    }
     fields.extend(audience.iter().map(|audience| ("audience", audience.as_str())));
     match auth_method {
         AuthMethod::Form => {

@@ -1,7 +1,7 @@
 //! Removes the secrets of a request from the errors in its response. Some backends quote the key that they reject.
 //!
-//! A response with a success status is changed only from its first error event on, because a key such as `not-needed` may
-//! also occur in a model's output. A mask has the length of its secret, so `Content-Length` stays true.
+//! A response with a success status is changed only from its first error event on, because a key such as `not-needed`
+//! may also occur in a model's output. A mask has the length of its secret, so `Content-Length` stays true.
 
 use std::sync::LazyLock;
 use std::task::{Poll, ready};
@@ -12,7 +12,8 @@ use hyper::body::{Body, Frame, SizeHint};
 use memchr::memmem::{self, Finder};
 use smallvec::SmallVec;
 
-/// Shorter secrets would match ordinary words.
+/// What replaces a secret, padded with `*`. Secrets that are shorter are not masked, because they would match ordinary
+/// words.
 const MASK: &[u8] = b"REDACTED";
 /// The end of `"error"`, and of MCP's `"isError"`.
 const MARKER_END: &[u8] = b"rror\"";
@@ -30,7 +31,7 @@ impl UrlSecrets {
     /// sent, or decoded.
     pub fn find(path: &str, query: &str) -> Option<Self> {
         let segments = path.split('/').filter(|segment| tollgate_crds::may_be_key(segment));
-        let sent = query.split('&').filter_map(|pair| Some(pair.split_once('=')?.1));
+        let sent = query.split('&').filter_map(|pair| pair.split_once('=')).map(|(_, value)| value);
         let decoded = form_urlencoded::parse(query.as_bytes()).map(|(_, value)| value.into_owned());
         let all: Vec<_> = segments
             .chain(sent)
@@ -55,8 +56,11 @@ pub struct Redactor(Option<Box<State>>);
 
 #[derive(Default)]
 struct State {
+    /// The header values and URL parts that contain secrets.
     values: SmallVec<[HeaderValue; 1]>,
+    /// Whether an error has begun, so that everything from there on is masked.
     has_error: bool,
+    /// The last bytes of the body so far.
     tail: [u8; TAIL_BYTES],
     /// The end of the previous chunk, if it may be the start of a secret.
     held: Bytes,
@@ -67,14 +71,18 @@ impl Redactor {
     /// Takes the values that are marked as sensitive.
     pub fn new(headers: &HeaderMap, query: Option<UrlSecrets>) -> Self {
         let sensitive = headers.values().filter(|value| value.is_sensitive()).cloned();
-        let values = sensitive.chain(query.into_iter().flat_map(|secrets| secrets.0));
+        let values = sensitive.chain(query.into_iter().flat_map(|UrlSecrets(values)| values));
         let values: SmallVec<_> = values.filter(|value| secret(value).len() >= MASK.len()).collect();
         Self((!values.is_empty()).then(|| Box::new(State { values, ..State::default() })))
     }
 
     /// Masks the headers of an error response. Its whole body then counts as an error.
     pub fn begin<B>(&mut self, response: &mut Response<B>) {
-        let Some(state) = self.0.as_mut().filter(|_| response.status().as_u16() >= 300) else { return };
+        let Some(state) = &mut self.0 else { return };
+        if response.status().as_u16() < 300 {
+            return;
+        }
+
         state.has_error = true;
         for value in response.headers_mut().values_mut() {
             if let Some(masked) =
@@ -87,7 +95,8 @@ impl Redactor {
 
     /// Returns a complete message with its secrets masked, if it is an error and has any.
     pub fn mask_message(&self, message: &[u8]) -> Option<Vec<u8>> {
-        self.0.as_ref().filter(|state| state.has_error || has_marker(message))?.mask(message)
+        let state = self.0.as_ref()?;
+        if state.has_error || has_marker(message) { state.mask(message) } else { None }
     }
 
     /// Like `Body::is_end_stream`, with the bytes that are held back.
@@ -130,6 +139,7 @@ impl Redactor {
 }
 
 impl State {
+    /// Takes a chunk of the body, and returns the bytes that can be sent now.
     fn feed(&mut self, chunk: Bytes) -> Bytes {
         if !self.has_error && !self.starts_error(&chunk) {
             return chunk;
@@ -139,26 +149,30 @@ impl State {
         if let Some(masked) = self.mask(&text) {
             text = masked.into();
         }
-        let starts =
-            self.values.iter().map(secret).filter_map(|secret| {
-                (1..secret.len()).rev().find(|length| text.ends_with(&secret[..*length]))
-            });
-        let held = starts.max().unwrap_or(0);
+
+        // Hold back the longest end of the text that may be the start of a secret.
+        let overlap =
+            |secret: &[u8]| (1..secret.len()).rev().find(|length| text.ends_with(&secret[..*length]));
+        let held = self.values.iter().map(secret).filter_map(overlap).max().unwrap_or(0);
         self.held = text.split_off(text.len() - held);
         text
     }
 
+    /// Whether an error marker ends in this chunk. Also updates `tail`.
     fn starts_error(&mut self, chunk: &[u8]) -> bool {
+        // A marker may span two chunks, so the end of the previous one is joined to the start of this one.
         let mut joint = [0; 3 * TAIL_BYTES];
         let length = chunk.len().min(2 * TAIL_BYTES);
         joint[..TAIL_BYTES].copy_from_slice(&self.tail);
         joint[TAIL_BYTES..][..length].copy_from_slice(&chunk[..length]);
         let joint = &joint[..TAIL_BYTES + length];
+
         let end = if chunk.len() >= TAIL_BYTES { chunk } else { joint };
         self.tail.copy_from_slice(&end[end.len() - TAIL_BYTES..]);
         has_marker(chunk) || FINDER.find_iter(joint).any(|at| at < TAIL_BYTES + 4 && is_marker(joint, at))
     }
 
+    /// Returns `text` with its secrets masked, or `None` if it has none.
     fn mask(&self, text: &[u8]) -> Option<Vec<u8>> {
         let mut masked: Option<Vec<u8>> = None;
         for secret in self.values.iter().map(secret) {
@@ -181,7 +195,8 @@ fn has_marker(text: &[u8]) -> bool {
     FINDER.find_iter(text).any(|at| is_marker(text, at))
 }
 
-/// Within a JSON string the quotes would be escaped, so a model's output has no marker.
+/// Whether the `MARKER_END` at `at` ends an `"error"` or `"isError"` member that is not null or false. Within a JSON
+/// string the quotes would be escaped, so a model's output has no marker.
 fn is_marker(text: &[u8], at: usize) -> bool {
     let before = &text[..at];
     let after = &text[at + MARKER_END.len()..];

@@ -83,7 +83,7 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Renewal<T> {
         let (sender, state) = watch::channel(RenewalState::Pending);
         let refresh_now = Arc::new(Notify::new());
         let notify = Arc::clone(&refresh_now);
-        let task = runtime.spawn(async move { refresh_loop(&name, &obtain, (&sender, &notify)).await });
+        let task = runtime.spawn(async move { refresh_loop(&name, &obtain, &sender, &notify).await });
         Self { state, refresh_now, task: task.abort_handle() }
     }
 
@@ -118,7 +118,8 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Renewal<T> {
 async fn refresh_loop<T, F>(
     name: &str,
     obtain: &(impl Fn() -> F + Sync),
-    (sender, refresh_now): (&watch::Sender<RenewalState<T>>, &Notify),
+    sender: &watch::Sender<RenewalState<T>>,
+    refresh_now: &Notify,
 ) where
     F: Future<Output = Result<Expiring<T>, String>>,
 {

@@ -59,7 +59,10 @@ pub fn start_renewal(account: Account, egress: Egress, runtime: &Handle) -> Resu
     let source = Arc::new((account, egress));
     Ok(Renewal::start(name, runtime, move || {
         let source = Arc::clone(&source);
-        async move { obtain(&source.0, &source.1).await }
+        async move {
+            let (account, egress) = &*source;
+            obtain(account, egress).await
+        }
     }))
 }
 

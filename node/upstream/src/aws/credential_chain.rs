@@ -65,15 +65,14 @@ impl CredentialChain {
     }
 
     fn environment_keys(&self) -> Result<Option<AwsKeys>, String> {
-        let pair = [self.variable("AWS_ACCESS_KEY_ID"), self.variable("AWS_SECRET_ACCESS_KEY")];
-        match pair {
-            [None, None] => Ok(None),
-            [Some(access_key_id), Some(secret)] => Ok(Some(AwsKeys {
+        match (self.variable("AWS_ACCESS_KEY_ID"), self.variable("AWS_SECRET_ACCESS_KEY")) {
+            (None, None) => Ok(None),
+            (Some(access_key_id), Some(secret)) => Ok(Some(AwsKeys {
                 access_key_id,
                 secret_access_key: Sensitive::new(secret),
                 session_token: self.variable("AWS_SESSION_TOKEN").map(Sensitive::new),
             })),
-            [_, _] => Err("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must both be set".to_owned()),
+            _ => Err("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must both be set".to_owned()),
         }
     }
 

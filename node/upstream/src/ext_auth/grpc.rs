@@ -127,9 +127,11 @@ struct Header {
     raw_value: Vec<u8>,
 }
 
+/// Calls `Check` at one endpoint. `context` holds the context extensions.
 pub(super) async fn check(
     endpoint: &Endpoint,
-    (settings, context): (&ExtAuth, &BTreeMap<String, String>),
+    settings: &ExtAuth,
+    context: &BTreeMap<String, String>,
     request: CheckedRequest<'_>,
 ) -> Result<Decision, String> {
     let socket = SocketAddress { address: request.source.to_canonical().to_string() };
@@ -139,16 +141,18 @@ pub(super) async fn check(
         context_extensions: context.clone(),
     };
     let message = CheckRequest { attributes: Some(attributes) }.encode_to_vec();
+
     let mut body = vec![0];
     body.put_u32(u32::try_from(message.len()).map_err(|_| "the request is too large")?);
     body.extend(message);
     let headers = [(header::CONTENT_TYPE, "application/grpc"), (header::TE, "trailers")];
     let headers = headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect();
-    let (head, body) =
-        super::send(endpoint, (&Method::POST, CHECK), headers, body.into()).await?.into_parts();
+    let (head, body) = super::send(endpoint, &Method::POST, CHECK, headers, body.into()).await?.into_parts();
+
     let trailers = body.trailers().unwrap_or(&head.headers);
-    let [status, message] =
-        ["grpc-status", "grpc-message"].map(|name| trailers.get(name).and_then(|value| value.to_str().ok()));
+    let trailer = |name: &str| trailers.get(name).and_then(|value| value.to_str().ok());
+    let status = trailer("grpc-status");
+    let message = trailer("grpc-message");
     match status {
         Some("0") => {}
         Some(code) => {
@@ -156,9 +160,12 @@ pub(super) async fn check(
         }
         None => return Err(format!("it responded with HTTP status {} and no gRPC status", head.status)),
     }
+
     let body = body.to_bytes();
-    let message =
-        body.get(PREFIX_BYTES..).filter(|_| body[0] == 0).ok_or("it sent no uncompressed message")?;
+    // The first byte of the prefix is the compression flag.
+    let (Some(0), Some(message)) = (body.first(), body.get(PREFIX_BYTES..)) else {
+        return Err("it sent no uncompressed message".into());
+    };
     decision(CheckResponse::decode(message).map_err(|error| error.to_string())?)
 }
 
@@ -188,6 +195,7 @@ fn http_request(settings: &ExtAuth, request: CheckedRequest<'_>) -> HttpRequest 
     }
 }
 
+/// Converts the service's response into a decision.
 fn decision(
     CheckResponse { status, denied_response, ok_response }: CheckResponse,
 ) -> Result<Decision, String> {
@@ -201,6 +209,7 @@ fn decision(
             replaced.map(|header| &header.key).chain(&headers_to_remove).filter_map(|name| name.parse().ok());
         return Ok(Decision::Allow { remove: remove.collect(), add: header_map(headers)? });
     }
+
     let DeniedResponse { status, headers, body } = denied_response.unwrap_or_default();
     let status = status.and_then(|status| StatusCode::from_u16(status.code.try_into().ok()?).ok());
     let mut response = Response::new(Bytes::from(body));

@@ -68,11 +68,11 @@ pub async fn check(
     let Ok(endpoints) = EndpointSelection::select(upstream, now_ms, any).await else { return Err(error) };
     for endpoint in endpoints {
         let result = match &settings.protocol {
-            ExtAuthProtocol::Grpc { context } => grpc::check(&endpoint, (settings, context), request).await,
+            ExtAuthProtocol::Grpc { context } => grpc::check(&endpoint, settings, context, request).await,
             ExtAuthProtocol::Http { path, appends_path, response_headers } => {
                 let redactor = Redactor::new(&HeaderMap::new(), UrlSecrets::find(path, ""));
                 let path = [path.as_str(), if *appends_path { request.path } else { "" }].concat();
-                check_http(&endpoint, (settings, response_headers), CheckedRequest { path: &path, ..request })
+                check_http(&endpoint, settings, response_headers, CheckedRequest { path: &path, ..request })
                     .await
                     .map(|decision| redact(decision, redactor))
             }
@@ -85,9 +85,11 @@ pub async fn check(
     Err(error)
 }
 
+/// Asks an HTTP service. Status 200 allows the request, which then gets the service's `response_headers`.
 async fn check_http(
     endpoint: &Endpoint,
-    (settings, response_headers): (&ExtAuth, &[HeaderName]),
+    settings: &ExtAuth,
+    response_headers: &[HeaderName],
     request: CheckedRequest<'_>,
 ) -> Result<Decision, String> {
     let mut headers =
@@ -98,7 +100,7 @@ async fn check_http(
     let host = request.headers.get(header::HOST).cloned().or_else(|| request.host.parse().ok());
     headers.extend(host.map(|host| (Some(header::HOST), host)));
     let (mut head, body) =
-        send(endpoint, (request.method, request.path), headers, request.body.clone()).await?.into_parts();
+        send(endpoint, request.method, request.path, headers, request.body.clone()).await?.into_parts();
     if head.status == StatusCode::OK {
         return Ok(Decision::Allow {
             remove: response_headers.to_vec(),
@@ -120,7 +122,8 @@ fn redact(decision: Decision, mut redactor: Redactor) -> Decision {
 
 async fn send(
     endpoint: &Endpoint,
-    (method, path): (&Method, &str),
+    method: &Method,
+    path: &str,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response<Collected<Bytes>>, String> {

@@ -101,12 +101,13 @@ impl Pools {
         let mut known = self.by_backend.lock().unwrap_or_else(PoisonError::into_inner);
         let pool = Arc::clone(known.entry(backend.name.clone()).or_default());
         let loads = pool.sync_endpoints(addresses);
+
         let transport =
             backend.endpoints.first().map(|endpoint| TransportConfig::for_endpoint(backend, endpoint));
         let scraper = transport.map(|transport| {
             let targets = addresses.iter().cloned().zip(loads.iter().cloned()).collect();
             let node_count = Arc::clone(&self.node_count);
-            Scraper::start(&transport, (Arc::clone(&pool), targets), node_count, &self.runtime)
+            Scraper::start(&transport, Arc::clone(&pool), targets, node_count, &self.runtime)
         });
         Ok(Some(PoolHandle { pool, loads, picker, _scraper: scraper.transpose()? }))
     }
@@ -116,8 +117,10 @@ impl Pools {
         let is_configured = |name: &ResourceName| backends.iter().any(|backend| backend.name == *name);
         self.by_backend.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_configured(name));
         let is_used = |picker: &crds::Picker| {
-            let uses_picker = |backend: &Arc<Backend>| matches!(&backend.load_balancing, LoadBalancing::External(other) if other == picker);
-            backends.iter().any(uses_picker)
+            backends.iter().any(|backend| match &backend.load_balancing {
+                LoadBalancing::External(other) => other == picker,
+                LoadBalancing::RoundRobin | LoadBalancing::ByLoad => false,
+            })
         };
         self.pickers.lock().unwrap_or_else(PoisonError::into_inner).retain(|picker, _| is_used(picker));
     }
@@ -186,6 +189,7 @@ impl PoolHandle {
             // Count only consecutive blocks, because a cached prefix cannot have gaps.
             *matched += usize::from(*matched + 1 == blocks);
         });
+
         let share = |load: &EndpointLoad| {
             let blocks = cached_blocks.get(&load.id).copied().unwrap_or(0);
             as_f64(blocks) / as_f64(hashes.len().max(1))

@@ -10,17 +10,19 @@ use super::{EndpointLoad, Pool, Scrape};
 /// A server is saturated at this queue depth, or at this use of its KV cache.
 const MAX_WAITING: f64 = 5.0;
 const MAX_CACHE_USED: f64 = 0.8;
-/// Older metrics say nothing.
+/// Metrics that are older than this are ignored.
 const MAX_AGE: Duration = Duration::from_secs(5);
 
 /// Reads the load of a pool's current endpoints.
 pub struct PoolGauge(pub(super) Arc<Pool>);
 
 impl PoolGauge {
-    /// `None` if no endpoint has recent metrics. Calling it keeps the scraper running.
+    /// How many more requests the pool can take. `None` if no endpoint has recent metrics. Calling this keeps the
+    /// scraper running.
     pub fn headroom(&self) -> Option<u64> {
-        self.0.requests.fetch_add(1, Ordering::Relaxed);
-        let loads = self.0.loads.lock().unwrap_or_else(PoisonError::into_inner);
+        let Self(pool) = self;
+        pool.requests.fetch_add(1, Ordering::Relaxed);
+        let loads = pool.loads.lock().unwrap_or_else(PoisonError::into_inner);
         loads.values().filter_map(|load| load.headroom()).reduce(u64::saturating_add)
     }
 }
@@ -34,13 +36,16 @@ impl EndpointLoad {
     }
 }
 
-/// A server without a queue may have many free slots, so its load can double between two scrapes.
+/// How many more requests one server can take. `sent_since` is the change in requests in flight since the scrape. A
+/// server without a queue may have many free slots, so its load can double between two scrapes.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
 fn headroom(ServerMetrics { waiting, running, cache_used }: ServerMetrics, sent_since: f64) -> u64 {
-    let room = match () {
-        () if cache_used >= MAX_CACHE_USED && running > 0.0 => 0.0,
-        () if waiting > 0.0 => MAX_WAITING - waiting,
-        () => MAX_WAITING.max(running),
+    let room = if cache_used >= MAX_CACHE_USED && running > 0.0 {
+        0.0
+    } else if waiting > 0.0 {
+        MAX_WAITING - waiting
+    } else {
+        MAX_WAITING.max(running)
     };
     (room - sent_since) as u64
 }

@@ -40,7 +40,8 @@ type Targets = Vec<(String, Arc<EndpointLoad>)>;
 impl Scraper {
     pub(super) fn start(
         transport: &TransportConfig,
-        (pool, targets): (Arc<Pool>, Targets),
+        pool: Arc<Pool>,
+        targets: Targets,
         node_count: NodeCounter,
         runtime: &Handle,
     ) -> Result<Self, String> {
@@ -63,7 +64,7 @@ impl Scraper {
                 if last_request_at.is_some_and(|last_request_at| last_request_at.elapsed() < IDLE_TIMEOUT)
                     && is_turn(turn, node_count())
                 {
-                    join_all(targets.iter().map(|(address, load)| scrape(&client, (scheme, address), load)))
+                    join_all(targets.iter().map(|(address, load)| scrape(&client, scheme, address, load)))
                         .await;
                 }
             }
@@ -83,7 +84,7 @@ fn is_turn(turn: u64, node_count: u64) -> bool {
 }
 
 /// Scrapes one endpoint. Errors are ignored, because circuit breakers track failures.
-async fn scrape(client: &ScrapeClient, (scheme, address): (&str, &str), load: &EndpointLoad) {
+async fn scrape(client: &ScrapeClient, scheme: &str, address: &str, load: &EndpointLoad) {
     let Ok(request) = Request::get(format!("{scheme}://{address}/metrics")).body(Full::default()) else {
         return;
     };

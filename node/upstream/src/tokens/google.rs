@@ -4,7 +4,8 @@
 //! external token ─ Security Token Service ─▶ federated token ─ IAM Credentials ─▶ service account token
 //! ```
 //!
-//! See "Security Token Service API", method `token` (RFC 8693), and "Service Account Credentials API", `generateAccessToken`.
+//! See "Security Token Service API", method `token` (RFC 8693), and "Service Account Credentials API",
+//! `generateAccessToken`.
 
 use std::time::Duration;
 

@@ -38,10 +38,12 @@ pub(crate) use response::PickError;
 
 /// The header and metadata key in which a picker returns the selected endpoints.
 const DESTINATION: &str = "x-gateway-destination-endpoint";
-/// The metadata namespace and key that restrict which endpoints the picker may select.
-const SUBSET: (&str, &str) = ("envoy.lb.subset_hint", "x-gateway-destination-endpoint-subset");
-/// The metadata namespace and key that report which endpoint served the request.
-const SERVED: (&str, &str) = ("envoy.lb", "x-gateway-destination-endpoint-served");
+/// The metadata field that restricts which endpoints the picker may select.
+const SUBSET: MetadataField =
+    MetadataField { namespace: "envoy.lb.subset_hint", name: "x-gateway-destination-endpoint-subset" };
+/// The metadata field that reports which endpoint served the request.
+const SERVED: MetadataField =
+    MetadataField { namespace: "envoy.lb", name: "x-gateway-destination-endpoint-served" };
 
 /// Max time to wait for a picker's decision.
 const PICK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,6 +55,13 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 const CHUNK_BYTES: usize = 60_000;
 /// Max bytes that a picker may add to a body.
 const MAX_BODY_GROWTH_BYTES: usize = 1 << 20;
+
+/// A field of Envoy's filter metadata.
+#[derive(Clone, Copy)]
+struct MetadataField {
+    namespace: &'static str,
+    name: &'static str,
+}
 
 /// A client for one endpoint picker.
 pub(crate) struct Picker {
@@ -119,6 +128,7 @@ impl Picker {
             receiver.recv().await.map(|message| (message, receiver))
         });
         let messages = stream::iter(request.messages()).chain(later);
+
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.map_err(|error| PickError::Unavailable(error.to_string()))?;
         let codec = ProstCodec::<ProcessingRequest, ProcessingResponse>::default();
@@ -126,12 +136,14 @@ impl Picker {
         let responses =
             grpc.streaming(tonic::Request::new(messages), path, codec).await.map_err(unavailable)?;
         let mut responses = responses.into_inner();
+
         let mut response = PickerResponse::new(request.body.len() + MAX_BODY_GROWTH_BYTES);
         while !response.is_complete() {
             let message = responses.message().await.map_err(unavailable)?;
             response
                 .apply(message.ok_or_else(|| PickError::Unavailable("the stream ended early".to_owned()))?)?;
         }
+
         let addresses = response.addresses()?;
         let set = std::mem::take(&mut response.set);
         let remove = std::mem::take(&mut response.remove);
@@ -154,6 +166,7 @@ impl PickRequest<'_> {
             metadata_context: subset.clone(),
             protocol_config: Some(mode),
         }];
+
         let chunks = self.body.parts().iter().flat_map(|part| {
             (0..part.len())
                 .step_by(CHUNK_BYTES)
@@ -196,7 +209,7 @@ impl Drop for PickerStream {
     }
 }
 
-fn metadata((namespace, name): (&str, &str), value: Value) -> Metadata {
+fn metadata(MetadataField { namespace, name }: MetadataField, value: Value) -> Metadata {
     Metadata { filter_metadata: BTreeMap::from([(namespace.to_owned(), Struct::with_field(name, value))]) }
 }
 
