@@ -28,9 +28,11 @@ impl Consumer {
 
     /// What stored objects and MCP sessions belong to. Unlike the name, it is not passed on to a later Consumer.
     pub fn owner(&self) -> Cow<'_, str> {
-        match self.authenticated().filter(|known| known.identity != 0 && !person::is_own_consumer(known)) {
-            Some(known) => format!("{}#{:016x}", known.full_name, known.identity).into(),
-            None => self.name().into(),
+        match self.authenticated() {
+            Some(known) if known.identity != 0 && !person::is_own_consumer(known) => {
+                format!("{}#{:016x}", known.full_name, known.identity).into()
+            }
+            Some(_) | None => self.name().into(),
         }
     }
 

@@ -54,15 +54,16 @@ impl<'a> CredentialFinder<'a> {
     }
 
     fn parameter(&self, name: &str) -> Option<Cow<'a, str>> {
-        let pairs = self.query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let value = pairs.into_iter().find(|(key, _)| decode_query_part(key) == name)?.1;
+        let mut pairs = self.query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let (_, value) = pairs.find(|(key, _)| decode_query_part(key) == name)?;
         Some(decode_query_part(value))
     }
 
     fn cookie(&self, name: &str) -> Option<&'a str> {
         let lines = self.headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
         let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        Some(pairs.find(|(key, _)| *key == name)?.1.trim_matches('"'))
+        let (_, value) = pairs.find(|(key, _)| *key == name)?;
+        Some(value.trim_matches('"'))
     }
 }
 
@@ -86,10 +87,13 @@ pub fn remove_credential(source: &KeySource, headers: &mut HeaderMap, uri: &mut 
             let is_other = |pair: &&str| pair.split('=').next().is_some_and(|key| key.trim() != name);
             let remaining: Vec<&str> =
                 lines.flat_map(|line| line.split(';')).map(str::trim).filter(is_other).collect();
-            let remaining =
-                HeaderValue::from_str(&remaining.join("; ")).ok().filter(|remaining| !remaining.is_empty());
+            let remaining = remaining.join("; ");
             headers.remove(header::COOKIE);
-            headers.extend(remaining.map(|remaining| (header::COOKIE, remaining)));
+            if !remaining.is_empty()
+                && let Ok(value) = HeaderValue::from_str(&remaining)
+            {
+                headers.insert(header::COOKIE, value);
+            }
         }
     }
 }

@@ -96,6 +96,7 @@ impl Key {
             return None;
         }
         let bytes = |text: Option<String>| BASE64.decode(text?).ok();
+        // An uncompressed point starts with the byte 4 (SEC 1, section 2.3.3).
         let point = |x, y| Some([vec![4], bytes(x)?, bytes(y)?].concat());
         let public = match (kty.as_str(), crv.as_deref()) {
             ("RSA", _) => PublicKey::Rsa { n: bytes(n)?, e: bytes(e)? },

@@ -42,12 +42,14 @@ pub fn consumer(
     if !may_call_models {
         return Err(PersonError::ReadOnly);
     }
+
     let consumers = &snapshot.quota.consumers;
-    if let Some(bound) =
-        consumers.by_subject(&sign_in.issuer, &person.subject).filter(|bound| !bound.is_tenant)
+    if let Some(bound) = consumers.by_subject(&sign_in.issuer, &person.subject)
+        && !bound.is_tenant
     {
         return Ok(Arc::clone(bound));
     }
+
     let name = ResourceName::new(NAMESPACE, consumer_name(&person.user));
     let full_name = name.to_string();
     // A Consumer with this name holds the person's keys. Its restrictions and labels apply to their tokens too.
@@ -108,6 +110,7 @@ pub fn is_label(text: &str) -> bool {
     (1..=63).contains(&text.len()) && text.bytes().all(is_allowed) && text.trim_matches('-') == text
 }
 
+/// A DNS label made of the start of `readable` and a hash of `unique`.
 fn with_hash(readable: &str, unique: &str) -> String {
     let letters =
         readable.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' });

@@ -26,6 +26,7 @@ pub enum TokenKind {
     State,
 }
 
+/// Why a token is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidToken {
     /// It was modified, or is from another cluster or provider.
@@ -81,6 +82,7 @@ impl<'a> TokenCipher<'a> {
         if expires_ms <= clock::unix_ms() { Err(InvalidToken::Expired) } else { Ok((expires_ms, content)) }
     }
 
+    /// The associated data of a token, which binds it to its kind and issuer.
     fn name(&self, kind: TokenKind) -> String {
         format!("{}{}", kind.prefix(), self.issuer)
     }

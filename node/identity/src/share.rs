@@ -1,8 +1,8 @@
 //! How much of a shared limit one principal may hold.
 //!
-//! Anybody may use a limit while it has room, but a principal may hold only seven times what remains free. One principal
-//! alone gets 7/8 of it, several together nearly all, and a newcomer always finds room. This is the dynamic threshold of
-//! Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches" (1998).
+//! Anybody may use a limit while it has room, but a principal may hold only seven times what remains free. One
+//! principal alone gets 7/8 of it, several together nearly all, and a newcomer always finds room. This is the dynamic
+//! threshold of Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches" (1998).
 
 const SHARE_FACTOR: usize = 7;
 
