@@ -24,13 +24,14 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     let entry = |action: &str, resource, detail| {
         AuditEntry { at, by: by.to_owned(), action: action.to_owned(), resource, detail }.truncated()
     };
+
     let mut changes: Vec<&Change> = changes.iter().filter(|change| is_audited(change)).collect();
     changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
-        let offboarding =
-            change.entry.as_ref().filter(|_| Record::of(&change.key) == Some(Record::Offboarded));
-        if let Some((action, user)) = offboarding.and_then(|record| super::people::describe(&record.written))
+        if Record::of(&change.key) == Some(Record::Offboarded)
+            && let Some(record) = &change.entry
+            && let Some((action, user)) = super::people::describe(&record.written)
         {
             return Some(entry(action, user, String::new()));
         }
@@ -41,6 +42,7 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
         };
         Some(entry(action, name_of(&change.key), detail))
     });
+
     let mut all: Vec<AuditEntry> = described.take(MAX_ENTRIES_PER_WRITE).collect();
     if changes.len() > 0 {
         all.push(entry("changed", format!("up to {} more resources", changes.len()), String::new()));
@@ -48,19 +50,24 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     all
 }
 
-/// The records that the admin API writes by itself are left out.
+/// Whether a change gets an entry. The records that the admin API writes by itself do not.
 fn is_audited(Change { key, entry, .. }: &Change) -> bool {
     let is_automatic =
         entry.is_some() && matches!(Record::of(key), Some(Record::DeletedKey | Record::Confirmed));
     !is_automatic && !UNAUDITED_KINDS.contains(&&*key.kind)
 }
 
-/// What a new Consumer needs in order to own the objects of a deleted one.
+/// The identity of a deleted Consumer, which a new Consumer needs in order to own its objects.
 fn describe_identity(resources: &ResourceMap, Change { key, .. }: &Change) -> Option<String> {
-    let stored = resources.get(key).filter(|_| key.kind == CONSUMER)?;
-    Some(format!("identity: id-{:016x}", stored.good.as_ref().or(stored.written.as_ref())?.identity()))
+    if key.kind != CONSUMER {
+        return None;
+    }
+    let stored = resources.get(key)?;
+    let active = stored.good.as_ref().or(stored.written.as_ref())?;
+    Some(format!("identity: id-{:016x}", active.identity()))
 }
 
+/// The action and the detail of the entry for a written resource. `None` if its content is the same.
 fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option<(&'static str, String)> {
     let is_only_moved = |before: &ResourceSource| {
         let mut moved = before.clone();
@@ -70,16 +77,22 @@ fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option
     if before.is_some_and(is_only_moved) {
         return None;
     }
+
     let mut fields = Vec::new();
     let old = before.map_or(Value::Null, |before| content(before.redacted(Audience::Others)));
     compare("", &old, &content(after.redacted(Audience::Others)), &mut fields);
-    let loaded =
-        |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.to_json().into_owned()));
+
+    let loaded = |written: &ResourceSource| {
+        let (loaded, _problems) = written.load();
+        loaded.map(|loaded| content(loaded.to_json().into_owned()))
+    };
     match before {
         None => Some(("created", fields.join("; "))),
         Some(_) if !fields.is_empty() => Some(("changed", fields.join("; "))),
-        Some(before) => (loaded(before) != loaded(after))
-            .then(|| ("changed", "a secret or the value of a variable".to_owned())),
+        Some(before) if loaded(before) != loaded(after) => {
+            Some(("changed", "a secret or the value of a variable".to_owned()))
+        }
+        Some(_) => None,
     }
 }
 
@@ -94,18 +107,22 @@ fn content(mut object: Value) -> Value {
     object
 }
 
+/// Appends a description of each scalar below `path` that differs between `old` and `new`.
 fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<String>) {
     if old == new || path.ends_with(LAST_APPLIED) {
         return;
     }
+
     let names: BTreeSet<&String> =
         [old, new].into_iter().filter_map(Value::as_object).flat_map(|object| object.keys()).collect();
     for name in names {
         compare(format!("{path}.{name}").trim_start_matches('.'), &old[name], &new[name], fields);
     }
-    for index in 0..[old, new].into_iter().filter_map(Value::as_array).map(Vec::len).max().unwrap_or(0) {
+    let length = |value: &Value| value.as_array().map_or(0, Vec::len);
+    for index in 0..length(old).max(length(new)) {
         compare(&format!("{path}[{index}]"), &old[index], &new[index], fields);
     }
+
     let text = |value: &Value| match value {
         Value::Null | Value::Array(_) | Value::Object(_) => None,
         Value::String(text) if text == tollgate_crds::REDACTED => Some("(hidden)".to_owned()),

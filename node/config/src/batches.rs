@@ -26,14 +26,18 @@ pub fn split_changes(changes: &[Change], after: &ResourceMap) -> Vec<Vec<Change>
     let mut changes: Vec<&Change> = changes.iter().collect();
     // A Consumer is deleted before its Budgets, and other resources before those that they refer to.
     changes.sort_by_key(|change| {
-        let layer = Reverse(layer_of(&change.key.kind));
-        change.entry.is_none().then_some((change.key.kind != CONSUMER, layer))
+        if change.entry.is_some() {
+            return None; // Writes sort before deletions, and keep their order.
+        }
+        Some((change.key.kind != CONSUMER, Reverse(layer_of(&change.key.kind))))
     });
-    let items = changes.iter().map(|change| {
-        (after.get(&change.key).and_then(|stored| stored.written.as_deref()), stored_bytes(&change.entry))
-    });
-    let parts = split(&items.collect::<Vec<_>>());
-    parts.into_iter().map(|part| part.into_iter().map(|at| changes[at].clone()).collect()).collect()
+
+    let mut items = Vec::with_capacity(changes.len());
+    for change in &changes {
+        let resource = after.get(&change.key).and_then(|stored| stored.written.as_deref());
+        items.push((resource, stored_bytes(&change.entry)));
+    }
+    split(&items).into_iter().map(|part| part.into_iter().map(|at| changes[at].clone()).collect()).collect()
 }
 
 /// Returns the positions of the items in each part. An item is a resource and its size. Deletions have no resource,
@@ -42,25 +46,54 @@ pub fn split(items: &[(Option<&Loaded>, usize)]) -> Vec<Vec<usize>> {
     if items.iter().map(|(_, bytes)| bytes).sum::<usize>() <= MAX_ATOMIC_BYTES {
         return if items.is_empty() { Vec::new() } else { vec![(0..items.len()).collect()] };
     }
-    let (positions, resources): (Vec<usize>, Vec<&Loaded>) =
-        (0..).zip(items).filter_map(|(at, (loaded, _))| Some((at, (*loaded)?))).unzip();
-    let staged = tollgate_crds::stages(&resources)
-        .into_iter()
-        .zip(resources.iter().map(|loaded| layer_of(loaded.kind)));
-    let mut order: Vec<((usize, usize), usize)> = staged.zip(positions).collect();
-    order.sort_unstable();
-    order.extend((0..).zip(items).filter(|(_, (loaded, _))| loaded.is_none()).map(|(at, _)| ((0, 0), at)));
+
     let mut parts: Vec<Vec<usize>> = Vec::new();
     let mut bytes = BATCH_BYTES;
-    for together in order.chunk_by(|((one, _), _), ((other, _), _)| one == other && *one > 0) {
+    for together in write_order(items).chunk_by(|one, other| one.stage == other.stage && one.stage > 0) {
         if bytes >= BATCH_BYTES {
             parts.push(Vec::new());
             bytes = 0;
         }
-        bytes += together.iter().map(|(_, at)| items[*at].1).sum::<usize>();
-        parts.last_mut().expect("the first round adds a part").extend(together.iter().map(|(_, at)| at));
+        let part = parts.last_mut().expect("the first round adds a part");
+        for item in together {
+            let (_, item_bytes) = items[item.position];
+            bytes += item_bytes;
+            part.push(item.position);
+        }
     }
     parts
+}
+
+/// An item's place in the order of writes. Items sort by these fields, from first to last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Placed {
+    /// See `tollgate_crds::stages`. The items of a stage other than 0 must be written together.
+    stage: usize,
+    /// See [`layer_of`].
+    layer: usize,
+    /// The index among the items.
+    position: usize,
+}
+
+/// Orders the resources by stage and layer, followed by the deletions.
+fn write_order(items: &[(Option<&Loaded>, usize)]) -> Vec<Placed> {
+    let resources: Vec<&Loaded> = items.iter().filter_map(|(resource, _)| *resource).collect();
+    let mut stages = tollgate_crds::stages(&resources).into_iter();
+
+    let mut writes = Vec::new();
+    let mut deletions = Vec::new();
+    for (position, (resource, _)) in items.iter().enumerate() {
+        match resource {
+            Some(resource) => {
+                let stage = stages.next().expect("each resource has a stage");
+                writes.push(Placed { stage, layer: layer_of(resource.kind), position });
+            }
+            None => deletions.push(Placed { stage: 0, layer: 0, position }),
+        }
+    }
+    writes.sort_unstable();
+    writes.extend(deletions);
+    writes
 }
 
 #[cfg(test)]

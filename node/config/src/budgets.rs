@@ -1,5 +1,5 @@
-//! Reconciles the quota state's budgets with the configured ones. Only the leader does this. After a change it looks only at the
-//! changed budgets, and it reads the quota state in chunks, because a read delays Raft.
+//! Reconciles the quota state's budgets with the configured ones. Only the leader does this. After a change it looks
+//! only at the changed budgets, and it reads the quota state in chunks, because a read delays Raft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,27 +34,58 @@ const CHUNK_BUDGETS: usize = 1_000;
 const MAX_LOGGED_COMMANDS: usize = 100;
 
 /// The names of the budgets that changed within `RECONCILE_TIMEOUT`, with the time of each change.
-#[derive(Default)]
-pub(crate) struct RecentChanges(Vec<(Instant, Arc<[String]>)>);
+#[derive(Clone, Default)]
+pub(crate) struct RecentChanges(Vec<RecentChange>);
+
+#[derive(Clone)]
+struct RecentChange {
+    at: Instant,
+    names: Arc<[String]>,
+}
 
 impl RecentChanges {
+    /// Returns the changes that are still recent, plus a change to `names`.
     pub(crate) fn with(&self, names: Vec<String>) -> Self {
-        let new = (!names.is_empty()).then(|| (Instant::now(), names.into()));
-        Self(self.0.iter().filter(|(at, _)| at.elapsed() < RECONCILE_TIMEOUT).cloned().chain(new).collect())
+        let mut changes = self.0.clone();
+        changes.retain(|change| change.at.elapsed() < RECONCILE_TIMEOUT);
+        if !names.is_empty() {
+            changes.push(RecentChange { at: Instant::now(), names: names.into() });
+        }
+        Self(changes)
+    }
+}
+
+/// The kinds of budgets that the cluster's data format allows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Supported {
+    overrides: bool,
+    sessions: bool,
+}
+
+impl Supported {
+    fn of(state: &State) -> Self {
+        Self { overrides: state.supports_overrides(), sessions: state.supports_sessions() }
     }
 }
 
 /// What this node has reconciled in its current term as the leader.
 struct Reconciler {
     term: u64,
-    supports_overrides: bool,
-    supports_sessions: bool,
-    /// The quota state may have the budgets of this revision of the store, so an older configuration must not be applied.
+    supported: Supported,
+    /// The quota state may have the budgets of this revision of the store, so an older configuration must not be
+    /// applied.
     min_revision: u64,
-    /// The budgets of the last pass, and when all budgets were last checked.
-    last: Option<(BudgetTable, Instant)>,
+    /// The last pass, if it succeeded.
+    last: Option<Pass>,
     /// The budgets that the last pass retired. They may be deleted at once.
     retired: Vec<String>,
+}
+
+/// A successful reconciliation.
+struct Pass {
+    budgets: BudgetTable,
+    /// When all budgets were last checked, and not only the changed ones.
+    resynced_at: Instant,
 }
 
 /// Updates the quota state's budgets after each configuration change, while this node is the leader.
@@ -65,12 +96,13 @@ pub async fn reconcile(config: Config, member: Arc<Member>) {
         if config.latest().revision == 0 || !member.node.is_leader() {
             continue;
         }
-        let inputs = (member.node.metrics().current_term, member.node.replica().with_state(supported));
-        if reconciler
-            .as_ref()
-            .is_none_or(|known| (known.term, (known.supports_overrides, known.supports_sessions)) != inputs)
-        {
-            reconciler = Reconciler::start(&member, inputs.0).await;
+
+        let term = member.node.metrics().current_term;
+        let supported = member.node.replica().with_state(Supported::of);
+        let is_current =
+            reconciler.as_ref().is_some_and(|known| known.term == term && known.supported == supported);
+        if !is_current {
+            reconciler = Reconciler::start(&member, term).await;
         }
         if let Some(reconciler) = &mut reconciler {
             reconciler.update(&config.latest(), &member).await;
@@ -85,18 +117,12 @@ impl Reconciler {
             tracing::info!("cannot catch up with the cluster, will retry the budget update: {error}");
             return None;
         }
-        let (min_revision, (supports_overrides, supports_sessions)) =
-            member.node.replica().with_state(|state| (state.resources().revision(), supported(state)));
-        Some(Self {
-            term,
-            supports_overrides,
-            supports_sessions,
-            min_revision,
-            last: None,
-            retired: Vec::new(),
-        })
+        let (min_revision, supported) =
+            member.node.replica().with_state(|state| (state.resources().revision(), Supported::of(state)));
+        Some(Self { term, supported, min_revision, last: None, retired: Vec::new() })
     }
 
+    /// Runs one pass: removes the obsolete budgets, then defines the new and changed ones.
     async fn update(&mut self, ActiveConfig { snapshot, view, .. }: &ActiveConfig, member: &Member) {
         if view.revision < self.min_revision || !view.unreadable.is_empty() {
             return;
@@ -106,29 +132,46 @@ impl Reconciler {
             .node
             .replica()
             .with_state(|state| (state.quota().budget_count(), state.quota().max_budgets()));
-        let changed =
-            self.last.as_ref().filter(|(_, at)| at.elapsed() < RESYNC_INTERVAL).map(|(last, at)| {
-                (wanted.changed_since(last).map(str::to_owned).collect::<BTreeSet<_>>(), *at)
-            });
-        let (mut obsolete, mut desired, checked_at): (Vec<String>, Vec<_>, _) = match changed {
-            Some((changed, _)) if changed.is_empty() => return,
-            // Near the limit, retired budgets must make room.
-            Some((mut changed, at)) if count + changed.len() <= max => {
-                changed.extend(self.retired.drain(..));
-                let desired = changed.iter().filter_map(|name| wanted.get(name)).collect();
-                (changed.into_iter().collect(), desired, at)
+
+        // By default all budgets are checked. Soon after such a pass, the changed ones are enough.
+        let mut changed = None;
+        let mut resynced_at = Instant::now();
+        if let Some(last) = &self.last
+            && last.resynced_at.elapsed() < RESYNC_INTERVAL
+        {
+            let mut names: BTreeSet<String> =
+                wanted.changed_since(&last.budgets).map(str::to_owned).collect();
+            if names.is_empty() {
+                return;
             }
-            Some(_) | None => (names_in_quota_state(member), wanted.all().collect(), Instant::now()),
+            // Near the limit, a full pass is needed, in which retired budgets make room.
+            if count + names.len() <= max {
+                names.extend(self.retired.drain(..));
+                changed = Some(names);
+                resynced_at = last.resynced_at;
+            }
+        }
+
+        let mut desired: Vec<_> = match &changed {
+            Some(names) => names.iter().filter_map(|name| wanted.get(name)).collect(),
+            None => wanted.all().collect(),
+        };
+        let mut obsolete = match changed {
+            Some(names) => names.into_iter().collect(),
+            None => names_in_quota_state(member),
         };
         obsolete.retain(|name| wanted.get(name).is_none());
         // Budgets get their IDs, by which they are listed, in the order of the files.
         desired.sort_by(|one, other| one.cmp_position(other));
+
         let surplus = (wanted.all().len() + obsolete.len()).saturating_sub(max);
         let is_done = self.remove(&obsolete, surplus, member).await.is_some()
             && self.define(&desired, member).await.is_some();
-        self.last = is_done.then(|| (wanted.clone(), checked_at));
+        self.last = is_done.then(|| Pass { budgets: wanted.clone(), resynced_at });
     }
 
+    /// Retires or deletes budgets. `surplus` is the number by which the limit would be exceeded. Returns `None` if a
+    /// write failed.
     async fn remove(&mut self, names: &[String], mut surplus: usize, member: &Member) -> Option<()> {
         for chunk in names.chunks(CHUNK_BUDGETS) {
             let commands: Vec<Command> = member.node.replica().with_state(|state| {
@@ -141,6 +184,7 @@ impl Reconciler {
         Some(())
     }
 
+    /// Creates or updates budgets. Returns `None` if a write failed.
     async fn define(&self, budgets: &[&Arc<CompiledBudget>], member: &Member) -> Option<()> {
         let mut calendars =
             Calendars::new(member.node.replica().with_state(|state| clock::stamp().max(state.quota().now())));
@@ -154,16 +198,17 @@ impl Reconciler {
                 let quota_state = state.quota();
                 let mut commands = Vec::new();
                 for (budget, compiled) in definitions {
-                    if !self.supports_sessions && (budget.is_capacity() || budget.idle_ms().is_some()) {
+                    if !self.supported.sessions && (budget.is_capacity() || budget.idle_ms().is_some()) {
                         tracing::warn!("{} needs data format 8", compiled.resource);
                         continue;
-                    } else if !self.supports_overrides && !compiled.overrides.is_empty() {
+                    } else if !self.supported.overrides && !compiled.overrides.is_empty() {
                         tracing::warn!("the overrides of {} need data format 7", compiled.resource);
                     }
-                    let overrides = self.supports_overrides.then_some(&*compiled.overrides);
+                    let overrides = self.supported.overrides.then_some(&*compiled.overrides);
                     quota_state.reconcile_desired(budget, overrides, calendars.now, &mut commands);
-                    commands
-                        .extend(reserve_command(compiled, quota_state).filter(|_| state.supports_regions()));
+                    if state.supports_regions() {
+                        commands.extend(reserve_command(compiled, quota_state));
+                    }
                 }
                 commands
             });
@@ -172,7 +217,7 @@ impl Reconciler {
         Some(())
     }
 
-    /// Returns `None` if the commands may not have been applied.
+    /// Proposes commands as the leader. Returns `None` if they may not have been applied.
     async fn write(&self, commands: Vec<Command>, member: &Member) -> Option<()> {
         if commands.is_empty() {
             tokio::task::yield_now().await;
@@ -189,10 +234,6 @@ impl Reconciler {
         }
         None
     }
-}
-
-fn supported(state: &State) -> (bool, bool) {
-    (state.supports_overrides(), state.supports_sessions())
 }
 
 /// The upcoming boundaries of each calendar that budgets use.
@@ -247,38 +288,37 @@ pub(crate) fn names_in_quota_state(member: &Member) -> Vec<String> {
 }
 
 /// Waits until this node's replica has the configured budgets and limits, so that a client sees the change that it has
-/// just made. The timeout starts with the change, so a budget that the quota state never accepts does not delay every call.
+/// just made. The timeout starts with the change, so a budget that the quota state never accepts does not delay every
+/// call.
 pub async fn wait_until_reconciled(config: &Config, member: &Member) {
-    let recent = config.latest().recent_budgets.0.clone();
-    let chunks: Vec<_> = recent
-        .iter()
-        .flat_map(|(at, names)| names.chunks(CHUNK_BUDGETS).map(move |chunk| (at, chunk)))
-        .collect();
-    for (changed_at, chunk) in chunks {
-        while changed_at.elapsed() < RECONCILE_TIMEOUT {
-            let active = config.latest();
-            let has_limit = |quota_state: &QuotaState, name: &str| {
-                let known = quota_state.budget(name).filter(|(_, known)| !known.is_retired());
-                known.map(|(_, known)| known.limit)
-                    == active.snapshot.quota.budgets.get(name).map(|wanted| wanted.budget.limit)
-            };
-            if member
-                .node
-                .replica()
-                .with_state(|state| chunk.iter().all(|name| has_limit(state.quota(), name)))
+    let RecentChanges(recent) = config.latest().recent_budgets.clone();
+    for change in recent {
+        for chunk in change.names.chunks(CHUNK_BUDGETS) {
+            while change.at.elapsed() < RECONCILE_TIMEOUT && !are_reconciled(chunk, &config.latest(), member)
             {
-                break;
+                tokio::time::sleep(WAIT_POLL_INTERVAL).await;
             }
-            tokio::time::sleep(WAIT_POLL_INTERVAL).await;
         }
     }
 }
 
+/// Whether this node's replica has the configured limit for each of these budgets, and lacks the deleted ones.
+fn are_reconciled(names: &[String], active: &ActiveConfig, member: &Member) -> bool {
+    member.node.replica().with_state(|state| {
+        names.iter().all(|name| {
+            let actual = match state.quota().budget(name) {
+                Some((_, budget)) if !budget.is_retired() => Some(budget.limit),
+                Some(_) | None => None,
+            };
+            actual == active.snapshot.quota.budgets.get(name).map(|wanted| wanted.budget.limit)
+        })
+    })
+}
+
 fn log_outcomes(commands: &[Command], outcomes: &[Outcome]) {
     let is_detailed = commands.len() <= MAX_LOGGED_COMMANDS;
-    for (name, outcome) in
-        commands.iter().zip(outcomes).filter_map(|(command, outcome)| Some((budget_name(command)?, outcome)))
-    {
+    for (command, outcome) in commands.iter().zip(outcomes) {
+        let Some(name) = budget_name(command) else { continue };
         if let Outcome::Rejected(reason) = outcome {
             tracing::error!(budget = name, "the ledger rejected the budget: {reason}");
         } else if is_detailed {

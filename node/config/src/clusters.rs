@@ -93,6 +93,7 @@ impl Registry {
     /// The clusters whose local objects a node uses, best first: its own, those in its region, then the config cluster.
     pub(crate) fn preference(&self, node: u64, region: &str) -> Vec<ClusterNumber> {
         let mut all: Vec<_> = self.all().collect();
+        // `false` sorts first, so each part of the key names what makes a cluster worse.
         all.sort_by_key(|(number, cluster)| {
             (!cluster.nodes.contains_key(&node), cluster.region != region, *number != self.config)
         });
@@ -107,9 +108,10 @@ impl Registry {
         if self.cluster_of(node).map(|(number, _)| number) != known {
             self.clusters.values_mut().for_each(|cluster| cluster.remove_node(node));
         }
+
         let number = known.unwrap_or(self.next_number);
         self.next_number = self.next_number.max(number + 1);
-        let default_name = Some(region).filter(|region| !region.is_empty()).unwrap_or(DEFAULT_NAME);
+        let default_name = if region.is_empty() { DEFAULT_NAME } else { region };
         let name = self.unique_name(number, cluster_name.unwrap_or(default_name));
         let cluster = self.clusters.entry(number).or_insert_with(|| KubernetesCluster {
             id: cluster_id.to_owned(),
@@ -118,6 +120,7 @@ impl Registry {
             ..KubernetesCluster::default()
         });
         cluster.nodes.insert(node, pod.map(str::to_owned));
+
         if cluster.watcher.is_none_or(|watcher| watcher != node && takes_over) {
             cluster.watcher = Some(node);
             cluster.epoch += 1;
@@ -125,6 +128,7 @@ impl Registry {
         if cluster.watcher != Some(node) {
             return;
         }
+
         cluster.is_unreachable = false;
         if cluster_name.is_some() {
             cluster.name = name;
@@ -157,6 +161,7 @@ impl Registry {
         self.clusters.iter().map(|(number, cluster)| (*number, cluster))
     }
 
+    /// Returns `wanted`, with the cluster's number appended if another cluster has that name.
     fn unique_name(&self, number: ClusterNumber, wanted: &str) -> String {
         let is_taken = self.find(wanted).is_some_and(|(other, _)| other != number);
         if is_taken {
@@ -176,7 +181,9 @@ impl KubernetesCluster {
 
     fn remove_node(&mut self, node: u64) {
         self.nodes.remove(&node);
-        self.watcher.take_if(|watcher| *watcher == node);
+        if self.watcher == Some(node) {
+            self.watcher = None;
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use super::entry::{ResourceMap, key_of};
 use super::fail_closed::CONSUMER;
 use super::revoked_keys;
 
+/// The annotation that lists the names of the created keys, separated by commas.
 const ANNOTATION: &str = "tollgate.dev/created-keys";
 
 /// The annotation with the [`KeyOrigin`] of created keys, as JSON.
@@ -41,11 +42,11 @@ pub struct KeyOrigin {
 pub struct ConsumerManifest {
     /// The Consumer without its keys. Variables are not substituted.
     pub object: Value,
-    /// Every key has a name.
+    /// The entries of `spec.apiKeys`. Each has a name.
     pub keys: Vec<Value>,
     /// The names of the keys that no manifest declares.
     pub created: BTreeSet<String>,
-    /// By the name of a created key.
+    /// The origin of each created key, by its name.
     pub origins: BTreeMap<String, KeyOrigin>,
     source: ResourceSource,
 }
@@ -68,7 +69,10 @@ impl ConsumerManifest {
 
     /// Returns `None` if the Consumer is invalid.
     pub fn read(loaded: &Loaded) -> Option<Self> {
-        let mut object = loaded.source().to_raw_json().filter(|_| !loaded.is_rejected())?;
+        if loaded.is_rejected() {
+            return None;
+        }
+        let mut object = loaded.source().to_raw_json()?;
         let keys = object.get_mut("spec")?.as_object_mut()?.remove("apiKeys");
         let mut keys = keys.and_then(|keys| keys.as_array().cloned()).unwrap_or_default();
         for (key, expanded) in
@@ -77,6 +81,7 @@ impl ConsumerManifest {
             // A default name depends on the key's position.
             key["name"] = expanded["name"].clone();
         }
+
         let created = object["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default().split(',');
         let created = created.filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let origins = object["metadata"]["annotations"][ORIGINS].as_str();
@@ -99,11 +104,13 @@ impl ConsumerManifest {
         }
     }
 
+    /// Puts the keys and their annotations back into the manifest.
     pub fn into_source(mut self) -> ResourceSource {
         let created: Vec<&str> =
             self.created.iter().map(String::as_str).filter(|name| self.key(name).is_some()).collect();
         let created = created.join(",");
         self.annotate(ANNOTATION, created);
+
         let mut origins = std::mem::take(&mut self.origins);
         origins.retain(|name, origin| self.key(name).is_some() && *origin != KeyOrigin::default());
         // A `$` in a user's name must not become a variable.
@@ -121,21 +128,27 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
     for loaded in request.loaded.iter_mut().filter(|loaded| loaded.kind == CONSUMER) {
         let json = if revoked.is_empty() { Value::Null } else { loaded.to_json().into_owned() };
         for key in json["spec"]["apiKeys"].as_array().into_iter().flatten() {
-            if let Some(hash) = key["hash"].as_str().filter(|hash| revoked.contains(hash)) {
+            if let Some(hash) = key["hash"].as_str()
+                && revoked.contains(hash)
+            {
                 let name = key["name"].as_str().unwrap_or_default();
                 let secret = revoked_keys::secret_name(hash);
                 warnings.push(format!(
-                    "the key {}/{name} was deleted and stays revoked; `tollgate delete secret {secret}` enables it again",
+                    "the key {}/{name} was deleted and stays revoked; `tollgate delete secret {secret}` \
+                     enables it again",
                     loaded.name
                 ));
             }
         }
+
         let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
-        let stored = stored.filter(|stored| {
-            stored.source() != loaded.source()
-                && !stored.to_json()["metadata"]["annotations"][ANNOTATION].is_null()
-        });
-        match stored.map_or(Ok(None), |stored| merge(loaded, stored)) {
+        let Some(stored) = stored else { continue };
+        if stored.source() == loaded.source()
+            || stored.to_json()["metadata"]["annotations"][ANNOTATION].is_null()
+        {
+            continue;
+        }
+        match merge(loaded, stored) {
             Ok(Some(source)) => {
                 let (merged, problems) = source.load();
                 request.problems.extend(problems);
@@ -150,13 +163,14 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
     warnings
 }
 
-/// Returns `None` if there is nothing to add.
+/// Adds the created keys of `stored` to `applied`. Returns `None` if there is nothing to add.
 fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Box<Problem>> {
     let (Some(mut manifest), Some(stored)) =
         (ConsumerManifest::read(applied), ConsumerManifest::read(stored))
     else {
         return Ok(None);
     };
+
     let count = manifest.keys.len();
     for name in stored.created.difference(&manifest.created.clone()) {
         let Some(key) = stored.key(name) else { continue };
@@ -169,9 +183,9 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
             None => {
                 manifest.keys.push(key.clone());
                 manifest.created.insert(name.clone());
-                manifest
-                    .origins
-                    .extend(stored.origins.get(name).map(|origin| (name.clone(), origin.clone())));
+                if let Some(origin) = stored.origins.get(name) {
+                    manifest.origins.insert(name.clone(), origin.clone());
+                }
             }
         }
     }

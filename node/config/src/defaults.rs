@@ -52,10 +52,12 @@ fn stored_references(written: &ResourceMap) -> BTreeSet<String> {
     for (key, stored) in
         of_kind(written, "AIGatewayRoute").filter(|(_, stored)| counts(stored) && can_use_defaults(stored))
     {
-        let loaded = stored.written.iter().chain(&stored.good).take(1);
-        referenced.extend(
-            stored.providers.get_or_init(|| loaded.flat_map(|one| provider_names(key, one.json())).collect()),
-        );
+        let providers =
+            stored.providers.get_or_init(|| match stored.written.as_ref().or(stored.good.as_ref()) {
+                Some(route) => provider_names(key, route.json()).collect(),
+                None => Box::default(),
+            });
+        referenced.extend(providers);
     }
     for (key, stored) in of_kind(written, "AIServiceBackend") {
         if key.namespace == NAMESPACE && counts(stored) {
@@ -77,12 +79,16 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
     if defaults.is_empty() {
         return None;
     }
+
     let of_kind = |kind: &'static str| of_kind(written, kind);
     let needs_gateway = of_kind("Gateway").next().is_none()
         && ROUTE_KINDS.into_iter().flat_map(of_kind).any(|(_, stored)| can_use_defaults(stored));
     let uses_default_class = |stored: &StoredResource| {
-        let loaded = stored.written.as_ref().filter(|_| can_use_defaults(stored));
-        loaded.is_some_and(|resource| resource.json()["spec"]["gatewayClassName"] == GATEWAY_NAME)
+        can_use_defaults(stored)
+            && stored
+                .written
+                .as_ref()
+                .is_some_and(|resource| resource.json()["spec"]["gatewayClassName"] == GATEWAY_NAME)
     };
     let needs_class = needs_gateway || of_kind("Gateway").any(|(_, stored)| uses_default_class(stored));
     let referenced = stored_references(written);
@@ -91,6 +97,7 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
         "Gateway" => needs_gateway,
         _ => referenced.contains(&key.name),
     };
+
     let is_free = |key: &ResourceKey| written.get(key).is_none_or(|stored| is_provider_copy(stored));
     let missing = defaults.iter().filter(|(key, _)| is_needed(key) && is_free(key));
     let missing: Vec<_> = missing.map(|(key, stored)| (key.clone(), stored.clone())).collect();
@@ -127,10 +134,15 @@ pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
         name: name.to_owned(),
         ..ResourceKey::first_of("", "Secret")
     };
-    let others = infrastructure(written).filter(|(_, stored)| is_provider_copy(stored));
-    let copies = others.flat_map(|copy| [Some(copy), written.get_key_value(&secret(&copy.0.name))]).flatten();
-    let copies: BTreeSet<_> =
-        copies.filter(|(_, stored)| is_provider_copy(stored)).map(|(key, _)| key).collect();
+    let mut copies = BTreeSet::new();
+    for (key, _) in infrastructure(written).filter(|(_, stored)| is_provider_copy(stored)) {
+        copies.insert(key);
+        if let Some((secret_key, stored)) = written.get_key_value(&secret(&key.name))
+            && is_provider_copy(stored)
+        {
+            copies.insert(secret_key);
+        }
+    }
     if copies.is_empty() {
         return Vec::new();
     }
@@ -146,7 +158,7 @@ fn can_use_defaults(stored: &StoredResource) -> bool {
 fn provider_name<'a>(route: &ResourceKey, backend: &'a Value) -> Option<&'a str> {
     let namespace = backend["namespace"].as_str().unwrap_or(&route.namespace);
     let is_plain = backend.get("group").is_none() && backend.get("kind").is_none();
-    backend["name"].as_str().filter(|_| is_plain && namespace == NAMESPACE)
+    if is_plain && namespace == NAMESPACE { backend["name"].as_str() } else { None }
 }
 
 #[cfg(test)]

@@ -35,8 +35,12 @@ impl ApplyRequest {
     pub fn restore_secrets(&mut self, resources: &ResourceMap) {
         for loaded in &mut self.loaded {
             let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
-            match loaded.with_secrets_of(stored).map(|source| source?.load().0) {
-                Ok(Some(restored)) => *loaded = restored,
+            match loaded.with_secrets_of(stored) {
+                Ok(Some(source)) => {
+                    if let (Some(restored), _problems) = source.load() {
+                        *loaded = restored;
+                    }
+                }
                 Ok(None) => {}
                 Err(problem) => self.problems.push(*problem),
             }
@@ -95,6 +99,7 @@ pub fn apply(
     let mut edits = Edits::default();
     let mut after = resources.clone();
     let is_clean = problems.is_empty();
+
     for item in loaded {
         let key = key_of(&item);
         let stored = resources.get(&key);
@@ -126,6 +131,7 @@ pub fn apply(
         }
     }
     edits.sync_provider_copies(resources, &mut after, context.defaults, at_s);
+
     // The requested resources must be valid, and must not make other resources invalid.
     let before = revise(resources, context);
     let next = revise(&after, context);
@@ -136,6 +142,7 @@ pub fn apply(
             .into_iter()
             .filter(|item| edits.actions.contains_key(&item.resource) || !known.contains(item)),
     );
+
     if rejected(&problems).is_empty() {
         edits.warnings = problems;
         edits.budgets = next.snapshot.quota.budgets;

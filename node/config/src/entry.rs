@@ -1,6 +1,7 @@
 //! The stored form of a resource: its source, its text and, if that is invalid, its last valid version.
 //!
-//! Entries are encrypted, and the ciphertext is bound to the resource's key. Earlier releases encrypted only some kinds.
+//! Entries are encrypted, and the ciphertext is bound to the resource's key. Earlier releases encrypted only some
+//! kinds.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -53,6 +54,7 @@ pub struct Entry {
     pub good: Option<ResourceSource>,
 }
 
+/// The JSON form of an entry.
 #[derive(Serialize, Deserialize)]
 struct Versioned<E> {
     format: u32,
@@ -108,15 +110,20 @@ impl Entry {
         self.encode_with(0)
     }
 
-    fn encode_with(&self, identity: u64) -> Vec<u8> {
-        serde_json::to_vec(&Versioned {
-            format: FORMAT,
-            identity: Some(identity).filter(|id| *id != 0),
-            entry: self,
-        })
-        .expect("strings and numbers serialize to JSON")
+    /// Parses the last valid version, if there is one.
+    fn load_good(&self) -> Option<Loaded> {
+        let (loaded, _problems) = self.good.as_ref()?.load();
+        loaded
     }
 
+    /// Serializes the entry with a Consumer's identity, or with none if that is 0.
+    fn encode_with(&self, identity: u64) -> Vec<u8> {
+        let identity = if identity == 0 { None } else { Some(identity) };
+        serde_json::to_vec(&Versioned { format: FORMAT, identity, entry: self })
+            .expect("strings and numbers serialize to JSON")
+    }
+
+    /// Returns the entry and its identity.
     fn decode(bytes: &[u8]) -> Result<(Self, u64), DecodeError> {
         #[derive(Deserialize)]
         struct Header {
@@ -132,6 +139,7 @@ impl Entry {
 }
 
 impl StoredResource {
+    /// Parses both versions of an entry.
     pub fn parse(revision: u64, entry: Entry) -> Self {
         Self::with_identity(revision, entry, 0)
     }
@@ -142,7 +150,7 @@ impl StoredResource {
             Arc::new(loaded)
         };
         let (written, problems) = entry.written.load();
-        let good = entry.good.as_ref().and_then(|good| good.load().0).map(share);
+        let good = entry.load_good().map(share);
         Self {
             revision,
             written: written.map(share),
@@ -170,7 +178,7 @@ impl StoredResource {
 
     /// Like `parse`, for an entry whose latest version is already parsed, without problems.
     pub(crate) fn with_parsed(entry: Entry, written: Arc<Loaded>) -> Self {
-        let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
+        let good = entry.load_good().map(Arc::new);
         Self {
             revision: 0,
             identity: 0,

@@ -43,15 +43,25 @@ pub enum UrlError {
     NoHost,
 }
 
-/// The type of a BackendSecurityPolicy, its field for that type, and the variable that holds the key.
-type ApiKey = (&'static str, &'static str, &'static str);
+/// How a provider's BackendSecurityPolicy gets its API key.
+#[derive(Clone, Copy)]
+struct ApiKey {
+    /// The policy's `type`.
+    kind: &'static str,
+    /// The policy's field for that type.
+    field: &'static str,
+    /// The environment variable that holds the key.
+    variable: &'static str,
+}
 
+/// A provider whose variables are set.
 struct Provider {
     name: &'static str,
     schema: &'static str,
     version: Option<String>,
     key: ApiKey,
     base: BaseUrl,
+    /// The name of each extra header, and the variable that holds its value.
     headers: Vec<(&'static str, &'static str)>,
 }
 
@@ -78,14 +88,15 @@ pub fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedC
 
     // Claude and Gemini models go to their vendors, if configured. Other models go to OpenAI, with failover to Azure.
     // If neither OpenAI nor Azure is configured, the other models go to the first configured vendor.
-    let rest: Vec<&str> = [&openai, &azure].into_iter().flatten().map(|provider| provider.name).collect();
-    let vendors = [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")];
-    for (vendor, models) in vendors {
-        rules.extend(vendor.iter().map(|vendor| rule(&matching(models), &[vendor.name])));
+    let mut others: Vec<&str> =
+        [&openai, &azure].into_iter().flatten().map(|provider| provider.name).collect();
+    for (vendor, models) in [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")] {
+        let Some(vendor) = vendor else { continue };
+        rules.push_str(&rule(&matching(models), &[vendor.name]));
+        if others.is_empty() {
+            others.push(vendor.name);
+        }
     }
-    let last: Vec<&str> =
-        vendors.iter().filter_map(|(vendor, _)| Some(vendor.as_ref()?.name)).take(1).collect();
-    let others = if rest.is_empty() { last } else { rest };
     if !others.is_empty() {
         rules.push_str(&rule(&matching(".+"), &others));
     }
@@ -132,7 +143,7 @@ fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError>
     let mut headers = vec![("OpenAI-Organization", "OPENAI_ORG_ID"), ("OpenAI-Project", "OPENAI_PROJECT_ID")];
     headers.retain(|(_, name)| non_empty(variable, name).is_some());
     let base = base_url(variable, "OPENAI_BASE_URL", "https://api.openai.com/v1")?;
-    let key = ("APIKey", "apiKey", "OPENAI_API_KEY");
+    let key = ApiKey { kind: "APIKey", field: "apiKey", variable: "OPENAI_API_KEY" };
     Ok(Some(Provider { headers, ..Provider::new("openai", "OpenAI", key, base) }))
 }
 
@@ -147,7 +158,7 @@ fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> 
     }
     let base = base_url(variable, "AZURE_OPENAI_ENDPOINT", "")?;
     let version = non_empty(variable, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
-    let key = ("AzureAPIKey", "azureAPIKey", "AZURE_OPENAI_API_KEY");
+    let key = ApiKey { kind: "AzureAPIKey", field: "azureAPIKey", variable: "AZURE_OPENAI_API_KEY" };
     Ok(Some(Provider { version, ..Provider::new("azure-openai", "AzureOpenAI", key, base) }))
 }
 
@@ -157,7 +168,7 @@ fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentErr
     }
     let mut base = base_url(variable, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
     base.prefix.push_str("/v1"); // Anthropic's base URLs do not include the version.
-    let key = ("AnthropicAPIKey", "anthropicAPIKey", "ANTHROPIC_API_KEY");
+    let key = ApiKey { kind: "AnthropicAPIKey", field: "anthropicAPIKey", variable: "ANTHROPIC_API_KEY" };
     Ok(Some(Provider::new("anthropic", "Anthropic", key, base)))
 }
 
@@ -168,7 +179,7 @@ fn gemini(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError>
     }
     let mut base = base_url(variable, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
     base.prefix.push_str("/v1beta"); // Google's base URLs do not include the version.
-    let key = ("APIKey", "apiKey", "GEMINI_API_KEY");
+    let key = ApiKey { kind: "APIKey", field: "apiKey", variable: "GEMINI_API_KEY" };
     Ok(Some(Provider::new("gemini", "GCPVertexAI", key, base)))
 }
 
@@ -234,6 +245,7 @@ fn rule(header: &str, backends: &[&str]) -> String {
     text
 }
 
+/// Formats a Backend, and a BackendTLSPolicy if it uses HTTPS.
 fn backend(name: &str, base: &BaseUrl) -> String {
     let BaseUrl { https, host, port, prefix: _ } = base;
     let address = match host.parse::<std::net::IpAddr>() {
@@ -241,18 +253,34 @@ fn backend(name: &str, base: &BaseUrl) -> String {
         Err(_) => format!("fqdn: {{hostname: \"{host}\", port: {port}}}"),
     };
     let mut text = format!(
-        "---\napiVersion: gateway.envoyproxy.io/v1alpha1\nkind: Backend\nmetadata: {{name: {name}}}\nspec:\n  endpoints: [{{{address}}}]\n"
+        "\
+---
+apiVersion: gateway.envoyproxy.io/v1alpha1
+kind: Backend
+metadata: {{name: {name}}}
+spec:
+  endpoints: [{{{address}}}]
+"
     );
     if *https {
         write!(
             text,
-            "---\napiVersion: gateway.networking.k8s.io/v1\nkind: BackendTLSPolicy\nmetadata: {{name: {name}}}\nspec:\n  targetRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}]\n  validation: {{wellKnownCACertificates: System, hostname: \"{host}\"}}\n"
+            "\
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {{name: {name}}}
+spec:
+  targetRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}]
+  validation: {{wellKnownCACertificates: System, hostname: \"{host}\"}}
+"
         )
         .expect("writing to a string cannot fail");
     }
     text
 }
 
+/// Formats an AIServiceBackend.
 fn service(
     name: &str,
     schema: &str,
@@ -261,7 +289,16 @@ fn service(
     headers: &[(&str, &str)],
 ) -> String {
     let mut text = format!(
-        "---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIServiceBackend\nmetadata: {{name: {name}, annotations: {{tollgate.dev/forward-proxy: environment}}}}\nspec:\n  backendRef: {{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}\n  schema:\n    name: {schema}\n"
+        "\
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: AIServiceBackend
+metadata: {{name: {name}, annotations: {{tollgate.dev/forward-proxy: environment}}}}
+spec:
+  backendRef: {{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}
+  schema:
+    name: {schema}
+"
     );
     if let Some(version) = version {
         writeln!(text, "    version: \"{version}\"").expect("writing to a string cannot fail");
@@ -279,10 +316,24 @@ fn service(
     text
 }
 
-fn secret(name: &str, (kind, field, variable): ApiKey) -> String {
+/// Formats the Secret with a provider's API key, and the BackendSecurityPolicy that uses it.
+fn secret(name: &str, ApiKey { kind, field, variable }: ApiKey) -> String {
     format!(
-        "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}}}\nstringData: {{apiKey: \"${{{variable}}}\"}}\n\
-         ---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {{name: {name}}}\nspec:\n  targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}]\n  type: {kind}\n  {field}: {{secretRef: {{name: {name}}}}}\n"
+        "\
+---
+apiVersion: v1
+kind: Secret
+metadata: {{name: {name}}}
+stringData: {{apiKey: \"${{{variable}}}\"}}
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: BackendSecurityPolicy
+metadata: {{name: {name}}}
+spec:
+  targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}]
+  type: {kind}
+  {field}: {{secretRef: {{name: {name}}}}}
+"
     )
 }
 
@@ -340,7 +391,8 @@ mod tests {
             let find = |model: &str| snapshot.routes.find(0, "localhost", model, &headers(model)).cloned();
             assert_eq!(find(DEMO_MODEL).unwrap().candidates[0].backend.name.name, "demo");
             let found = find(model).map(|rule| rule.candidates[0].backend.name.name.clone());
-            assert_eq!(found.as_deref(), Some(backend).filter(|_| !variables.is_empty()), "{model}");
+            let expected = if variables.is_empty() { None } else { Some(backend) };
+            assert_eq!(found.as_deref(), expected, "{model}");
         }
     }
 

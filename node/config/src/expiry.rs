@@ -132,7 +132,8 @@ mod tests {
         });
         let keys = keys.collect::<Vec<_>>().join(", ");
         let consumer = format!(
-            "{{apiVersion: tollgate.dev/v1alpha1, kind: Consumer, metadata: {{name: alice}}, spec: {{apiKeys: [{keys}]}}}}"
+            "{{apiVersion: tollgate.dev/v1alpha1, kind: Consumer, metadata: {{name: alice}}, spec: \
+             {{apiKeys: [{keys}]}}}}"
         );
         let (resources, unread) = tollgate_crds::parse_as_is("a.yaml", &consumer);
         assert_eq!(unread, []);

@@ -35,7 +35,8 @@ pub(super) fn keyless_consumer(file: &str, name: &str) -> Loaded {
     let text = format!(
         "{{apiVersion: tollgate.dev/v1alpha1, kind: {CONSUMER}, metadata: {{name: {name}}}, spec: {{}}}}"
     );
-    tollgate_crds::parse_as_is(file, &text).0.pop().expect("a Consumer requires only a name")
+    let (mut loaded, _problems) = tollgate_crds::parse_as_is(file, &text);
+    loaded.pop().expect("a Consumer requires only a name")
 }
 
 /// Returns the changes that add a placeholder Consumer wherever `changes` would otherwise disable authentication.
@@ -58,6 +59,8 @@ pub(super) fn placeholder_changes(
     let is_lost = |key: &ResourceKey| {
         written.get(key).is_some_and(|entry| entry.is_none()) && key.name != PLACEHOLDER_NAME
     };
+
+    // Start with each tenant that loses a Consumer, and strike out those that keep or gain one.
     let lost = written.keys().filter(|key| is_lost(key));
     let mut emptied: BTreeSet<_> =
         lost.filter_map(|key| Some(tenant(key, &before.get(*key)?.entry))).collect();
@@ -69,6 +72,7 @@ pub(super) fn placeholder_changes(
         }
         emptied.remove(&tenant(key, entry));
     }
+
     let placeholder = |tenant: &Option<String>| {
         let placeholder = match tenant {
             Some(namespace) => {

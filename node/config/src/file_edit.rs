@@ -1,5 +1,6 @@
-//! Plans the reload of large files from the documents that were edited, so that a new key costs little more than reading
-//! the files. If anything but valid Consumers, Budgets and Secrets is involved, the caller makes a full [`plan`].
+//! Plans the reload of large files from the documents that were edited, so that a new key costs little more than
+//! reading the files. If anything but valid Consumers, Budgets and Secrets is involved, the caller makes a full
+//! [`plan`].
 //!
 //! [`plan`]: crate::plan::plan
 
@@ -16,11 +17,12 @@ use super::resource_map::{Difference, differences, is_numerous};
 /// Beyond this, a full plan is about as fast.
 const MAX_EDITED_DOCUMENTS: usize = 10_000;
 
-/// Resources in which those from files are exactly what some contents of the files define.
+/// A state of the store whose resources from files are exactly those that the files defined at the time.
 pub(crate) struct Synced(ResourceMap);
 
 impl Synced {
-    /// `stored` is the store after `plan` was written. Returns `None` if the files are not all of its resources from files.
+    /// `stored` is the store after `plan` was written. Returns `None` if the files are not all of its resources from
+    /// files.
     pub(crate) fn after(plan: &Plan, stored: &ResourceMap) -> Option<Self> {
         let is_as_planned = |Difference { before, after, .. }| file_source(before) == file_source(after);
         (plan.is_complete && differences(&plan.after, stored).all(is_as_planned))
@@ -34,10 +36,10 @@ impl Synced {
         resources: &ResourceMap,
         files: &PlanInput<'_>,
     ) -> Option<Plan> {
-        let [removed, added] =
-            edited_documents(earlier, files.texts)?.map(|documents| parse(&documents, files));
-        let removed: BTreeSet<ResourceKey> = removed?.into_keys().collect();
-        let added = added?;
+        let edited = edited_documents(earlier, files.texts)?;
+        let removed: BTreeSet<ResourceKey> = parse(&edited.removed, files)?.into_keys().collect();
+        let added = parse(&edited.added, files)?;
+
         let is_free = |key: &ResourceKey| {
             (removed.contains(key) || !self.0.contains_key(key))
                 && resources.get(key).is_none_or(|stored| stored.entry.source == Source::Files)
@@ -47,49 +49,83 @@ impl Synced {
             let is_edited = removed.contains(key) || added.contains_key(key);
             is_numerous(key) && (is_edited || file_source(before) == file_source(after))
         };
-        (added.keys().all(is_free) && differences(&self.0, resources).all(is_harmless))
-            .then(|| plan_difference(resources, added, &removed, files))
+        if !added.keys().all(is_free) || !differences(&self.0, resources).all(is_harmless) {
+            return None;
+        }
+        Some(plan_difference(resources, added, &removed, files))
     }
 }
 
+/// The text of a resource, if it came from a file.
 fn file_source(stored: Option<&Arc<StoredResource>>) -> Option<&tollgate_crds::ResourceSource> {
     stored.filter(|stored| stored.entry.source == Source::Files).map(|stored| &stored.entry.written)
 }
 
-/// The documents that only `before` has, and those that only `after` has.
-fn edited_documents<'a>(before: &'a [FileText], after: &'a [FileText]) -> Option<[Vec<Document<'a>>; 2]> {
-    let mut by_name: BTreeMap<&str, [Option<&FileText>; 2]> = BTreeMap::new();
-    for (side, files) in [before, after].into_iter().enumerate() {
-        for file in files {
-            if by_name.entry(&file.name).or_default()[side].replace(file).is_some() {
-                return None;
-            }
-        }
-    }
-    let mut edited = [Vec::new(), Vec::new()];
-    for versions in by_name.into_values().filter(|[old, new]| old != new) {
-        let [old, new] = versions.map(|file| file.map_or(Some(Vec::new()), documents));
-        let old = old?;
-        let new = new?;
-        let is_same = |(old, new): &(&Document<'_>, &Document<'_>)| old.text == new.text;
-        let start = old.iter().zip(&new).take_while(is_same).count();
-        let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(is_same).count();
-        let [old, new] = [&old, &new].map(|all| &all[start..all.len() - end]);
-        let mut unmatched: HashMap<&str, Document<'_>> =
-            old.iter().map(|document| (document.text, *document)).collect();
-        edited[1].extend(new.iter().filter(|document| unmatched.remove(document.text).is_none()));
-        edited[0].extend(unmatched.into_values());
-    }
-    edited.iter().all(|documents| documents.len() <= MAX_EDITED_DOCUMENTS).then_some(edited)
+/// The difference between two contents of the files. A changed document is in both lists.
+#[derive(Default)]
+struct EditedDocuments<'a> {
+    removed: Vec<Document<'a>>,
+    added: Vec<Document<'a>>,
 }
 
-/// `None` for a file that the full plan has special rules for.
-fn documents(file: &FileText) -> Option<Vec<Document<'_>>> {
-    let text =
-        file.text.as_ref().ok().filter(|text| file.server_list.is_none() && !text.trim().is_empty())?;
+/// Returns `None` if a full plan is needed.
+fn edited_documents<'a>(before: &'a [FileText], after: &'a [FileText]) -> Option<EditedDocuments<'a>> {
+    let before = by_name(before)?;
+    let after = by_name(after)?;
+    let names: BTreeSet<&str> = before.keys().chain(after.keys()).copied().collect();
+
+    let mut edited = EditedDocuments::default();
+    for name in names {
+        let old = before.get(name).copied();
+        let new = after.get(name).copied();
+        if old != new {
+            edited.add_file(&documents(old)?, &documents(new)?);
+        }
+    }
+    if edited.removed.len().max(edited.added.len()) > MAX_EDITED_DOCUMENTS {
+        return None;
+    }
+    Some(edited)
+}
+
+impl<'a> EditedDocuments<'a> {
+    /// Adds the difference between two versions of one file.
+    fn add_file(&mut self, old: &[Document<'a>], new: &[Document<'a>]) {
+        // Skip the documents at the start and at the end that are the same.
+        let is_same = |(old, new): &(&Document<'_>, &Document<'_>)| old.text == new.text;
+        let start = old.iter().zip(new).take_while(is_same).count();
+        let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(is_same).count();
+        let old = &old[start..old.len() - end];
+        let new = &new[start..new.len() - end];
+
+        let mut unmatched: HashMap<&str, Document<'a>> =
+            old.iter().map(|document| (document.text, *document)).collect();
+        for document in new {
+            if unmatched.remove(document.text).is_none() {
+                self.added.push(*document);
+            }
+        }
+        self.removed.extend(unmatched.into_values());
+    }
+}
+
+/// Returns `None` if a file is given twice.
+fn by_name(files: &[FileText]) -> Option<BTreeMap<&str, &FileText>> {
+    let by_name: BTreeMap<_, _> = files.iter().map(|file| (file.name.as_str(), file)).collect();
+    (by_name.len() == files.len()).then_some(by_name)
+}
+
+/// The documents of a file, or none if it does not exist. `None` for a file that the full plan has special rules for.
+fn documents(file: Option<&FileText>) -> Option<Vec<Document<'_>>> {
+    let Some(file) = file else { return Some(Vec::new()) };
+    let text = file.text.as_ref().ok()?;
+    if file.server_list.is_some() || text.trim().is_empty() {
+        return None;
+    }
     Some(tollgate_crds::documents(&file.name, text).collect())
 }
 
+/// Returns `None` unless the documents are valid Consumers, Budgets and Secrets with distinct names.
 fn parse(documents: &[Document<'_>], files: &PlanInput<'_>) -> Option<BTreeMap<ResourceKey, Arc<Loaded>>> {
     let mut all = BTreeMap::new();
     for document in documents {

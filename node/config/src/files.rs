@@ -68,9 +68,17 @@ pub fn read(paths: &[PathBuf]) -> Vec<File> {
         else {
             continue;
         };
-        let added = parsed.map(|parsed| converter.add(parsed));
-        file.server_list = Some(added.as_ref().map(|(_, problems)| problems.clone()).unwrap_or_default());
-        file.text = added.map(|(text, _)| text).map_err(FileError::from);
+        match parsed {
+            Ok(parsed) => {
+                let (manifests, problems) = converter.add(parsed);
+                file.text = Ok(manifests);
+                file.server_list = Some(problems);
+            }
+            Err(error) => {
+                file.text = Err(error.into());
+                file.server_list = Some(Vec::new());
+            }
+        }
         lists.push(file);
     }
     // The files share one route, so all keep their last valid version if one is invalid.
@@ -120,25 +128,39 @@ pub(crate) fn written_at_s(paths: &[PathBuf]) -> Option<u64> {
 }
 
 /// A file's path, inode, size and ctime, which reveal a change without reading the file.
-pub(crate) type Fingerprint = (PathBuf, Option<(u64, u64, i64, i64)>);
+#[derive(PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    path: PathBuf,
+    /// `None` if the file cannot be examined.
+    stat: Option<Stat>,
+}
+
+#[derive(PartialEq, Eq)]
+struct Stat {
+    inode: u64,
+    bytes: u64,
+    ctime_s: i64,
+    ctime_ns: i64,
+}
 
 /// Returns the files' fingerprints, or `None` if a file was modified too recently for its fingerprint to be reliable.
 pub(crate) fn fingerprints(paths: &[PathBuf]) -> Option<Vec<Fingerprint>> {
     let fingerprint = |path: PathBuf| {
-        let file = fs::metadata(&path).ok();
-        let is_old = |file: &fs::Metadata| {
-            file.modified().is_ok_and(|at| at.elapsed().is_ok_and(|age| age > MIN_STABLE_AGE))
-        };
-        if file.as_ref().is_some_and(|file| !is_old(file)) {
+        let Ok(file) = fs::metadata(&path) else { return Some(Fingerprint { path, stat: None }) };
+        let age = file.modified().ok()?.elapsed().ok()?;
+        if age <= MIN_STABLE_AGE {
             return None;
         }
-        Some((path, file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()))))
+        let stat =
+            Stat { inode: file.ino(), bytes: file.len(), ctime_s: file.ctime(), ctime_ns: file.ctime_nsec() };
+        Some(Fingerprint { path, stat: Some(stat) })
     };
     let files = paths.iter().flat_map(|path| expand(path).unwrap_or_else(|_| vec![path.clone()]));
     let broken = broken_entries(paths).into_iter().map(|file| file.path);
     files.chain(broken).map(fingerprint).collect()
 }
 
+/// The manifest files in a directory, or else the path itself.
 fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -178,9 +200,11 @@ pub(super) fn read_text(path: &Path) -> Result<String, FileError> {
 /// detected from the first character, which is ASCII in any manifest.
 fn decode(bytes: Vec<u8>) -> Result<String, FileError> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        if !bytes.len().is_multiple_of(2) {
+            return Err(FileError::InvalidUtf16);
+        }
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
-        text.ok_or(FileError::InvalidUtf16)
+        String::from_utf16(&units).map_err(|_| FileError::InvalidUtf16)
     };
     match bytes[..] {
         [0xFF, 0xFE, ref rest @ ..] => utf16(rest, u16::from_le_bytes),

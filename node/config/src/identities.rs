@@ -21,8 +21,13 @@ pub(super) fn assign(
     if let Some(stored) = before.get(key) {
         return stored.identity;
     }
-    let Some((entry, secret)) = entry.as_ref().zip(secret).filter(|_| key.kind == CONSUMER) else { return 0 };
-    let Some(credential) = entry.written.load().0.and_then(|loaded| loaded.first_credential()) else {
+    if key.kind != CONSUMER {
+        return 0;
+    }
+    let (Some(entry), Some(secret)) = (entry, secret) else { return 0 };
+
+    let (loaded, _problems) = entry.written.load();
+    let Some(credential) = loaded.and_then(|loaded| loaded.first_credential()) else {
         return rand::random::<u64>().max(1);
     };
     // The audit log shows the number to people who may not see a key's hash.

@@ -67,7 +67,7 @@ pub struct ActiveConfig {
     pub upstreams: Arc<HashMap<ResourceName, Arc<Upstream>>>,
     /// Incremented each time this node publishes a configuration.
     pub revision: u64,
-    /// The budgets that the ledger may not have followed yet.
+    /// The budgets that the quota state may not have followed yet.
     pub(crate) recent_budgets: budgets::RecentChanges,
     /// The resources that it was compiled from.
     pub view: Arc<store::StoreView>,
@@ -88,7 +88,10 @@ impl ActiveConfig {
     ) -> Result<(), people::Inactive> {
         let Some(user) = &consumer.user else { return Ok(()) };
         self.people.check_user(user)?;
-        let Some(sign_in) = self.snapshot.sign_in.as_ref().filter(|_| !key.is_empty()) else { return Ok(()) };
+        if key.is_empty() {
+            return Ok(());
+        }
+        let Some(sign_in) = &self.snapshot.sign_in else { return Ok(()) };
         self.people
             .check_confirmed(sign_in, user, tollgate_runtime::clock::unix_ms(), || is_personal(consumer))
     }
@@ -103,7 +106,7 @@ impl ActiveConfig {
 #[derive(Clone)]
 pub struct Config {
     active: Arc<ArcSwap<ActiveConfig>>,
-    /// Wakes the task that updates the ledger's budgets.
+    /// Wakes the task that updates the quota state's budgets.
     published: Arc<Notify>,
     /// The API keys that are disabled in every revision, although the store still has them.
     pub revocations: Arc<RevocationList>,

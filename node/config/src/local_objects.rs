@@ -1,5 +1,5 @@
-//! Selects the Services, endpoints and pools that a node uses, when several Kubernetes clusters supply them. This module
-//! does no I/O.
+//! Selects the Services, endpoints and pools that a node uses, when several Kubernetes clusters supply them. This
+//! module does no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,10 +29,13 @@ impl ScopedResources {
         if cluster == 0 {
             self.global.remove(&key);
         }
-        if self.local.get_mut(&cluster).is_some_and(|local| local.remove(&key).is_some() && local.is_empty())
+        if let Some(local) = self.local.get_mut(&cluster)
+            && local.remove(&key).is_some()
+            && local.is_empty()
         {
             self.local.remove(&cluster);
         }
+
         let Some(stored) = stored else { return };
         let is_local = is_local_kind(&key.kind) && matches!(stored.entry.source, Source::Kubernetes(_));
         let scope = if is_local { self.local.entry(cluster).or_default() } else { &mut self.global };
@@ -65,13 +68,14 @@ impl ScopedResources {
                 let slices = slices.get(&(&*key.namespace, &*key.name)).map_or(&[][..], Vec::as_slice);
                 Some((cluster.get_key_value(key)?, slices))
             });
+            // The first cluster in which the Service works wins, or else the first that has it.
             let best = candidates
                 .min_by_key(|(service, slices)| !is_external(*service) && !slices.iter().any(is_ready));
-            add_missing(
-                &mut all,
-                best.into_iter().flat_map(|(service, slices)| slices.iter().copied().chain([service])),
-            );
+            if let Some((service, slices)) = best {
+                add_missing(&mut all, slices.iter().copied().chain([service]));
+            }
         }
+
         add_missing(&mut all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
         let with_pools = all.clone();
         let pods: Vec<Item<'_>> = of_kind(&with_pools, "InferencePool")
@@ -105,11 +109,13 @@ fn slices_by_service(cluster: &ResourceMap) -> BTreeMap<(&str, &str), Vec<Item<'
     all
 }
 
-fn pods_of<'a>(pool: Item<'_>, cluster: &'a ResourceMap) -> Vec<Item<'a>> {
+/// The Pods of a cluster that a pool selects.
+fn pods_of<'a>(pool @ (pool_key, _): Item<'_>, cluster: &'a ResourceMap) -> Vec<Item<'a>> {
     let selector = json(pool)["spec"]["selector"]["matchLabels"].as_object();
     let is_selected = |pod: &Item<'_>| {
+        let (pod_key, _) = pod;
         let labels = &json(*pod)["metadata"]["labels"];
-        pod.0.namespace == pool.0.namespace
+        pod_key.namespace == pool_key.namespace
             && selector.into_iter().flatten().all(|(name, value)| labels[name] == *value)
     };
     of_kind(cluster, "Pod").filter(is_selected).collect()

@@ -21,6 +21,7 @@ pub struct People {
     confirmed: imbl::HashMap<String, Event>,
 }
 
+/// The content of a record: when a user was offboarded or confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Event {
     user: String,
@@ -38,7 +39,8 @@ pub enum Inactive {
     #[error("this credential was issued before the user was offboarded; sign in again")]
     Ended,
     #[error(
-        "the identity provider has not confirmed the owner of this credential lately; it works again after `tollgate login`"
+        "the identity provider has not confirmed the owner of this credential lately; it works again after \
+         `tollgate login`"
     )]
     Lapsed,
 }
@@ -60,7 +62,9 @@ impl People {
             if let Some(old) = before.and_then(|stored| read(stored)) {
                 events.remove(&old.user);
             }
-            events.extend(after.and_then(|stored| read(stored)).map(|event| (event.user.clone(), event)));
+            if let Some(new) = after.and_then(|stored| read(stored)) {
+                events.insert(new.user.clone(), new);
+            }
         }
         next
     }
@@ -97,11 +101,14 @@ impl People {
         now_ms: u64,
         is_personal: impl FnOnce() -> bool,
     ) -> Result<(), Inactive> {
-        let Some(period) = sign_in.confirm_within.filter(|_| now_ms / 1_000 >= sign_in.confirm_from_s) else {
+        let Some(period) = sign_in.confirm_within else { return Ok(()) };
+        if now_ms / 1_000 < sign_in.confirm_from_s {
             return Ok(());
+        }
+        let has_lapsed = match find(&self.confirmed, user) {
+            Some(event) => now_ms.saturating_sub(event.at_ms) > period.as_secs() * 1_000,
+            None => is_personal(),
         };
-        let has_lapsed = find(&self.confirmed, user)
-            .map_or_else(is_personal, |event| now_ms.saturating_sub(event.at_ms) > period.as_secs() * 1_000);
         if has_lapsed { Err(Inactive::Lapsed) } else { Ok(()) }
     }
 
@@ -131,7 +138,8 @@ impl People {
 
 /// The action and the user of an offboarding record, for the audit log.
 pub(crate) fn describe(manifest: &ResourceSource) -> Option<(&'static str, String)> {
-    let event: Event = serde_json::from_value(records::content_of(&manifest.load().0?)?).ok()?;
+    let (loaded, _problems) = manifest.load();
+    let event: Event = serde_json::from_value(records::content_of(&loaded?)?).ok()?;
     Some((if event.undone { "readmitted" } else { "offboarded" }, format!("user {}", event.user)))
 }
 

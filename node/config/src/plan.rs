@@ -21,8 +21,8 @@ use super::revision::{CompileContext, Revision, rejected, revise};
 /// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
 const UNREADABLE_PLACEHOLDER: &str = "unread";
 
-/// Unchanged documents whose line has changed are stored again, for the locations in messages. One new line may move very
-/// many, so each reload stores at most this number.
+/// Unchanged documents whose line has changed are stored again, for the locations in messages. One new line may move
+/// very many, so each reload stores at most this number.
 const MAX_MOVED: usize = 1_000;
 
 /// The Kubernetes kinds that any application's manifests may have.
@@ -91,7 +91,8 @@ struct DesiredState {
     moved: usize,
     problems: Vec<Problem>,
     conflicts: usize,
-    /// Files that could not be fully parsed, or that an unreadable path may stand for. Their stored resources are not deleted.
+    /// Files that could not be fully parsed, or that an unreadable path may stand for. Their stored resources are not
+    /// deleted.
     unreadable_files: BTreeSet<String>,
     /// Resources whose definition was rejected. They are not deleted either.
     rejected_resources: BTreeSet<String>,
@@ -134,6 +135,7 @@ fn compare<'a>(
     let mut kept = BTreeMap::<_, Vec<_>>::new();
     let mut after = resources.clone();
     let is_clean = desired.problems.is_empty();
+
     for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
         // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
         // read all routes.
@@ -152,6 +154,7 @@ fn compare<'a>(
         plan.changes.push(Change { key: key.clone(), expects: precondition(Some(stored)), entry: None });
     }
     desired.report_kept(kept, files.texts);
+
     for (key, loaded) in &desired.resources {
         let stored = resources.get(key);
         if stored.is_some_and(|stored| stored.entry.written == *loaded.source()) {
@@ -175,6 +178,7 @@ fn compare<'a>(
         };
         after.insert(key.clone(), Arc::new(stored));
     }
+
     let next = revise(&after, files.context);
     plan.changes.extend(changes(resources, &after, &next, |source| *source == Source::Files));
     if let Some(problem) = next.too_many_budgets(&current, files.context) {
@@ -189,18 +193,20 @@ fn compare<'a>(
     Plan { is_complete, problems: desired.problems, after, ..plan }
 }
 
+/// The stored documents from files that need not be parsed again if their text is unchanged.
 fn known_documents(resources: &ResourceMap) -> KnownDocuments<'_> {
-    let sound = resources.values().filter(|stored| {
-        stored.entry.source == Source::Files && stored.problems.is_empty() && stored.is_valid()
-    });
-    sound
-        .filter_map(|stored| {
-            Some((
-                (&*stored.entry.written.file, stored.entry.written.constant_document()?),
-                stored.written.as_ref()?,
-            ))
-        })
-        .collect()
+    let mut known = KnownDocuments::new();
+    for stored in resources.values() {
+        let is_sound =
+            stored.entry.source == Source::Files && stored.problems.is_empty() && stored.is_valid();
+        if is_sound
+            && let Some(text) = stored.entry.written.constant_document()
+            && let Some(loaded) = &stored.written
+        {
+            known.insert((&*stored.entry.written.file, text), loaded);
+        }
+    }
+    known
 }
 
 /// Returns the changed entries whose source matches `ours`. Valid resources drop their saved last valid version.
@@ -220,7 +226,7 @@ pub fn changes<'a>(
         if !ours(&stored.entry.source) || !(changed || stale) {
             return None;
         }
-        let good = stored.entry.good.clone().filter(|_| !stale);
+        let good = if stale { None } else { stored.entry.good.clone() };
         let entry = Entry { good, ..stored.entry.clone() };
         Some(Change { key: key.clone(), expects: precondition(existing), entry: Some(entry) })
     })
@@ -231,11 +237,13 @@ pub fn last_good(stored: &StoredResource, is_invalid: bool) -> Option<tollgate_c
     if is_invalid { stored.entry.good.clone() } else { Some(stored.entry.written.clone()) }
 }
 
+/// The condition that a resource is still as it was read.
 pub fn precondition(stored: Option<&Arc<StoredResource>>) -> Expected {
     stored.map_or(Expected::Absent, |stored| Expected::Revision(stored.revision))
 }
 
 impl DesiredState {
+    /// Adds the resources and the problems of one file.
     fn read(
         &mut self,
         file: &FileText,
@@ -247,9 +255,10 @@ impl DesiredState {
             Ok(text) => self.parse(&file.name, text, known, variable),
             Err(reason) => (Vec::new(), vec![unreadable(file, &reason.to_string())]),
         };
+
         let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
-        // A Budget or Guardrail without a readable name would refuse all requests. If the file has loaded before, skip it,
-        // so that the file's last valid version stays active.
+        // A Budget or Guardrail without a readable name would refuse all requests. If the file has loaded before, skip
+        // it, so that the file's last valid version stays active.
         let is_unnamed = |resource: &Arc<Loaded>| {
             ["Budget", "Guardrail"].contains(&resource.kind) && resource.name.name.is_empty()
         };
@@ -262,6 +271,7 @@ impl DesiredState {
         {
             found.push(unreadable(file, "an empty file"));
         }
+
         let rejected = rejected(&found);
         if !rejected.is_empty() {
             let stored =
@@ -293,11 +303,13 @@ impl DesiredState {
         let is_partly_parsed =
             |file: &FileText| file.text.is_ok() && self.unreadable_files.contains(&file.name);
         let are_all_read = !files.texts.is_empty() && files.texts.iter().all(|file| file.text.is_ok());
-        // An empty file, or the manifests of a Deployment, are more likely a wrong path than a wish to delete everything.
+        // An empty file, or the manifests of a Deployment, are more likely a wrong path than a wish to delete
+        // everything.
         let is_unrelated = are_all_read && self.resources.keys().all(|key| CORE_KINDS.contains(&&*key.kind));
         if unknown_path.is_none() && !is_unrelated && !files.texts.iter().any(is_partly_parsed) {
             return;
         }
+
         let missing = from_files().filter(|(key, _)| !self.resources.contains_key(*key));
         let mut former_files: BTreeSet<&str> =
             missing.map(|(_, stored)| &*stored.entry.written.file).collect();
@@ -326,7 +338,8 @@ impl DesiredState {
             let known = known.get(&(file, document.text)).copied();
             let has_moved = known.is_some_and(|known| !document.is_at(known.source()));
             self.moved += usize::from(has_moved);
-            (document, known.filter(|_| !has_moved || self.moved > MAX_MOVED))
+            let needs_new_line = has_moved && self.moved <= MAX_MOVED;
+            (document, if needs_new_line { None } else { known })
         });
         let parsed = map_in_parallel(&documents.collect::<Vec<_>>(), |(document, known)| {
             if let Some(known) = known {
@@ -339,6 +352,7 @@ impl DesiredState {
         (loaded.concat(), problems.concat())
     }
 
+    /// Adds a resource, unless another source or an earlier document has its name.
     fn add(&mut self, resource: Arc<Loaded>, resources: &ResourceMap) {
         let key = key_of(&resource);
         let other = resources
@@ -355,8 +369,9 @@ impl DesiredState {
                 self.problems.push(resource.problem("metadata.name", resource.name.to_string(), expected));
                 // The duplicate may be a stored resource whose name was edited by mistake.
                 self.unreadable_files.insert(resource.source().file.clone());
-                self.resources
-                    .extend(blocker_for(&resource).map(|blocker| (key_of(&blocker), Arc::new(blocker))));
+                if let Some(blocker) = blocker_for(&resource) {
+                    self.resources.insert(key_of(&blocker), Arc::new(blocker));
+                }
             }
             btree_map::Entry::Vacant(slot) => _ = slot.insert(resource),
         }
@@ -377,14 +392,18 @@ impl DesiredState {
             let is_free = resources
                 .get(key)
                 .is_none_or(|stored| stored.entry.source == Source::Files || is_provider_copy(stored));
-            if let (true, btree_map::Entry::Vacant(slot)) = (is_free, self.resources.entry(key.clone())) {
-                _ = stored.entry.written.load().0.map(|copy| slot.insert(Arc::new(copy)));
+            if is_free
+                && let btree_map::Entry::Vacant(slot) = self.resources.entry(key.clone())
+                && let (Some(copy), _problems) = stored.entry.written.load()
+            {
+                slot.insert(Arc::new(copy));
             }
         }
         referenced
     }
 
-    /// Warns if a file lacks more Consumers than its mistakes can explain: somebody believes that they have removed a key.
+    /// Warns if a file lacks more Consumers than its mistakes can explain: somebody believes that they have removed a
+    /// key.
     fn report_kept(&mut self, kept: BTreeMap<&str, Vec<String>>, texts: &[FileText]) {
         for (file, names) in kept {
             let is_in_file = |problem: &&Problem| problem.location.as_ref().is_some_and(|at| at.file == file);
@@ -409,6 +428,7 @@ impl DesiredState {
             || texts.iter().any(|text| text.text.is_err())
     }
 
+    /// Whether a stored resource that no file defines must be kept, because its definition may be unreadable.
     fn retains(&self, key: &ResourceKey, stored: &StoredResource, texts: &[FileText]) -> bool {
         let file = &stored.entry.written.file;
         // The resource came from a directory that is now unreadable.
@@ -426,13 +446,16 @@ impl DesiredState {
 /// the same name, and without the placeholder, a broader rule would serve these models.
 fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
     let models: Vec<&str> = duplicate.model_names().collect();
+    if models.is_empty() {
+        return None;
+    }
     let route = serde_json::json!({
         "kind": duplicate.kind,
         "metadata": {"namespace": duplicate.name.namespace, "name": format!("{}_duplicate", duplicate.name.name)},
         "spec": {"rules": [{"models": models}]},
     });
     let (mut loaded, _) = tollgate_crds::parse(&duplicate.source().file, &route.to_string(), &|_| None);
-    loaded.pop().filter(|_| !models.is_empty())
+    loaded.pop()
 }
 
 /// Whether the resource came from this file, or from a file in this directory.

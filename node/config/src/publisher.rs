@@ -51,6 +51,13 @@ pub(super) struct FileStatus {
     pub(super) is_stored: bool,
 }
 
+/// What the active configuration was compiled from.
+pub(super) struct Published {
+    view: Arc<StoreView>,
+    file_status: FileStatus,
+    revocations: Vec<Revocation>,
+}
+
 /// The only writer of `Config`.
 pub(super) struct Publisher {
     pub(super) store: Arc<Store>,
@@ -59,8 +66,8 @@ pub(super) struct Publisher {
     pub(super) upstreams: Upstreams,
     /// Resources generated from the environment, used while no stored resource defines routing.
     pub(super) generated: ResourceMap,
-    pub(super) published: Option<(Arc<StoreView>, FileStatus, Vec<Revocation>)>,
-    /// The published revision omits a budget that the ledger may accept soon.
+    pub(super) published: Option<Published>,
+    /// The published revision omits a budget that the quota state may accept soon.
     pub(super) has_deferred_budget: bool,
     /// The number of backends that cannot be used.
     pub(super) unusable_backends: usize,
@@ -75,16 +82,17 @@ impl Publisher {
         if !is_complete && view.resources.is_empty() {
             return false;
         }
+
         let revocations = self.config.revocations.all();
-        let is_published =
-            self.published.as_ref().is_some_and(|(last_view, last_status, last_revocations)| {
-                Arc::ptr_eq(last_view, &view)
-                    && last_status == file_status
-                    && *last_revocations == revocations
-            });
+        let is_published = self.published.as_ref().is_some_and(|last| {
+            Arc::ptr_eq(&last.view, &view)
+                && last.file_status == *file_status
+                && last.revocations == revocations
+        });
         if is_published && !self.has_deferred_budget {
             return is_complete;
         }
+
         self.store.persist();
         let resources = if self.generated.is_empty() || defines_routing(&view) {
             with_defaults(&view.resources, &self.store.defaults)
@@ -97,12 +105,13 @@ impl Publisher {
         };
         let serving =
             resources.map_or_else(|| Arc::clone(&view), |resources| Arc::new(view.with_resources(resources)));
+
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
         self.revoke(&mut revision.snapshot.quota.consumers, &view, &revocations);
         let has_deferred_budget = revision.has_deferred_budget;
         if !(is_published && has_deferred_budget) {
             self.publish(revision, &serving, file_status);
-            self.published = Some((view, file_status.clone(), revocations));
+            self.published = Some(Published { view, file_status: file_status.clone(), revocations });
             self.has_deferred_budget = has_deferred_budget;
         }
         is_complete && !has_deferred_budget
@@ -110,9 +119,9 @@ impl Publisher {
 
     /// Disables the keys that the store or this node has revoked.
     fn revoke(&self, consumers: &mut ConsumerTable, view: &StoreView, local: &[Revocation]) {
-        let is_unchanged = self.published.as_ref().is_some_and(|(last_view, _, last_local)| {
-            let mut changed = differences(&last_view.resources, &view.resources);
-            last_local == local && !changed.any(|change| revoked_keys::is_revocation(change.key))
+        let is_unchanged = self.published.as_ref().is_some_and(|last| {
+            let mut changed = differences(&last.view.resources, &view.resources);
+            last.revocations == local && !changed.any(|change| revoked_keys::is_revocation(change.key))
         });
         if is_unchanged {
             return consumers.revoke_like(&self.config.latest().snapshot.quota.consumers);
@@ -126,6 +135,7 @@ impl Publisher {
         }
     }
 
+    /// Makes a compiled revision the active configuration, and reports it in logs and metrics.
     fn publish(&mut self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
         let Revision { mut snapshot, problems: found, fallbacks, .. } = revision;
         let is_consumer =
@@ -140,6 +150,7 @@ impl Publisher {
                 "no Consumer is left: authentication is now disabled and requests need no API key"
             );
         }
+
         let problems = [file_status.problems.clone(), view.unreadable.clone(), found].concat();
         let upstreams = if previous.revision > 0 && Arc::ptr_eq(&previous.snapshot.routes, &snapshot.routes) {
             Arc::clone(&previous.upstreams)
@@ -151,6 +162,7 @@ impl Publisher {
             self.unusable_backends = unusable.len();
             Arc::new(upstreams)
         };
+
         log_new_problems(&problems, &previous.problems);
         let fallbacks = fallbacks + file_status.retained;
         if fallbacks > 0 {
@@ -159,7 +171,8 @@ impl Publisher {
                 "the last valid version of invalid resources stays active"
             );
         }
-        // The node is ready with its first revision, so no request waits for this.
+
+        // Load the tokenizers before publishing, so that no request waits for them.
         let budgets = &snapshot.quota.budgets;
         let mut changed: Vec<String> =
             budgets.changed_since(&previous.snapshot.quota.budgets).map(str::to_owned).collect();
@@ -171,6 +184,7 @@ impl Publisher {
                 self.store.budgets_in_quota_state().into_iter().filter(|name| budgets.get(name).is_none()),
             );
         }
+
         let number = previous.revision + 1;
         #[expect(clippy::cast_precision_loss, reason = "both stay far below 2^52")]
         {

@@ -72,7 +72,10 @@ impl Record {
 
 /// The content of a record.
 pub(crate) fn content(stored: &StoredResource) -> Option<Value> {
-    content_of(stored.written.as_ref().filter(|_| stored.entry.source == Source::Api)?)
+    if stored.entry.source != Source::Api {
+        return None;
+    }
+    content_of(stored.written.as_ref()?)
 }
 
 pub(crate) fn content_of(loaded: &Loaded) -> Option<Value> {
@@ -87,12 +90,14 @@ pub fn deleted_keys(resources: &ResourceMap, changes: &[Change], at_s: u64) -> V
         let Some(before) = read(resources.get(key).and_then(|stored| stored.written.as_deref())) else {
             continue;
         };
-        let after = read(entry.as_ref().and_then(|entry| entry.written.load().0).as_ref());
+        let after = entry.as_ref().and_then(|entry| {
+            let (loaded, _problems) = entry.written.load();
+            read(loaded.as_ref())
+        });
         let is_kept = |hash: &str| after.iter().flat_map(|after| &after.keys).any(|key| key["hash"] == hash);
         for name in &before.created {
-            if let Some(hash) =
-                before.key(name).and_then(|key| key["hash"].as_str()).filter(|hash| !is_kept(hash))
-            {
+            let Some(hash) = before.key(name).and_then(|key| key["hash"].as_str()) else { continue };
+            if !is_kept(hash) {
                 let full_name = format!("{}/{}/{name}", key.namespace, key.name);
                 records.push(Record::DeletedKey.change(
                     &hash.to_ascii_lowercase(),

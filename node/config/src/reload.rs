@@ -116,6 +116,7 @@ impl Setup {
             synced: None,
             needs_retry: true,
         };
+
         let (ready_tx, ready_rx) = mpsc::sync_channel(1);
         let status_rx = status.subscribe();
         std::thread::Builder::new()
@@ -128,6 +129,7 @@ impl Setup {
     }
 }
 
+/// The config thread: loads the first revision, hands `source` back through `ready_tx`, and then publishes each change.
 fn run_publisher(
     mut publisher: Publisher,
     mut source: FileSource,
@@ -143,12 +145,14 @@ fn run_publisher(
         let texts = source.read_stable();
         source.apply(texts);
     }
+
     let mut changes = store.changes();
     changes.mark_unchanged();
     let mut revocations = publisher.config.revocations.subscribe();
     let mut is_complete = publisher.load(&status_rx.borrow_and_update().clone());
     let _receiver_may_be_gone = ready_tx.send(source);
     drop(store);
+
     while wait_for_change(
         &publisher.store,
         Changed { resources: &mut changes, revocations: &mut revocations },
@@ -253,7 +257,11 @@ impl FileSource {
         self.history.record(&texts);
         let earlier = std::mem::replace(&mut self.loaded, texts);
         let bytes: usize = self.loaded.iter().map(|file| file.text.as_ref().map_or(0, String::len)).sum();
-        let synced = self.synced.take().filter(|_| bytes >= MIN_LARGE_BYTES);
+        if bytes < MIN_LARGE_BYTES {
+            self.synced = None;
+        }
+        let synced = self.synced.take();
+
         for _ in 0..MAX_CONFLICTS {
             let plan = self.plan(synced.as_ref().map(|synced| (synced, &*earlier)));
             let written = self.write(&plan);
@@ -287,6 +295,8 @@ impl FileSource {
         Ok(())
     }
 
+    /// Plans the changes that store the loaded files. `earlier` is the last synced state and its files, which allows a
+    /// faster plan.
     fn plan(&self, earlier: Option<(&Synced, &[FileText])>) -> Plan {
         let view = self.store.view();
         // A path that is a file, or that could not be read, has an entry of its own in `loaded`.
@@ -300,6 +310,7 @@ impl FileSource {
             let edit = earlier.and_then(|(synced, earlier)| synced.plan(earlier, &view.resources, &input));
             edit.unwrap_or_else(|| plan(&view.resources, &input))
         });
+
         // Every node that runs stdio servers needs their file. That alone must not delete another node's manifests.
         let is_server_list =
             |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
@@ -329,6 +340,7 @@ impl FileSource {
         plan
     }
 
+    /// Passes the outcome of a write to the publisher, and decides whether to retry.
     fn report(&mut self, plan: Plan, error: Option<&StoreWriteError>) {
         let Plan { problems, retained, conflicts, .. } = plan;
         if let Some(reason) = error {

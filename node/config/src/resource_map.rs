@@ -33,6 +33,8 @@ pub fn of_kind<'a>(resources: &'a ResourceMap, kind: &'a str) -> impl Iterator<I
 
 /// All resources except Consumers, Budgets and Secrets.
 pub fn infrastructure(resources: &ResourceMap) -> impl Iterator<Item = Item<'_>> {
+    // The result is the gaps around the numerous kinds. A gap starts at the first key after such a kind, which is the
+    // kind's name plus a NUL, and ends at the first key of the next one.
     let starts =
         NUMEROUS.map(|(group, kind)| Bound::Included(ResourceKey::first_of(group, &format!("{kind}\0"))));
     let ends = NUMEROUS.map(|(group, kind)| Bound::Excluded(ResourceKey::first_of(group, kind)));
@@ -40,7 +42,8 @@ pub fn infrastructure(resources: &ResourceMap) -> impl Iterator<Item = Item<'_>>
     gaps.flat_map(|gap| resources.range::<_, ResourceKey>(gap))
 }
 
-/// What differs between two maps, in the order of keys. If one was made from the other, the time is proportional to that.
+/// What differs between two maps, in the order of keys. If one was made from the other, the time is proportional to
+/// that.
 pub fn differences<'a>(
     before: &'a ResourceMap,
     after: &'a ResourceMap,

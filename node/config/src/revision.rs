@@ -1,7 +1,7 @@
 //! Compiles the stored resources into a snapshot, using the last valid version of each invalid resource.
 //!
-//! The time depends on the difference from a [`Baseline`] and on the number of problems, not on the number of resources.
-//! This module does no I/O.
+//! The time depends on the difference from a [`Baseline`] and on the number of problems, not on the number of
+//! resources. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, LazyLock};
@@ -16,7 +16,7 @@ use super::defaults;
 use super::entry::{ResourceMap, StoredResource, name_of, rejection};
 use super::resource_map::{Difference, differences};
 
-/// Checks a budget against the ledger. If existing usage was counted in an incompatible way, returns the offending
+/// Checks a budget against the quota state. If existing usage was counted in an incompatible way, returns the offending
 /// field and its expected value.
 pub(crate) type BudgetCheck<'a> = &'a dyn Fn(&CompiledBudget) -> Option<(String, String)>;
 
@@ -24,7 +24,7 @@ pub(crate) type BudgetCheck<'a> = &'a dyn Fn(&CompiledBudget) -> Option<(String,
 #[derive(Clone, Copy)]
 pub struct CompileContext<'a> {
     pub(crate) check_budget: BudgetCheck<'a>,
-    /// The ledger's limit.
+    /// The quota state's limit.
     pub(crate) max_budgets: usize,
     /// The default resources: see `defaults`.
     pub defaults: &'a ResourceMap,
@@ -53,7 +53,7 @@ pub struct Revision {
     pub fallbacks: usize,
     /// The Secrets, ConfigMaps and Services that the latest or the fallback versions reference.
     pub references: ReferenceSet,
-    /// A budget is omitted until the ledger has dropped a deleted budget that conflicts with it.
+    /// A budget is omitted until the quota state has dropped a deleted budget that conflicts with it.
     pub(crate) has_deferred_budget: bool,
     /// See [`Baseline::irregular`].
     pub(crate) irregular: ResourceMap,
@@ -72,7 +72,7 @@ pub(crate) struct Baseline {
 #[derive(Clone, Default)]
 struct Attempt {
     compilation: Compilation,
-    /// By budget name, the problems of the budgets that conflict with the ledger.
+    /// By budget name, the problems of the budgets that conflict with the quota state.
     conflicts: BTreeMap<String, Problem>,
 }
 
@@ -96,9 +96,14 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
             fallbacks += usize::from(stored.good.is_some());
             invalid.insert(name_of(key));
         }
-        let version = first_choice(stored).filter(|_| stored.good.is_some());
-        selected.extend(version.map(|version| SelectedVersion { stored, version }));
+        if stored.good.is_some()
+            && let Some(version) = first_choice(stored)
+        {
+            selected.push(SelectedVersion { stored, version });
+        }
     }
+
+    // Resources that conflict with others fall back too: first tenants' takeovers, then one dependency layer at a time.
     let mut found = attempt.problems();
     let mut references = attempt.compilation.snapshot().references;
     let takeovers = takeovers(&attempt, &selected, &found, context);
@@ -134,13 +139,15 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
 }
 
 impl Revision {
-    /// The problem of a change from `before` that adds budgets past the ledger's limit.
+    /// The problem of a change from `before` that adds budgets past the quota state's limit.
     pub(crate) fn too_many_budgets(&self, before: &Self, context: CompileContext<'_>) -> Option<Problem> {
-        let [count, before] = [self, before].map(|revision| revision.snapshot.quota.budgets.all().len());
-        let expected =
-            || format!("at most {} budgets and concurrency limits, not {count}", context.max_budgets);
-        (count > context.max_budgets.max(before))
-            .then(|| rejection("the configuration".to_owned(), expected()))
+        let count = self.snapshot.quota.budgets.all().len();
+        let count_before = before.snapshot.quota.budgets.all().len();
+        if count <= context.max_budgets || count <= count_before {
+            return None;
+        }
+        let expected = format!("at most {} budgets and concurrency limits, not {count}", context.max_budgets);
+        Some(rejection("the configuration".to_owned(), expected))
     }
 }
 
@@ -152,13 +159,12 @@ impl Baseline {
         let mut irregular = self.irregular.clone();
         let mut changes = Vec::new();
         for Difference { key, before, after } in differences(&self.resources, &resources) {
-            match after.filter(|stored| {
-                stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
-            }) {
-                Some(stored) => irregular.insert(key.clone(), Arc::clone(stored)),
-                None => irregular.remove(key),
+            match after {
+                Some(stored) if is_irregular(stored) => irregular.insert(key.clone(), Arc::clone(stored)),
+                Some(_) | None => irregular.remove(key),
             };
-            let [old, new] = [before, after].map(|stored| first_choice(stored?));
+            let old = before.and_then(|stored| first_choice(stored));
+            let new = after.and_then(|stored| first_choice(stored));
             if old.as_ref().map(Arc::as_ptr) != new.as_ref().map(Arc::as_ptr) {
                 changes.push(Replacement { old, new });
             }
@@ -167,13 +173,20 @@ impl Baseline {
     }
 }
 
-/// Rejected resources are compiled too, so that an invalid policy still protects its targets.
+/// See [`Baseline::irregular`].
+fn is_irregular(stored: &StoredResource) -> bool {
+    stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
+}
+
+/// The version of a resource to compile first. Without a last valid version, that is the rejected one, so that an
+/// invalid policy still protects its targets.
 fn first_choice(stored: &StoredResource) -> Option<Arc<Loaded>> {
-    stored.good.as_ref().filter(|_| !stored.is_valid()).or(stored.written.as_ref()).cloned()
+    if stored.good.is_some() && !stored.is_valid() { stored.good.clone() } else { stored.written.clone() }
 }
 
 impl Attempt {
-    /// An unchanged budget cannot start to conflict with the ledger, but a conflict can end.
+    /// Compiles `changes`. Budgets are checked against the quota state only if they changed or conflicted before: an
+    /// unchanged budget cannot start to conflict, but a conflict can end.
     fn update(&self, changes: &[Replacement], context: CompileContext<'_>) -> Self {
         let compilation = self.compilation.update(changes, context.settings);
         let budgets = compilation.budgets();
@@ -196,8 +209,8 @@ impl Attempt {
     }
 }
 
-/// Returns a problem for each edit by a tenant that takes a model, path, key or port from another namespace. The compiler
-/// gives these to the older object, even if the newer one had them first.
+/// Returns a problem for each edit by a tenant that takes a model, path, key or port from another namespace. The
+/// compiler gives these to the older object, even if the newer one had them first.
 fn takeovers(
     attempt: &Attempt,
     selected: &[SelectedVersion<'_>],
@@ -224,7 +237,8 @@ fn takeovers(
     new.map(|(edit, problem)| edit.version.problem("spec", "", expected(problem))).collect()
 }
 
-/// Whether a resource of another namespace was rejected because of a conflict with `owner`, which the problem then names.
+/// Whether a resource of another namespace was rejected because of a conflict with `owner`, which the problem then
+/// names.
 fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
     let (kind, name) = problem.resource.split_once(' ').unwrap_or_default();
     let is_owner = |word: &str| word.split('/').take(2).eq([&*owner.name.namespace, &*owner.name.name]);
@@ -262,16 +276,18 @@ pub fn layer_of(kind: &str) -> usize {
 
 /// Switches rejected resources to their last valid version, if it differs. Returns those changes.
 fn fall_back(selected: &mut [SelectedVersion<'_>], rejected: &BTreeSet<String>) -> Vec<Replacement> {
-    let swaps = selected.iter_mut().filter_map(|SelectedVersion { stored, version }| {
-        let last_good = stored.good.as_ref().filter(|_| rejected.contains(&display_name(version)));
-        let last_good =
-            last_good.filter(|item| !item.is_rejected() && item.to_json() != version.to_json())?;
-        Some(Replacement {
-            old: Some(std::mem::replace(version, Arc::clone(last_good))),
-            new: Some(Arc::clone(last_good)),
-        })
-    });
-    swaps.collect()
+    let mut swaps = Vec::new();
+    for SelectedVersion { stored, version } in selected {
+        let Some(last_good) = &stored.good else { continue };
+        if rejected.contains(&display_name(version))
+            && !last_good.is_rejected()
+            && last_good.to_json() != version.to_json()
+        {
+            let old = std::mem::replace(version, Arc::clone(last_good));
+            swaps.push(Replacement { old: Some(old), new: Some(Arc::clone(last_good)) });
+        }
+    }
+    swaps
 }
 
 /// Removes duplicates: each resource of a document reports the problems of the whole document.
@@ -281,6 +297,7 @@ pub(super) fn deduplicate(mut problems: Vec<Problem>) -> Vec<Problem> {
     problems
 }
 
+/// The names of the resources that these problems reject.
 pub(super) fn rejected<'p>(problems: impl IntoIterator<Item = &'p Problem>) -> BTreeSet<String> {
     let rejected = problems.into_iter().filter(|problem| problem.severity == Severity::Rejected);
     rejected.map(|problem| problem.resource.clone()).collect()

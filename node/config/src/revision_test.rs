@@ -334,7 +334,7 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
         let head = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: acme}\nspec: ";
         vec![FileText { name: "a.yaml".to_owned(), text: Ok(format!("{head}{spec}\n")), server_list: None }]
     };
-    // The ledger has recorded this budget with the unit `requests`.
+    // The quota state has recorded this budget with the unit `requests`.
     let known = |kept: &CompiledBudget| {
         let is_known = kept.budget.unit == tollgate_ratelimit::unit::Unit::Requests;
         (!is_known).then(|| ("unit".to_owned(), "as it was".to_owned()))
@@ -347,7 +347,7 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
     #[rustfmt::skip]
     let steps = [
         // unit         in force            kept back  waits   why
-        ("requests",    vec!["Requests"],   0,         false,  "as the ledger knows it"),
+        ("requests",    vec!["Requests"],   0,         false,  "as the quota state knows it"),
         ("totalTokens", vec!["Requests"],   1,         false,  "the version before it serves"),
     ];
     for (unit, in_force, kept_back, waits, why) in steps {

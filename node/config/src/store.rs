@@ -10,7 +10,7 @@ use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::run::Changes;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::history::AuditEntry;
-use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource, Resources};
+use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource, ResourceKey, Resources};
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
 use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
@@ -46,8 +46,15 @@ pub struct Store {
     settings: CompileSettings,
     cache: Mutex<Arc<StoreView>>,
     /// The newest revision that was compiled. All compilations on this node start from it.
-    baseline: Mutex<(u64, Baseline)>,
+    baseline: Mutex<NewestBaseline>,
     caught_up: AtomicBool,
+}
+
+/// A baseline, and the revision of the store that it was compiled from.
+#[derive(Default)]
+struct NewestBaseline {
+    revision: u64,
+    baseline: Baseline,
 }
 
 /// The resources at one revision of the store.
@@ -125,29 +132,39 @@ impl Store {
         let registry_key = Registry::key();
         let (registry, changes): (Vec<_>, Vec<_>) =
             entries.changes_since(&cache.entries).partition(|(key, _)| **key == registry_key);
-        for (key, _) in registry.iter().chain(&changes).take_while(|_| !cache.unreadable.is_empty()) {
-            let name = name_of(key);
-            view.unreadable.retain(|problem| problem.resource != name);
+        if !cache.unreadable.is_empty() {
+            for (key, _) in registry.iter().chain(&changes) {
+                let name = name_of(key);
+                view.unreadable.retain(|problem| problem.resource != name);
+            }
         }
         if let Some((_, entry)) = registry.first() {
             view.set_registry(entry.cloned(), &self.settings);
         }
+
         let decoded =
-            map_in_parallel(&changes, |(key, resource)| {
-                let Resource { revision, manifest } = &**(*resource)?;
-                Some(self.codec.decode(key, manifest).map(|(entry, identity)| {
-                    Arc::new(StoredResource::with_identity(*revision, entry, identity))
-                }))
-            });
+            map_in_parallel(&changes, |(key, resource)| resource.map(|resource| self.decode(key, resource)));
         for ((key, _), decoded) in changes.iter().zip(decoded) {
-            let unreadable =
-                |reason: DecodeError| view.unreadable.push(rejection(name_of(key), reason.to_string()));
-            view.scoped.set(key, decoded.and_then(|decoded| decoded.map_err(unreadable).ok()));
+            let stored = match decoded {
+                Some(Ok(stored)) => Some(stored),
+                Some(Err(reason)) => {
+                    view.unreadable.push(rejection(name_of(key), reason.to_string()));
+                    None
+                }
+                None => None,
+            };
+            view.scoped.set(key, stored);
         }
+
         let node = &self.member.node;
         view.resources = view.scoped.select(&view.registry.preference(node.id(), &node.member().region));
         *cache = Arc::new(view);
         Arc::clone(&cache)
+    }
+
+    fn decode(&self, key: &ResourceKey, resource: &Resource) -> Result<Arc<StoredResource>, DecodeError> {
+        let (entry, identity) = self.codec.decode(key, &resource.manifest)?;
+        Ok(Arc::new(StoredResource::with_identity(resource.revision, entry, identity)))
     }
 
     /// Calls `compile` with what compiling the resources of `view`, or similar ones, needs.
@@ -161,20 +178,21 @@ impl Store {
         };
         let baseline = {
             let mut newest = self.baseline.lock().unwrap_or_else(PoisonError::into_inner);
-            if newest.0 < view.revision {
-                *newest = (view.revision, newest.1.update(&view.resources, context));
+            if newest.revision < view.revision {
+                let baseline = newest.baseline.update(&view.resources, context);
+                *newest = NewestBaseline { revision: view.revision, baseline };
             }
-            newest.1.clone()
+            newest.baseline.clone()
         };
         compile(CompileContext { baseline: &baseline, ..context })
     }
 
-    /// The names of the ledger's budgets, oldest first.
+    /// The names of the quota state's budgets, oldest first.
     pub(crate) fn budgets_in_quota_state(&self) -> Vec<String> {
         crate::budgets::names_in_quota_state(&self.member)
     }
 
-    /// Checks a budget against the ledger: see `BudgetCheck`.
+    /// Checks a budget against the quota state: see `BudgetCheck`.
     fn check_budget(&self, compiled: &CompiledBudget) -> Option<(String, String)> {
         let replica = self.member.node.replica();
         let refused = replica.with_state(|state| state.quota().check_update(&compiled.budget)).err()?;
@@ -247,9 +265,11 @@ impl Store {
         cluster: ClusterNumber,
         timeout: Duration,
     ) -> Result<u64, StoreWriteError> {
-        let author = match view.registry.clusters.get(&cluster).filter(|_| view.registry.clusters.len() > 1) {
-            Some(cluster) => format!("{KUBERNETES_AUTHOR} cluster {}", cluster.name),
-            None => KUBERNETES_AUTHOR.to_owned(),
+        let author = match view.registry.clusters.get(&cluster) {
+            Some(cluster) if view.registry.clusters.len() > 1 => {
+                format!("{KUBERNETES_AUTHOR} cluster {}", cluster.name)
+            }
+            Some(_) | None => KUBERNETES_AUTHOR.to_owned(),
         };
         let before = self.view().scoped.of_cluster(cluster);
         let mut edits = self.edits(&before, &view.settings, changes, cluster);
@@ -273,8 +293,8 @@ impl Store {
         self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
     }
 
-    /// Encrypts the entries that an earlier release has stored in the clear although they have a secret. It waits until no
-    /// node of such a release is left, and ends when there are none.
+    /// Encrypts the entries that an earlier release has stored in the clear although they have a secret. It waits until
+    /// no node of such a release is left, and ends when there are none.
     pub async fn encrypt_old_entries(self: Arc<Self>) {
         loop {
             tokio::time::sleep(ENCRYPTION_INTERVAL).await;
@@ -318,6 +338,7 @@ impl Store {
         self.audited(edits, || super::audit::entries(&view.resources, changes, author))
     }
 
+    /// Encodes the changes for the store, and adds the placeholders that keep authentication enabled.
     fn edits(
         &self,
         before: &ResourceMap,
@@ -327,7 +348,12 @@ impl Store {
     ) -> Vec<Edit> {
         let placeholders = placeholder_changes(before, settings, changes);
         for Change { key, .. } in &placeholders {
-            tracing::warn!(consumer = %key.name, namespace = %key.namespace, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
+            tracing::warn!(
+                consumer = %key.name,
+                namespace = %key.namespace,
+                "the last Consumer was deleted, but clients still need an API key: delete this placeholder to \
+                 disable authentication"
+            );
         }
         let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
         let edit = |change @ Change { key, expects, entry }: &Change| {
@@ -342,6 +368,7 @@ impl Store {
         map_in_parallel(changes, edit).into_iter().chain(placeholders.iter().map(edit)).collect()
     }
 
+    /// Builds the proposal, with audit entries if the cluster keeps an audit log.
     fn audited(&self, edits: Vec<Edit>, audit: impl FnOnce() -> Vec<AuditEntry>) -> Proposal {
         if self.member.node.replica().with_state(State::keeps_history) {
             Proposal::AuditedEdit(edits, audit())
@@ -350,6 +377,7 @@ impl Store {
         }
     }
 
+    /// Interprets the outcome of a write, and waits until this node has applied it.
     async fn finish_write(
         &self,
         written: Result<Written, CallError>,

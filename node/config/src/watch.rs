@@ -32,11 +32,10 @@ impl Watcher {
         let (sender, changes) = mpsc::sync_channel::<()>(1);
         let sender = Arc::new(sender);
         let directories = DirectoryWatcher::new(Arc::downgrade(&sender));
-        std::thread::Builder::new()
-            .name("config-watch".to_owned())
-            .spawn(move || run(source, directories, &changes))
-            .map_err(|error| tracing::error!(%error, "cannot start the file watcher"))
-            .ok();
+        let thread = std::thread::Builder::new().name("config-watch".to_owned());
+        if let Err(error) = thread.spawn(move || run(source, directories, &changes)) {
+            tracing::error!(%error, "cannot start the file watcher");
+        }
         Self { _sender: sender }
     }
 }

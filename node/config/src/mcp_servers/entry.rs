@@ -51,7 +51,7 @@ pub struct Program {
     pub allows_any_roots: bool,
 }
 
-/// Returns `None` for a disabled server.
+/// Validates one entry, and expands its variables. Returns `None` for a disabled server.
 pub(super) fn read(
     name: &str,
     entry: &Value,
@@ -63,6 +63,7 @@ pub(super) fn read(
         return Ok(None);
     }
     entry.check_spelling()?;
+
     let name = name.to_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "-");
     let name = name.trim_matches('-').to_owned();
     if !(1..=MAX_NAME_BYTES).contains(&name.len()) {
@@ -71,6 +72,7 @@ pub(super) fn read(
             format!("a name with 1 to {MAX_NAME_BYTES} Latin letters or digits"),
         ));
     }
+
     if let Some(file) = entry.text("envFile")? {
         entry
             .variables
@@ -81,30 +83,27 @@ pub(super) fn read(
         Some(command) => Transport::Stdio(entry.program(&name, command)?),
         None => entry.http()?,
     };
+
     // `disabledTools` is the name in Windsurf, Roo Code and Kiro, and `tools` the allowlist of GitHub Copilot.
-    let exclude_tools = [entry.tools("excludeTools")?, entry.tools("disabledTools")?]
-        .into_iter()
-        .flatten()
-        .flatten()
-        .collect();
+    let mut exclude_tools = entry.tools("excludeTools")?.unwrap_or_default();
+    exclude_tools.extend(entry.tools("disabledTools")?.unwrap_or_default());
     let is_allowlist = entry.fields["tools"]
         .as_array()
         .is_some_and(|tools| tools.iter().all(|tool| tool.is_string() && tool != "*"));
-    let include_tools = entry.tools(if is_allowlist && entry.fields["includeTools"].is_null() {
-        "tools"
-    } else {
-        "includeTools"
-    })?;
+    let include_field =
+        if is_allowlist && entry.fields["includeTools"].is_null() { "tools" } else { "includeTools" };
+    let include_tools = entry.tools(include_field)?;
     Ok(Some(Server { name, location, transport, include_tools, exclude_tools }))
 }
 
+/// The JSON fields of one server, and the variables that they may use.
 struct Entry<'a> {
     fields: &'a Value,
     variables: Variables<'a>,
 }
 
 impl Entry<'_> {
-    /// Ignoring one of these fields would expose tools that were meant to be hidden.
+    /// Rejects near misses of the fields that hide tools. Ignoring one would expose tools that were meant to be hidden.
     fn check_spelling(&self) -> Result<(), EntryError> {
         let stem = |name: &str| name.to_lowercase().replace(['_', '-', 'd', 's'], "");
         for field in self.fields.as_object().into_iter().flatten().map(|(field, _)| field) {
@@ -150,6 +149,7 @@ impl Entry<'_> {
         };
         let expected = "an http or https URL without a user name (put credentials in `headers`)";
         let url = url.filter(is_valid).ok_or_else(|| EntryError::new(field, expected))?;
+
         let mut headers = self.map("headers")?;
         for (name, value) in &mut headers {
             *value = value.trim().to_owned();
@@ -187,13 +187,14 @@ impl Entry<'_> {
     }
 
     fn text(&self, field: &str) -> Result<Option<String>, EntryError> {
-        Some(&self.fields[field])
-            .filter(|value| !value.is_null())
-            .map(|value| self.expand(field, value))
-            .transpose()
+        let value = &self.fields[field];
+        if value.is_null() {
+            return Ok(None);
+        }
+        self.expand(field, value).map(Some)
     }
 
-    /// A null value leaves its name out.
+    /// Reads an object of strings, such as `env`. A member with a null value is left out.
     fn map(&self, field: &str) -> Result<BTreeMap<String, String>, EntryError> {
         let map = self.typed::<BTreeMap<String, Value>>(field, "an object")?.unwrap_or_default();
         let expand = |(name, value): (String, Value)| {
@@ -203,6 +204,7 @@ impl Entry<'_> {
         map.into_iter().filter(|(_, value)| !value.is_null()).map(expand).collect()
     }
 
+    /// Converts a scalar to text, and expands its variables.
     fn expand(&self, field: &str, value: &Value) -> Result<String, EntryError> {
         match value {
             Value::String(text) => {

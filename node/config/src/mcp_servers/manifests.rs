@@ -35,7 +35,8 @@ impl Converter {
             // One invalid reference would make the whole route invalid, so each is checked alone.
             let manifests = documents(&objects);
             let trial = manifests.clone() + &route(std::slice::from_ref(&reference));
-            let error = match tollgate_crds::parse("", &trial, &|_| None).1.into_iter().next() {
+            let (_, trial_problems) = tollgate_crds::parse("", &trial, &|_| None);
+            let error = match trial_problems.into_iter().next() {
                 Some(problem) => Some(EntryError::new(problem.field, problem.expected)),
                 None if !self.names.insert(server.name.clone()) => {
                     Some(EntryError::new("", "a unique name, ignoring case and punctuation"))
@@ -89,10 +90,12 @@ fn convert(Server { name, transport, include_tools, exclude_tools, .. }: &Server
             json!({"unix": {"path": released_socket(program)}})
         }
         Transport::Http { url, is_sse, headers } => {
-            annotations.extend(is_sse.then(|| (MCP_TRANSPORT_ANNOTATION, "sse".to_owned())));
-            reference["path"] =
-                format!("{}{}", url.path(), url.query().map(|query| format!("?{query}")).unwrap_or_default())
-                    .into();
+            if *is_sse {
+                annotations.insert(MCP_TRANSPORT_ANNOTATION, "sse".to_owned());
+            }
+            let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+            reference["path"] = format!("{}{query}", url.path()).into();
+
             let mut headers = headers.clone();
             if let Some((header, key)) = take_api_key(&mut headers) {
                 objects.push(object("v1", "Secret", &format!("{name}-key"), json!({"apiKey": key})));
@@ -106,25 +109,31 @@ fn convert(Server { name, transport, include_tools, exclude_tools, .. }: &Server
             http_endpoint(name, url, &mut objects)
         }
     };
+
     let mut backend =
         object("gateway.envoyproxy.io/v1alpha1", "Backend", name, json!({"endpoints": [endpoint]}));
     if !annotations.is_empty() {
         backend["metadata"]["annotations"] = json!(annotations);
     }
     objects.insert(0, backend);
-    let excluded = Some(exclude_tools).filter(|tools| !tools.is_empty());
-    for (field, tools) in [("include", include_tools.as_ref()), ("exclude", excluded)] {
-        match tools {
-            Some(tools) if tools.len() <= MAX_LISTED_TOOLS => reference["toolSelector"][field] = json!(tools),
-            Some(tools) => {
-                let names: Vec<String> = tools.iter().map(|tool| regex::escape(tool)).collect();
-                reference["toolSelector"][format!("{field}Regex")] =
-                    json!([format!("^(?:{})$", names.join("|"))]);
-            }
-            None => {}
-        }
+
+    if let Some(tools) = include_tools {
+        select_tools(&mut reference, "include", tools);
+    }
+    if !exclude_tools.is_empty() {
+        select_tools(&mut reference, "exclude", exclude_tools);
     }
     (objects, reference)
+}
+
+/// Sets `field` in a reference's `toolSelector`. A list that is too long for it becomes a regular expression.
+fn select_tools(reference: &mut Value, field: &str, tools: &[String]) {
+    if tools.len() <= MAX_LISTED_TOOLS {
+        reference["toolSelector"][field] = json!(tools);
+    } else {
+        let names: Vec<String> = tools.iter().map(|tool| regex::escape(tool)).collect();
+        reference["toolSelector"][format!("{field}Regex")] = json!([format!("^(?:{})$", names.join("|"))]);
+    }
 }
 
 /// Removes a header that `securityPolicy.apiKey` can express, because released nodes know only that field.
@@ -138,6 +147,7 @@ fn take_api_key(headers: &mut BTreeMap<String, String>) -> Option<(String, Strin
     Some((name, key))
 }
 
+/// The Backend endpoint of a URL. For HTTPS, also adds a BackendTLSPolicy to `objects`.
 fn http_endpoint(name: &str, url: &Uri, objects: &mut Vec<Value>) -> Value {
     let is_tls = url.scheme_str() == Some("https");
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_ascii_lowercase();

@@ -61,7 +61,11 @@ fn parse_with(
     let text = text.trim_start_matches('\u{feff}');
     let is_candidate = text.trim_start().starts_with(['{', '/'])
         && (text.contains("\"mcpServers\"") || text.contains("\"servers\""));
-    let file: Value = match is_candidate.then(|| jsonc_parser::parse_to_serde_value(text, &JSONC))? {
+    if !is_candidate {
+        return None;
+    }
+
+    let file: Value = match jsonc_parser::parse_to_serde_value(text, &JSONC) {
         Ok(file) => file,
         // A manifest in YAML's flow style.
         Err(_) if text.contains("kind:") || text.contains("\"kind\"") => return None,
@@ -70,12 +74,14 @@ fn parse_with(
     if file.get("apiVersion").is_some() || file.get("kind").is_some() {
         return None;
     }
+
     // VS Code's settings.json has the list under `mcp`.
     let section = file.get("mcp").filter(|section| section.get("servers").is_some()).unwrap_or(&file);
     let Some(entries) = section.get("mcpServers").or(section.get("servers")).and_then(Value::as_object)
     else {
         return Some(Err(McpServersError::NoServers));
     };
+
     let variables = Variables::new(path, &section["inputs"], environment);
     let mut parsed = McpServersFile { servers: Vec::new(), problems: Vec::new() };
     for (name, entry) in entries {

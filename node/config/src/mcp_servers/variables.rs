@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::files::{FileError, read_text};
 
+/// Resolves the variables of one file or entry.
 #[derive(Clone)]
 pub(super) struct Variables<'a> {
     workspace: PathBuf,
@@ -87,10 +88,11 @@ impl<'a> Variables<'a> {
         Ok(out + rest)
     }
 
+    /// The value of one variable. `inside` is the text between its braces.
     fn value(&self, inside: &str) -> Result<String, VariableError> {
         let lookup = |name: &str| self.from_file.get(name).cloned().or_else(|| (self.environment)(name));
         if let Some(id) = inside.strip_prefix("input:") {
-            // Nobody can be prompted.
+            // Nobody can be prompted, so an input comes from the variable of the same name, or from its default.
             let name = id.to_uppercase().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
             let input = self.inputs.as_array().into_iter().flatten().find(|input| input["id"] == id);
             let default = || input?["default"].as_str().map(str::to_owned);
@@ -161,9 +163,16 @@ fn unquote<'a>(mut line: &'a str, quote: char, rest: &mut impl Iterator<Item = &
                 let tail: String = characters.collect();
                 return (tail.trim().is_empty() || tail.trim_start().starts_with('#')).then_some(value);
             }
-            let escaped = characters
-                .next_if(|next| character == '\\' && quote == '"' && matches!(next, 'n' | '"' | '\\'));
-            value.push(escaped.map_or(character, |escaped| if escaped == 'n' { '\n' } else { escaped }));
+            let escaped = if character == '\\' && quote == '"' {
+                characters.next_if(|next| matches!(next, 'n' | '"' | '\\'))
+            } else {
+                None
+            };
+            value.push(match escaped {
+                Some('n') => '\n',
+                Some(literal) => literal,
+                None => character,
+            });
         }
         value.push('\n');
         line = rest.next()?;
