@@ -1,5 +1,5 @@
-//! The calls that the console makes for its user. They do not arrive at a listener, but pass the same steps with the same
-//! credential as if the user had sent them to the client port.
+//! The calls that the console makes for its user. They do not arrive at a listener, but pass the same steps with the
+//! same credential as if the user had sent them to the client port.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use tollgate_telemetry::context::RequestContext;
 
 use crate::models;
 
+/// The max size of a chat response, which the console reads whole.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// A request of the console's user, and where it counts as having arrived.
@@ -32,6 +33,7 @@ pub struct ConsoleCall {
 }
 
 impl ConsoleCall {
+    /// The listener at which the request counts as having arrived.
     pub fn ingress(&self) -> Ingress<'_> {
         let Self { gateway, config, port, sample } = self;
         Ingress { gateway, config, listener: config.snapshot.find_listener(*port, &sample.host) }
@@ -52,6 +54,7 @@ impl ConsoleCall {
         let mut context = self.context();
         context.operation = Endpoint::ChatCompletions.operation();
         context.original_model.clone_from(&self.sample.model);
+
         let served = async {
             let authorized = self.ingress().authorize(self.accept()?, &mut context).await?;
             authorized.admit(&mut context).await?.call_model(&mut context).await
@@ -60,14 +63,16 @@ impl ConsoleCall {
         let response = response.unwrap_or_else(|refusal| {
             refusal.into_response(Dialect::OpenAi, &mut context).map(ResponseBody::from_bytes)
         });
+
         let (head, body) = context.finish(response).into_parts();
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.ok();
         Response::from_parts(head, body.map(http_body_util::Collected::to_bytes))
     }
 
+    /// Turns the user's request into a call.
     fn accept(&self) -> Result<Call, Refusal> {
         let mut call = self.sample.accept(self.ingress(), self.port)?;
-        // Unlike a dry run, it must not pass a listener that requires a client certificate.
+        // Unlike a dry run, this call must not pass a listener that requires a client certificate.
         call.remote.peer = Some(self.sample.source);
         Ok(call)
     }

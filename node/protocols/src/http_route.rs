@@ -24,6 +24,7 @@ pub async fn serve(
         let port = ingress.listener.map(|listener| ingress.config.snapshot.listeners[listener].port);
         return Ok(redirect_response(redirect, authorized.call(), port, prefix));
     }
+
     let mut admitted = authorized.admit(context).await?;
     let filters = [&rule.changes, &rule.candidate_changes[admitted.candidate()]];
     let mut headers = forwarded_headers(admitted.call());
@@ -34,6 +35,7 @@ pub async fn serve(
         filter.request.apply(&mut headers);
     }
     let path = rewrite_path(&admitted.call().uri, rule.path.as_ref(), prefix);
+
     let mut response = admitted.proxy(&path, headers, context).await;
     if let Ok(response) = &mut response {
         for filter in filters {
@@ -62,6 +64,7 @@ fn forwarded_headers(call: &Call) -> HeaderMap {
     headers
 }
 
+/// The path and query after a rewrite filter. `prefix` is the length of the path prefix that the rule matched.
 fn rewrite_path(uri: &Uri, change: Option<&PathChange>, prefix: usize) -> String {
     let path = change.map_or_else(|| uri.path().to_owned(), |change| change.apply(uri.path(), prefix));
     match uri.query() {
@@ -80,14 +83,18 @@ fn redirect_response(
     let Redirect { scheme, host, port, path: change, status } = redirect;
     let published_at = if host.is_none() { call.remote.path_prefix } else { "" };
     let path = published_at.to_owned() + &rewrite_path(&call.uri, change.as_ref(), prefix);
+
     let InboundPort { port: _, protocol, is_node_address } = call.inbound_port;
     // The node's own address may be behind a port mapping, so its port is not used in the redirect.
-    let current_port = listener_port.filter(|_| scheme.is_none() && !is_node_address);
+    let current_port = if scheme.is_none() && !is_node_address { listener_port } else { None };
     let host = host.as_deref().unwrap_or(&call.host);
     let scheme = scheme.as_deref().unwrap_or(if protocol == Protocol::Https { "https" } else { "http" });
     let default_port = if scheme == "https" { 443 } else { 80 };
-    let port = port.or(current_port).filter(|port| *port != default_port);
-    let port = port.map_or_else(String::new, |port| format!(":{port}"));
+    let port = match port.or(current_port) {
+        Some(port) if port != default_port => format!(":{port}"),
+        Some(_) | None => String::new(),
+    };
+
     let mut response = Response::new(ResponseBody::from_chunks(Vec::new()));
     *response.status_mut() = StatusCode::from_u16(*status).unwrap_or(StatusCode::FOUND);
     if let Ok(location) = HeaderValue::from_str(&format!("{scheme}://{host}{port}{path}")) {

@@ -32,6 +32,7 @@ const ANY_MODEL: &str = "*";
 /// The path that conditions on the path are checked with.
 const CHAT_PATH: &str = "/v1/chat/completions";
 
+/// The response body.
 #[derive(Serialize)]
 struct KeyInfo<'a> {
     consumer: Option<&'a str>,
@@ -42,7 +43,7 @@ struct KeyInfo<'a> {
     budgets: Vec<BucketInfo>,
 }
 
-/// Amounts of money are in dollars.
+/// One of the caller's buckets. Amounts of money are in dollars.
 #[derive(Serialize)]
 struct BucketInfo {
     budget: String,
@@ -77,11 +78,13 @@ pub async fn serve(
         let message = format!("`model` has more than {MAX_MODEL_BYTES} bytes");
         return Err(Refusal::Malformed(Malformed::at("model", message)));
     }
+
     let grants = ingress.grants(&mut call, Wanted::ALL, context).await?;
     let mut buckets = BTreeMap::new();
     for grant in &grants {
         add_buckets(ingress, &call, grant, &mut buckets);
     }
+
     let caller = grants.iter().map(Authorized::caller).find(|one| one.consumer.authenticated().is_some());
     let consumer = caller.and_then(|caller| caller.consumer.authenticated());
     let info = KeyInfo {
@@ -92,6 +95,7 @@ pub async fn serve(
         user: consumer.and_then(|consumer| consumer.user.as_deref()),
         budgets: buckets.into_values().collect(),
     };
+
     let mut response = json(serde_json::to_vec(&info).expect("the response is plain JSON").into());
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
@@ -113,32 +117,36 @@ fn add_buckets(
         let models: Vec<&str> = if let Some(model) = named.as_deref() {
             [model].into_iter().filter(is_served).collect()
         } else {
-            let patterns = table.model_patterns().filter(|_| rule.any_model);
-            let known = rule.models.iter().map(String::as_str).chain(patterns).filter(is_served);
-            known.chain(rule.any_model.then_some(ANY_MODEL)).collect()
+            let mut models: Vec<&str> = rule.models.iter().map(String::as_str).filter(is_served).collect();
+            if rule.any_model {
+                models.extend(table.model_patterns().filter(is_served));
+                models.push(ANY_MODEL);
+            }
+            models
         };
-        for (model, candidate) in models.iter().flat_map(|model| {
-            rule.candidates.iter().filter(|one| grant.caller().may_use(one)).map(move |one| (*model, one))
-        }) {
-            let request = BudgetRequest {
-                session: grant.caller().session.as_deref(),
-                consumer: grant.caller().consumer.authenticated(),
-                api_key: grant.caller().api_key.as_deref(),
-                model,
-                rule,
-                candidate,
-                headers: &grant.call().headers,
-                method: &Method::POST,
-                path: CHAT_PATH,
-                source: Some(call.remote.address),
-            };
-            table.for_request(&request, &mut buffer, |compiled, key| {
-                let Ok(key) = key else { return };
-                if compiled.reservation_mode != ReservationMode::Concurrency {
-                    let entry = buckets.entry((compiled.budget.name.clone(), key.to_owned()));
-                    entry.or_insert_with(|| describe(&gateway.member, compiled, key, model));
-                }
-            });
+
+        for model in models {
+            for candidate in rule.candidates.iter().filter(|candidate| grant.caller().may_use(candidate)) {
+                let request = BudgetRequest {
+                    session: grant.caller().session.as_deref(),
+                    consumer: grant.caller().consumer.authenticated(),
+                    api_key: grant.caller().api_key.as_deref(),
+                    model,
+                    rule,
+                    candidate,
+                    headers: &grant.call().headers,
+                    method: &Method::POST,
+                    path: CHAT_PATH,
+                    source: Some(call.remote.address),
+                };
+                table.for_request(&request, &mut buffer, |compiled, key| {
+                    let Ok(key) = key else { return };
+                    if compiled.reservation_mode != ReservationMode::Concurrency {
+                        let entry = buckets.entry((compiled.budget.name.clone(), key.to_owned()));
+                        entry.or_insert_with(|| describe(&gateway.member, compiled, key, model));
+                    }
+                });
+            }
         }
     }
 }
@@ -152,10 +160,14 @@ fn serves(ingress: Ingress<'_>, Lookup { call, grant }: Lookup<'_>, rule: &Rule,
     found.is_some_and(|found| found.index == rule.index) && grant.caller().authorize(rule, model).is_ok()
 }
 
+/// The current state of the bucket `key` of a budget.
 fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) -> BucketInfo {
     let budget = &compiled.budget;
     let budget_status = quota::budget_status_of_key(member, compiled, key);
-    let known = budget_status.filter(|_| !(model.contains('*') && budget.per.contains(&Dimension::Model)));
+    // A pattern stands for many models, so a budget per model has no single bucket for it.
+    let has_many_buckets = model.contains('*') && budget.per.contains(&Dimension::Model);
+    let known = if has_many_buckets { None } else { budget_status };
+
     let number = |amount: Amount| {
         if budget.unit == Unit::Cost {
             format_usd(amount).trim_end_matches(" USD").parse().ok()

@@ -17,6 +17,7 @@ use http::{HeaderValue, Response, header};
 
 use tollgate_pipeline::ResponseBody;
 
+/// A 200 response with a JSON body.
 pub(crate) fn json(body: Bytes) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::from_bytes(body));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

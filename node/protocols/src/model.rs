@@ -43,12 +43,14 @@ pub async fn serve(
         Box::pin(ingress.attribute(&call, context)).await;
         return Err(refusal);
     }
+
     context.original_model.clone_from(&call.peek.model);
     context.streamed = call.peek.stream;
     let authorized = ingress.authorize(call, context).await?;
     authorized.admit(context).await?.call_model(context).await
 }
 
+/// Reads the body, and parses the fields that routing and admission need.
 async fn read(
     ingress: Ingress<'_>,
     call: &mut Call,
@@ -76,16 +78,19 @@ async fn adapt(
         let message = "a guardrail cannot be applied, because another provider may serve the request";
         return Err(Refusal::Malformed(Malformed::at("guardrailIdentifier", message)));
     }
+
     let mut dropped = Dropped::default();
     let _memory = call.memory_to_parse(&call.body)?;
     let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
     call.body =
         body.map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
+
     let mut peek = Peek { dropped, ..parse(call, target)? };
     adapter.mark(&mut peek);
     Ok(peek)
 }
 
+/// Extracts the model, the streaming mode and the other routing fields from the body or the path.
 fn parse(call: &Call, target: &ModelTarget) -> Result<Peek, Refusal> {
     let peek = if let Some(path_params) = &target.path_params {
         let as_list = path_params.stream && !requests_sse(&call.uri);

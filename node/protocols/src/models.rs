@@ -43,15 +43,18 @@ pub async fn serve(
         // Naming a model selects its rule, even that of another tenant.
         call.headers.insert(MODEL_HEADER, id);
     }
+
     let view = View::authenticate(ingress, &mut call, context).await?;
     let parameters = view.call.uri.query().unwrap_or_default();
-    Ok(json(match query {
+    let body = match query {
         ModelQuery::List => models::list(dialect, &view.list(), parameters).map_err(Refusal::BadQuery)?,
         ModelQuery::Info => models::litellm_info(&view.list(), parameters),
         ModelQuery::One(id) => {
-            models::one(dialect, &view.find(&id).ok_or(Refusal::UnknownModel { model: id })?)
+            let model = view.find(&id).ok_or(Refusal::UnknownModel { model: id })?;
+            models::one(dialect, &model)
         }
-    }))
+    };
+    Ok(json(body))
 }
 
 /// The models that the client of `call` would be shown.
@@ -76,10 +79,12 @@ impl<'a> View<'a> {
         Ok(Self { ingress, call, identity, grants })
     }
 
+    /// The models that rules name, then the known models behind wildcards, then the consumer's aliases.
     fn list(&self) -> Vec<ListedModel> {
         let snapshot = &self.ingress.config.snapshot;
         let mut models = self.named();
         let mut seen: HashSet<String> = models.iter().map(|model| model.id.clone()).collect();
+
         for grant in &self.grants {
             for rule in grant.granted().iter().filter(|rule| snapshot.routes.is_listed(rule)) {
                 let is_routed = |id: &str| {
@@ -92,6 +97,7 @@ impl<'a> View<'a> {
                 }
             }
         }
+
         let aliases = self.identity.iter().flat_map(|record| record.consumer.model_aliases.keys());
         for alias in aliases.filter(|alias| !seen.contains(*alias)) {
             models.extend(self.callable(alias).map(|rule| snapshot.routes.model(rule, alias.clone())));
@@ -99,10 +105,14 @@ impl<'a> View<'a> {
         models.into_iter().map(|model| self.complete(model)).collect()
     }
 
+    /// Looks up one model, which need not be listed.
     fn find(&self, id: &str) -> Option<ListedModel> {
-        let callable = || Some(self.ingress.config.snapshot.routes.model(self.callable(id)?, id.to_owned()));
-        let named = self.named().into_iter().find(|model| model.id == id);
-        named.or_else(callable).map(|model| self.complete(model))
+        if let Some(named) = self.named().into_iter().find(|model| model.id == id) {
+            return Some(self.complete(named));
+        }
+        let rule = self.callable(id)?;
+        let model = self.ingress.config.snapshot.routes.model(rule, id.to_owned());
+        Some(self.complete(model))
     }
 
     /// The models that rules name, within the client's restrictions. Their rules may need further headers.
@@ -111,24 +121,24 @@ impl<'a> View<'a> {
         let named = listener.map(|listener| config.snapshot.routes.models(listener, &self.call.host));
         let mut models = named.unwrap_or_default();
         let Some(KeyRecord { consumer, allowlist, .. }) = &self.identity else { return models };
+
+        // The consumer and its key can each have an allowlist.
+        let allowlists = [Some(&consumer.allowlist), allowlist.as_deref()];
         models.retain(|model| {
-            let rule = self.rule(&self.call.headers, &model.id);
+            let Some(rule) = self.rule(&self.call.headers, &model.id) else {
+                return allowlists.iter().flatten().all(|allowed| allowed.allows_model(&model.id));
+            };
             let is_allowed =
-                [Some(&consumer.allowlist), allowlist.as_deref()].into_iter().flatten().all(|allowed| {
-                    rule.map_or_else(
-                        || allowed.allows_model(&model.id),
-                        |rule| allowed.check(rule, &model.id).is_ok(),
-                    )
-                });
-            let of_tenant =
-                rule.map(|rule| &rule.route).filter(|route| config.snapshot.tenants.has_route(route));
-            is_allowed
-                && (!consumer.is_tenant
-                    || of_tenant.is_none_or(|route| route.namespace == consumer.name.namespace))
+                allowlists.iter().flatten().all(|allowed| allowed.check(rule, &model.id).is_ok());
+            let is_of_other_tenant = consumer.is_tenant
+                && config.snapshot.tenants.has_route(&rule.route)
+                && rule.route.namespace != consumer.name.namespace;
+            is_allowed && !is_of_other_tenant
         });
         models
     }
 
+    /// Adds the limits, prices and creation time to a model.
     fn complete(&self, mut model: ListedModel) -> ListedModel {
         let config = self.ingress.config;
         if let Some(rule) = self.callable(&model.id) {
@@ -151,6 +161,7 @@ impl<'a> View<'a> {
         })
     }
 
+    /// The rule that matches the model `id` and these headers, whether or not the client may use it.
     fn rule(&self, headers: &http::HeaderMap, id: &str) -> Option<&'a Rule> {
         let routes = &self.ingress.config.snapshot.routes;
         routes

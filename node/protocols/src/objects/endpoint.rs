@@ -43,6 +43,7 @@ pub(super) fn query_of(grant: &Authorized) -> Vec<(String, String)> {
     pairs.into_owned().filter(|(name, _)| !GATEWAY_PARAMETERS.contains(&name.as_str())).collect()
 }
 
+/// The first object ID in the path.
 fn first_id(route: &Route) -> Option<&str> {
     route.segments.iter().find_map(|segment| if let Segment::Id(id) = segment { Some(&**id) } else { None })
 }
@@ -60,19 +61,21 @@ pub async fn serve(
     if route.action == Action::ContinueUpload {
         return resumable::proceed(ingress, first_id(&route).unwrap_or_default(), call, context).await;
     }
-    let stored_at =
-        first_id(&route).map(|id| gateway.cipher().decrypt(id).map(|(origin, _)| origin.account.backend));
+
+    let id = first_id(&route);
+    let stored_at = id.and_then(|id| gateway.cipher().decrypt(id)).map(|(origin, _)| origin.account.backend);
+    // No backend is suitable for an ID that cannot be decrypted.
     let is_suitable = |candidate: &Candidate| {
         api(&candidate.backend).serves(route.dialect)
-            && stored_at
-                .is_none_or(|backend| backend == Some(gateway.cipher().backend(&candidate.backend.name)))
+            && (id.is_none() || stored_at == Some(gateway.cipher().backend(&candidate.backend.name)))
     };
-    let wanted = Wanted { is_suitable: &is_suitable, stored_at: stored_at.flatten() };
+    let wanted = Wanted { is_suitable: &is_suitable, stored_at };
     let mut grants = ingress.grants(&mut call, wanted, context).await?;
     if grants.is_empty() {
-        let missing = Box::pin(placement::missing_backend(ingress, &call, first_id(&route))).await;
+        let missing = Box::pin(placement::missing_backend(ingress, &call, id)).await;
         return Err(missing.unwrap_or_else(|| not_found(&route, None)));
     }
+
     let mut input = match route.action {
         Action::List(max_limit) => {
             placement::keep_rule_of_model(ingress, &call, None, &mut grants);
@@ -103,10 +106,12 @@ pub async fn serve(
             }
             ingress.read_body(&mut call).await?;
             // The IDs and names are replaced in a copy, and a batch's lines are copied once more.
-            call.memory.grow(call.body.len() * if route.action == Action::CreateBatch { 2 } else { 1 })?;
+            let copies = if route.action == Action::CreateBatch { 2 } else { 1 };
+            call.memory.grow(call.body.len() * copies)?;
             Input::Json(std::mem::take(&mut call.body))
         }
     };
+
     let place = place(ingress, &route, &call, &mut grants, &input)?;
     let mut grant = grants.swap_remove(place.grant);
     grant.select(place.rule, place.candidate);
@@ -115,6 +120,7 @@ pub async fn serve(
         Input::Form(upload) => Input::Form(upload.guard(&call.headers, &mut grant, context).await?),
     };
     let target = Resolved::new(gateway, &route, &grant, place, &mut input)?;
+
     let admitted = grant.admit(context).await?;
     let request =
         ObjectRequest { route: &route, call: &call, account: admitted.account(place.key, context), target };
@@ -124,6 +130,7 @@ pub async fn serve(
     request.run(admitted, input, context).await
 }
 
+/// Classifies a request for authorization. Cancelling and deleting count as reading.
 fn kind_of(route: &Route, method: &Method) -> Kind {
     let is_cancel = matches!(route.segments.last(), Some(Segment::Text(last)) if last.ends_with("cancel"));
     if route.action == Action::CreateBatch {
@@ -151,6 +158,7 @@ fn place(
         });
         return place.ok_or_else(|| not_found(route, None));
     }
+
     let (model, body) = match input {
         Input::Form(upload) => (upload.model().map(str::to_owned), Bytes::new()),
         Input::Json(body) if route.action == Action::CreateBatch => {
@@ -162,6 +170,7 @@ fn place(
     placement::of_new(ingress, route.dialect, &body, grants).ok_or_else(|| not_found(route, model))
 }
 
+/// The body of a request.
 enum Input {
     Json(Bytes),
     Form(Upload),
@@ -198,24 +207,29 @@ impl Resolved {
         let mut query = query_of(grant);
         let policy = ObjectPolicy { ids: ObjectIds::GatewayOnly, ..rule.objects };
         let mut scope = Scope::new(gateway.cipher(), &caller.consumer, policy);
+
         let mut segments = Vec::new();
         let mut origin = None;
         for segment in &route.segments {
             segments.push(match segment {
                 Segment::Text(text) => text.clone(),
-                Segment::Id(id) => scope.open(id, None).map(|(found, id)| {
+                Segment::Id(id) => {
+                    let (found, provider_id) = scope.open(id, None)?;
                     origin.get_or_insert(found);
-                    id
-                })?,
+                    provider_id
+                }
             });
         }
 
         for (name, value) in query.iter_mut().filter(|(_, value)| ids::is_gateway_id(value)) {
-            *value = scope.open(value, Some(name))?.1;
+            let (_, provider_id) = scope.open(value, Some(name))?;
+            *value = provider_id;
         }
+
         let origin = origin.unwrap_or_else(|| scope.new_origin(&rule.candidates[candidate], key));
         if let Input::Json(body) = input {
-            *body = scope.resolve(&normalize(route, body, &gateway.cipher().name_prefix(origin))?)?;
+            let normalized = normalize(route, body, &gateway.cipher().name_prefix(origin))?;
+            *body = scope.resolve(&normalized)?;
         }
         Ok(Self { scope, origin, segments, query })
     }
@@ -233,6 +247,7 @@ impl ObjectRequest<'_> {
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         let request =
             |payload| AccountRequest { method: method.clone(), segments: &segments, query, payload };
+
         let mut cancelled = None;
         let sent = async {
             if method == Method::DELETE {
@@ -251,8 +266,9 @@ impl ObjectRequest<'_> {
                 }
             }
         };
+
         let sent = sent.await;
-        // Its cost may be estimated from the time until it is settled, so it does not wait for the next poll.
+        // A cancelled job's cost may be estimated from the time until settlement, so do not wait for the next poll.
         if let Some(job) = cancelled {
             job.settle_soon();
         }
@@ -266,6 +282,7 @@ impl ObjectRequest<'_> {
         })
     }
 
+    /// Creates, reads or cancels a batch.
     async fn run_batch(
         self,
         ingress: Ingress<'_>,
@@ -280,15 +297,18 @@ impl ObjectRequest<'_> {
                 let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
                 new.create(ingress, admitted, context).await.map_err(|refusal| scope.explain(refusal))
             }
-            Input::Json(_) | Input::Form(_) => {
-                async { account.collect_batch(self.send(input).await?.into_body()).await }.await
-            }
+            Input::Json(_) | Input::Form(_) => match self.send(input).await {
+                Ok(response) => account.collect_batch(response.into_body()).await,
+                Err(refusal) => Err(refusal),
+            },
         };
+
         let viewer = Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() };
         let response = batch.map(|batch| json(batch::present(&batch, viewer, *origin, &call.base_url())));
         steps.apply(response).await
     }
 
+    /// Forwards any other request, and replaces the provider's IDs in the response.
     async fn run(
         self,
         mut admitted: Admitted,
@@ -301,7 +321,8 @@ impl ObjectRequest<'_> {
         let mut response = admitted.respond(response, context).await?;
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
         rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
-        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, (origin, &own_parameters));
+        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, origin, &own_parameters);
+
         Ok(match route.action {
             Action::Download => response,
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
@@ -339,6 +360,7 @@ async fn relay(
     Ok(response)
 }
 
+/// The error for an unknown object or, if the path names none, for a request that no backend can store.
 fn not_found(route: &Route, model: Option<String>) -> Refusal {
     let no_storage = || Refusal::NoStorage { collection: route.collection, model };
     first_id(route).map_or_else(no_storage, |id| Refusal::unknown_object(id, None))
@@ -361,10 +383,9 @@ fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Re
 
 /// Removes the owner's prefix from the name of a downloaded file.
 fn rewrite_file_name(headers: &mut HeaderMap, prefix: &str) {
-    let value = headers.remove(header::CONTENT_DISPOSITION);
-    let text = value.map(|value| String::from_utf8_lossy(value.as_bytes()).replace(prefix, ""));
-    headers.extend(
-        text.and_then(|text| HeaderValue::try_from(text).ok())
-            .map(|value| (header::CONTENT_DISPOSITION, value)),
-    );
+    let Some(value) = headers.remove(header::CONTENT_DISPOSITION) else { return };
+    let text = String::from_utf8_lossy(value.as_bytes()).replace(prefix, "");
+    if let Ok(value) = HeaderValue::try_from(text) {
+        headers.insert(header::CONTENT_DISPOSITION, value);
+    }
 }

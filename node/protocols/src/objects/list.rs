@@ -1,6 +1,6 @@
 //! Lists a caller's objects. A provider lists those of a whole account, so the gateway reads the list of each account
 //! that the caller can reach, and keeps the objects whose names it has marked for the caller. Batches have no
-//! name, so the ledger remembers their owners. Their result files belong to the same owners.
+//! name, so the quota state remembers their owners. Their result files belong to the same owners.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hashbrown::{HashMap, HashSet};
@@ -24,11 +24,12 @@ use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{AccountClient, ResponseBody, jobs};
 
-/// The max number of pages that are read from one account. They have everybody's objects, so this only ends a list that
-/// never does.
+/// The max number of pages that are read from one account. The pages have everybody's objects, so the limit is high and
+/// only stops an endless list.
 const MAX_PAGES: usize = 100_000;
-/// OpenAI's limit.
+/// OpenAI's limit on a page of batches.
 const MAX_BATCHES_PER_PAGE: u32 = 100;
+/// The max number of accounts that are read at the same time.
 const CONCURRENT_ACCOUNTS: usize = 8;
 
 /// A request for a list.
@@ -52,9 +53,10 @@ pub(super) async fn serve(
     if route.collection == "batches" || (route.collection, route.dialect) == ("files", Dialect::OpenAi) {
         jobs::catch_up(gateway).await;
     }
+
     let mut reads = Vec::new();
     let mut seen = HashSet::new();
-    let mut slots = Vec::new();
+    let mut admissions = Vec::new();
     for grant in grants {
         let scope = Scope::new(gateway.cipher(), &grant.caller().consumer, ObjectPolicy::default());
         let admitted = grant.admit(context).await?;
@@ -63,15 +65,17 @@ pub(super) async fn serve(
                 reads.push(Reader { account, scope: scope.clone(), route, base_url }.read(&query, max_limit));
             }
         }
-        slots.push(admitted);
+        admissions.push(admitted);
     }
+
     let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
     // Several keys may belong to one account.
     let mut ids = HashSet::new();
     let format = Format::of(route);
     objects.retain(|object| ids.insert(object[format.id].to_string()));
+
     let mut response = json(query.page(format, objects).to_string().into());
-    for admitted in slots {
+    for admitted in admissions {
         response = admitted.response_steps(context).apply(Ok(response)).await?;
     }
     Ok(response)
@@ -110,6 +114,7 @@ impl Reader<'_> {
         let path =
             self.route.segments.iter().map(|(Segment::Text(text) | Segment::Id(text))| &**text).collect();
         let mut pages = Pages::new(&self.account, path, format, filters);
+
         let mut owned = Vec::new();
         let mut results = ResultFiles::default();
         let only_known = is_batches || !query.ids.is_empty();
@@ -138,7 +143,7 @@ impl Reader<'_> {
         self.cipher().backend(&self.account.candidate().backend.name)
     }
 
-    /// Those of the gateway's `ids` that are the caller's and at this backend.
+    /// Decrypts gateway IDs, and keeps those that are the caller's and at this backend.
     fn open(&self, ids: impl Iterator<Item = String>) -> Known {
         let backend = self.backend();
         let is_own = |origin: &Origin| {
@@ -148,10 +153,12 @@ impl Reader<'_> {
         stored.map(|(origin, id)| (id, origin)).collect()
     }
 
+    /// The caller's batches at this backend.
     fn batches(&self) -> Known {
         self.open(self.scope.owners().flat_map(|owner| jobs::ids_of(self.account.gateway(), owner)))
     }
 
+    /// The origin of an object, if its name is marked as the caller's.
     fn origin_of_name(&self, name: &str) -> Option<Origin> {
         self.scope.owners().find_map(|owner| self.cipher().origin_of_name(name, owner, self.backend()))
     }
@@ -167,6 +174,7 @@ impl Reader<'_> {
         if !batches::is_result_file(file) || ids::without_name_prefix(name).is_some() {
             return Ok(None);
         }
+
         let own = found.batches.get_or_insert_with(|| self.batches());
         if let Some(batch) = batches::id_in_file_name(name) {
             return Ok(own.get(batch).copied());
@@ -176,6 +184,7 @@ impl Reader<'_> {
         Ok(found.files.as_ref().and_then(|files| files.get(file["id"].as_str()?).copied()))
     }
 
+    /// Reads the account's batches until all of `own` are found, and returns their result files.
     async fn result_files(&self, mut own: Known) -> Result<Known, Refusal> {
         let format = Format::of(self.route);
         let mut files = Known::new();
@@ -193,6 +202,7 @@ impl Reader<'_> {
         Ok(files)
     }
 
+    /// Replaces the provider's IDs in an object with the gateway's.
     fn present(&self, object: &Value, origin: Origin) -> Option<Value> {
         let text = object.to_string().into();
         let scope = self.scope.clone();
@@ -212,6 +222,7 @@ struct Pages<'a> {
     format: Format,
     filters: Vec<Parameter>,
     cursor: Option<Parameter>,
+    /// The number of pages that have been requested.
     count: usize,
 }
 
@@ -235,6 +246,7 @@ impl<'a> Pages<'a> {
                 .account
                 .invalid(&format!("the account's list of {name} has more than {MAX_PAGES} pages")));
         }
+
         self.count += 1;
         let pairs: Vec<_> = self.filters.iter().cloned().chain(self.cursor.take()).collect();
         let page = match self.account.get(&self.path, &pairs).await {
@@ -249,6 +261,7 @@ impl<'a> Pages<'a> {
             ) => return Ok(None),
             page => page?,
         };
+
         let (objects, cursor) =
             self.format.read(&page).ok_or_else(|| self.account.invalid("it is not a list"))?;
         if cursor.is_some() && cursor.as_ref() == pairs.last() {

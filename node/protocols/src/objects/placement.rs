@@ -39,10 +39,13 @@ pub(super) fn keep_rule_of_model(
 /// Where an object is, or will be.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
-    /// Indexes into the grants, that grant's rules, and that rule's candidates.
+    /// The index of the grant.
     pub(super) grant: usize,
+    /// The index among that grant's rules.
     pub(super) rule: usize,
+    /// The index among that rule's candidates.
     pub(super) candidate: usize,
+    /// The backend's API key whose account has the object.
     pub(super) key: u32,
 }
 
@@ -53,28 +56,33 @@ pub(super) fn of_new(
     body: &Bytes,
     grants: &[Authorized],
 ) -> Option<Place> {
-    let mut scopes: Vec<(usize, Scope)> = Vec::new();
-    for (at, grant) in grants.iter().enumerate() {
-        let mut scope =
-            Scope::new(gateway.cipher(), &grant.caller().consumer, tollgate_crds::ObjectPolicy::default());
+    let mut scopes = Vec::new();
+    for grant in grants {
+        let mut scope = Scope::new(gateway.cipher(), &grant.caller().consumer, ObjectPolicy::default());
+        // The scope learns which objects the body refers to. An invalid ID is refused later.
         let _refused_later = scope.resolve(body);
-        scopes.push((at, scope));
+        scopes.push(scope);
     }
-    let rules = scopes
-        .iter()
-        .flat_map(|(at, scope)| grants[*at].granted().iter().enumerate().map(move |rule| (*at, scope, rule)));
-    let places = rules.filter(|(.., (_, rule))| rule.objects.ids != ObjectIds::Provider).filter_map(
-        |(grant, scope, (index, rule))| {
-            let (rank, candidate, key) =
-                in_rule(gateway, config, RuleApi { rule, dialect, caller: grants[grant].caller() }, scope)?;
-            Some((rank, Place { grant, rule: index, candidate, key }))
-        },
-    );
-    places.min_by_key(|(rank, _)| *rank).map(|(_, place)| place)
+
+    // The first place with the lowest rank wins.
+    let mut best = None;
+    for (grant_index, (grant, scope)) in grants.iter().zip(&scopes).enumerate() {
+        for (rule_index, rule) in grant.granted().iter().enumerate() {
+            if rule.objects.ids == ObjectIds::Provider {
+                continue;
+            }
+            let api = RuleApi { rule, dialect, caller: grant.caller() };
+            let Some((rank, candidate, key)) = in_rule(gateway, config, api, scope) else { continue };
+            if best.as_ref().is_none_or(|(best_rank, _)| rank < *best_rank) {
+                best = Some((rank, Place { grant: grant_index, rule: rule_index, candidate, key }));
+            }
+        }
+    }
+    best.map(|(_, place)| place)
 }
 
-/// The error for a client's own object if no rule has its backend. A 404 would make the client give the object up, although
-/// the cause may be a mistake in the configuration.
+/// The error for a client's own object if no rule has its backend. A 404 would make the client give the object up,
+/// although the cause may be a mistake in the configuration.
 pub(crate) async fn missing_backend(
     ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
     call: &Call,
@@ -84,6 +92,7 @@ pub(crate) async fn missing_backend(
     let consumer = identity.map_or(Consumer::Anonymous, |record| Consumer::Authenticated(record.consumer));
     let (origin, _) =
         Scope::new(gateway.cipher(), &consumer, ObjectPolicy::default()).open(id?, None).ok()?;
+
     let is_routed = config
         .snapshot
         .routes

@@ -23,17 +23,18 @@ pub(super) fn rewrite_url(
     headers: &mut HeaderMap,
     gateway: &Gateway,
     call: &Call,
-    (origin, own_parameters): (Origin, &str),
+    origin: Origin,
+    own_parameters: &str,
 ) {
     headers.remove("x-goog-upload-control-url");
     headers.remove("x-guploader-uploadid");
-    let url = headers.remove(UPLOAD_URL).and_then(|url| {
-        let id = gateway
-            .cipher()
-            .encrypt(origin, &[url.to_str().ok()?.split_once('?')?.1, own_parameters].concat());
-        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", call.base_url())).ok()
-    });
-    headers.extend(url.map(|url| (UPLOAD_URL, url)));
+    let Some(url) = headers.remove(UPLOAD_URL) else { return };
+    let Some((_, query)) = url.to_str().unwrap_or_default().split_once('?') else { return };
+
+    let id = gateway.cipher().encrypt(origin, &[query, own_parameters].concat());
+    if let Ok(url) = HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", call.base_url())) {
+        headers.insert(UPLOAD_URL, url);
+    }
 }
 
 /// Forwards a part of the upload `id`.
@@ -61,11 +62,12 @@ pub(super) async fn proceed(
         Ok(response) => response.into_parts(),
         Err(refusal) => return admitted.response_steps(context).apply(Err(refusal)).await,
     };
+
     let mut response = Response::new(ResponseBody::from_bytes(account.collect(body).await?));
     response
         .headers_mut()
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
-    rewrite_url(response.headers_mut(), gateway, &call, (origin, &admitted.upload_parameters()));
+    rewrite_url(response.headers_mut(), gateway, &call, origin, &admitted.upload_parameters());
     let response = admitted.response_steps(context).apply(Ok(response)).await?;
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
     Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))

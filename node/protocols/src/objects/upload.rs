@@ -19,8 +19,9 @@ use tollgate_pipeline::gateway::{Gateway, Limits};
 use tollgate_pipeline::pools::Permit;
 use tollgate_pipeline::refusal::Refusal;
 
-/// OpenAI takes files of 512 MB, and Anthropic of 500 MB.
+/// The max size of an upload. OpenAI takes files of 512 MB, and Anthropic of 500 MB.
 const MAX_BYTES: usize = 513 * 1024 * 1024;
+/// The max number of chunks between the client and the provider.
 const QUEUED_CHUNKS: usize = 2;
 
 /// A file that has started to arrive.
@@ -33,6 +34,7 @@ pub(super) struct Upload {
     rest: Rest,
 }
 
+/// The part of the client's body that has not been read yet.
 struct Rest {
     body: ClientBody,
     received: usize,
@@ -52,6 +54,7 @@ impl Upload {
             return Err(Refusal::TooLarge { limit: MAX_BYTES });
         }
         let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+
         let mut rest = Self::unchanged(gateway, body).rest;
         let mut reader = HeadReader::new(content_type.unwrap_or_default()).map_err(Refusal::Malformed)?;
         while let Some(chunk) = rest.next().await? {
@@ -86,6 +89,7 @@ impl Upload {
         let content_type =
             headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let is_form = self.head.is_some();
+
         let limit = self.rest.max_held;
         let mut memory = grant.call().memory.more(0)?;
         let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
@@ -95,15 +99,19 @@ impl Upload {
             memory.grow(chunk.len())?;
             bytes.extend_from_slice(&chunk);
         }
+
         let masked = if bytes.len() <= limit {
-            grant
-                .guard(&bytes, if is_form { Format::Form(content_type) } else { Format::File }, context)
-                .await?
-        } else if if is_form { files::has_binary_file(&bytes) } else { files::is_binary(&bytes) } {
-            grant.guard_unreadable(context).map(|()| None)?
+            let format = if is_form { Format::Form(content_type) } else { Format::File };
+            grant.guard(&bytes, format, context).await?
         } else {
-            return Err(Refusal::TooLarge { limit });
+            let is_binary = if is_form { files::has_binary_file(&bytes) } else { files::is_binary(&bytes) };
+            if !is_binary {
+                return Err(Refusal::TooLarge { limit });
+            }
+            grant.guard_unreadable(context)?;
+            None
         };
+
         let bytes = masked.unwrap_or_else(|| bytes.into());
         if !is_form {
             return Ok(Self { start: bytes, _memory: Some(memory), ..self });
@@ -122,7 +130,9 @@ impl Upload {
 
     /// Gives the form's file a content type if it has none.
     pub(super) fn add_content_type(&mut self) {
-        self.head.iter_mut().for_each(Head::add_content_type);
+        if let Some(head) = &mut self.head {
+            head.add_content_type();
+        }
     }
 
     /// Passes the form to `send`, with `prefix` before the file's name.
@@ -133,6 +143,7 @@ impl Upload {
         let Self { head, start, _memory, mut rest } = self;
         let head = head.map_or(start, |head| head.with_name_prefix(prefix).into());
         let length = rest.body.size_hint().exact().map(|unread| unread + head.len() as u64);
+
         let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let copy = async {
             let mut next = Some(head);
@@ -153,6 +164,7 @@ impl Upload {
 }
 
 impl Rest {
+    /// Reads the next chunk, within the idle timeout and the size limit.
     async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
         let frame = tokio::time::timeout(self.idle_timeout, self.body.frame()).await;
         let frame = frame.map_err(|_| Refusal::BodyTimeout { timeout: self.idle_timeout })?.transpose();

@@ -19,7 +19,7 @@ use tollgate_pipeline::refusal::Refusal;
 /// What a connection keeps of its handshake.
 pub(super) struct Client {
     pub(super) gateway: Arc<Gateway>,
-    /// It still has the client's credentials, so that each turn can be authenticated.
+    /// The handshake request. It keeps the client's credentials, so that each turn can be authenticated.
     pub(super) handshake: Call,
     pub(super) peer: SocketAddr,
 }
@@ -57,6 +57,7 @@ impl Client {
         if body.len() > ingress.max_body_bytes() {
             return Err(Refusal::TooLarge { limit: ingress.max_body_bytes() });
         }
+
         let mut call = self.handshake.without_body().of_kind(Kind::Model(Endpoint::Responses));
         call.method = Method::POST;
         call.listener = ingress.listener;
@@ -67,6 +68,7 @@ impl Client {
         ingress.authorize(call, context).await
     }
 
+    /// The listener that would accept the handshake under `config`.
     pub(super) fn ingress<'a>(&'a self, config: &'a Arc<ActiveConfig>) -> Ingress<'a> {
         let listener = config.snapshot.find_listener(self.handshake.inbound_port, &self.handshake.host);
         Ingress { gateway: &self.gateway, config, listener }

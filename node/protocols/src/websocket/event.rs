@@ -67,17 +67,12 @@ impl Failure {
     /// Records `refusal` as the outcome of a turn. It ends the connection if no later turn could succeed either.
     pub(super) fn of_turn(refusal: Refusal, mut context: RequestContext) -> Self {
         refusal.record(&mut context);
-        let is_final = is_unauthenticated(&refusal)
-            || matches!(&refusal, Refusal::Budget(budget @ (BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)))
-                if budget.retry_after().is_none());
         let retry_after = if let Refusal::Budget(budget) = &refusal { budget.retry_after() } else { None };
-        let provider_error = if let Refusal::Upstream { body, .. } = &refusal {
-            serde_json::from_slice::<Value>(body)
-                .ok()
-                .and_then(|mut body| Some(body.get_mut("error")?.take()))
-        } else {
-            None
-        };
+        let is_out_of_budget =
+            matches!(refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)));
+        let is_final = is_unauthenticated(&refusal) || (is_out_of_budget && retry_after.is_none());
+        let provider_error = provider_error(&refusal);
+
         let error = refusal.into_error();
         context.status = error.status;
         let mut event = Self::new(&error).event;
@@ -110,9 +105,17 @@ impl Failure {
         Self::new(&ApiError { status, kind, message: message.into(), code, param: None })
     }
 
+    /// Makes this error close the connection with `code`.
     pub(super) fn closing(self, code: CloseCode) -> Self {
         Self { close: Some(code), ..self }
     }
+}
+
+/// The `error` member of a provider's error response.
+fn provider_error(refusal: &Refusal) -> Option<Value> {
+    let Refusal::Upstream { body, .. } = refusal else { return None };
+    let mut body: Value = serde_json::from_slice(body).ok()?;
+    body.get_mut("error").map(Value::take)
 }
 
 /// Whether the client's credential is no longer valid.

@@ -62,6 +62,7 @@ pub async fn handle(
     context.operation = "websocket";
     let (upgrade, mut response) = handshake(&mut incoming.request).ok_or(Refusal::NoWebSocket)?;
     *incoming.request.headers_mut() = turn_headers(incoming.request.headers(), incoming.request.uri());
+
     let peer = incoming.peer;
     let kind = if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup };
     let mut handshake = Call::new(ingress, incoming, kind);
@@ -69,9 +70,13 @@ pub async fn handle(
     let handshake = handshake.without_body();
     let client = Client { gateway: Arc::clone(ingress.gateway), handshake, peer };
     let provider = match api {
-        Api::Responses => client.authenticate(context).await.map(|()| None)?,
+        Api::Responses => {
+            client.authenticate(context).await?;
+            None
+        }
         Api::Realtime => Some(realtime::open(&client, ingress, context).await?),
     };
+
     let max_bytes = ingress.max_body_bytes();
     let start: Start = Box::new(move |draining| {
         Box::pin(async move {
@@ -91,10 +96,11 @@ pub async fn handle(
 /// Browsers do not apply CORS to WebSocket connections, so the server must check the origin (RFC 6455, section 10.2).
 pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
     let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
-    let authority = origin.to_str().ok().and_then(|origin| Some(origin.split_once("://")?.1));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let is_same = authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host));
-    if is_same { Ok(()) } else { Err(Refusal::ForeignOrigin) }
+    match (origin.to_str().unwrap_or_default().split_once("://"), host) {
+        (Some((_scheme, authority)), Some(host)) if authority.eq_ignore_ascii_case(host) => Ok(()),
+        _ => Err(Refusal::ForeignOrigin),
+    }
 }
 
 /// Returns `None` if the request is not a valid handshake (RFC 6455, section 4.2.1).
@@ -104,7 +110,11 @@ fn handshake<B>(request: &mut Request<B>) -> Option<(OnUpgrade, Response<Respons
     let is_valid = request.method() == Method::GET
         && headers.get(header::UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket")
         && headers.get(header::SEC_WEBSOCKET_VERSION)? == "13";
-    let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| is_valid)?;
+    if !is_valid {
+        return None;
+    }
+
+    let key = headers.get(header::SEC_WEBSOCKET_KEY)?;
     let mut response = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(header::CONNECTION, "Upgrade")
@@ -129,6 +139,7 @@ fn turn_headers(handshake: &HeaderMap, uri: &Uri) -> HeaderMap {
         }
     }
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+
     for protocol in subprotocols(handshake) {
         if let Some(Ok(key)) =
             protocol.strip_prefix(KEY_PROTOCOL).map(|key| format!("Bearer {key}").try_into())
@@ -138,6 +149,7 @@ fn turn_headers(handshake: &HeaderMap, uri: &Uri) -> HeaderMap {
             headers.insert(BETA_HEADER, HeaderValue::from_static("realtime=v1"));
         }
     }
+
     // Azure's client for browsers sends a token this way (npm `openai`, `OpenAIRealtimeWebSocket.azure`).
     let mut query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let token = query.find(|(name, _)| name.eq_ignore_ascii_case("authorization"));
@@ -147,6 +159,7 @@ fn turn_headers(handshake: &HeaderMap, uri: &Uri) -> HeaderMap {
     headers
 }
 
+/// The subprotocols that the client offers.
 fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let lists = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
     lists.flat_map(|list| list.split(',')).map(str::trim)

@@ -27,7 +27,7 @@ use super::event::Failure;
 const TICK: Duration = Duration::from_secs(1);
 /// The time between two checks of a credential, which can expire without a change of the configuration.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
-/// Below the common idle timeout of proxies, which is 30 s.
+/// The time between pings on a quiet connection. It is below the common idle timeout of proxies, which is 30 s.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// The idle timeout is this many client timeouts, because a connection stays open while its user reads or thinks.
 const IDLE_FACTOR: u32 = 10;
@@ -44,8 +44,9 @@ pub(super) struct Socket {
     ticks: Interval,
     last_message: Instant,
     last_write: Instant,
-    /// The configuration revision and the time of the last check of the credential.
-    checked: (Option<u64>, Instant),
+    /// The configuration revision with which the credential was last checked.
+    checked_revision: Option<u64>,
+    checked_at: Instant,
 }
 
 /// What happened on the client's side.
@@ -81,17 +82,19 @@ impl Socket {
             full: None,
             is_broken: false,
         };
+
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(max_bytes))
             .max_frame_size(Some(max_bytes));
         let stream = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
+
         let mut ticks = interval(TICK);
         let now = Instant::now();
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let gateway = Arc::clone(gateway);
         let draining = Some(draining);
-        let checked = (None, now);
+
         Some(Self {
             stream,
             gateway,
@@ -100,18 +103,20 @@ impl Socket {
             ticks,
             last_message: now,
             last_write: now,
-            checked,
+            checked_revision: None,
+            checked_at: now,
         })
     }
 
-    /// Cancel safe.
+    /// Waits for a message, a tick or the drain signal. Cancel safe.
     pub(super) async fn next(&mut self) -> Input {
         loop {
             let message = tokio::select! {
                 biased;
                 () = drain(&mut self.draining) => {
                     let message = "this node is shutting down; open a new connection";
-                    let failure = Failure::with_code(StatusCode::SERVICE_UNAVAILABLE, "server_shutting_down", message);
+                    let status = StatusCode::SERVICE_UNAVAILABLE;
+                    let failure = Failure::with_code(status, "server_shutting_down", message);
                     return Input::Ending(failure.closing(CloseCode::Away));
                 }
                 _ = self.ticks.tick() => return Input::Tick,
@@ -135,7 +140,7 @@ impl Socket {
         }
     }
 
-    /// A failed write is not reported, because the next read fails too.
+    /// Sends a text message. A failed write is not reported, because the next read fails too.
     pub(super) async fn send(&mut self, text: impl Into<Utf8Bytes>) {
         self.last_message = Instant::now();
         self.write(Message::Text(text.into())).await;
@@ -151,19 +156,23 @@ impl Socket {
     /// Returns the error that closes the connection if it has had no message for too long.
     pub(super) fn idle_failure(&self) -> Option<Failure> {
         let limit = self.gateway.limits.client_timeout.saturating_mul(IDLE_FACTOR);
-        (self.last_message.elapsed() >= limit).then(|| {
-            let message = format!("the connection was idle for {} s; open a new one", limit.as_secs());
+        if self.last_message.elapsed() < limit {
+            return None;
+        }
+        let message = format!("the connection was idle for {} s; open a new one", limit.as_secs());
+        Some(
             Failure::with_code(StatusCode::REQUEST_TIMEOUT, "idle_timeout", message)
-                .closing(CloseCode::Normal)
-        })
+                .closing(CloseCode::Normal),
+        )
     }
 
     /// Whether the client should be authenticated again now.
     pub(super) fn is_check_due(&mut self) -> bool {
         let revision = Some(self.gateway.config.latest().revision);
-        let is_due = self.checked.0 != revision || self.checked.1.elapsed() >= EXPIRY_INTERVAL;
+        let is_due = self.checked_revision != revision || self.checked_at.elapsed() >= EXPIRY_INTERVAL;
         if is_due {
-            self.checked = (revision, Instant::now());
+            self.checked_revision = revision;
+            self.checked_at = Instant::now();
         }
         is_due
     }
@@ -198,6 +207,7 @@ impl Socket {
         }
     }
 
+    /// Turns a read error into the error event and the close code for the client.
     fn explain(&self, error: &Error) -> Failure {
         let (refusal, code) = if matches!(error, Error::Capacity(_)) {
             (Refusal::TooLarge { limit: self.max_bytes }, CloseCode::Size)
@@ -243,12 +253,16 @@ impl AsyncRead for CountedIo {
         } else if self.pending > self.max_pending {
             return Poll::Ready(Err(io::Error::other("too many control frames")));
         }
+
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
         self.pending += buffer.filled().len() - before;
         let growth = self.pending.saturating_sub(self.read_buffer.amount());
         self.full = self.read_buffer.grow(growth).err();
-        Poll::Ready(self.full.map_or(Ok(()), |_| Err(io::ErrorKind::OutOfMemory.into())))
+        if self.full.is_some() {
+            return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -16,9 +16,10 @@ use tollgate_pipeline::objects;
 use tollgate_pipeline::objects::ids::ProviderAccount;
 use tollgate_pipeline::refusal::Refusal;
 
+/// The max number of different models in one batch.
 const MAX_MODELS: usize = 16;
 
-/// The requests of one batch, so far.
+/// Authorizes the requests of one batch, and adds up their max cost.
 pub(super) struct Checker<'a> {
     ingress: Ingress<'a>,
     /// The request that creates the batch, with its credentials.
@@ -28,6 +29,7 @@ pub(super) struct Checker<'a> {
     /// Gemini's model.
     path_model: Option<&'a str>,
     models: Vec<Model>,
+    /// The number of requests that have been checked.
     count: u64,
     pub(super) cost: BatchCost,
 }
@@ -42,8 +44,9 @@ pub(super) struct LineApi<'a> {
 
 /// What the lines for one model share.
 struct Model {
-    /// The latest line.
+    /// The latest line that named this model.
     line: Authorized,
+    /// The model's name at the provider.
     upstream: String,
     end_user: Option<String>,
 }
@@ -88,18 +91,21 @@ impl<'a> Checker<'a> {
         if self.count > batches::MAX_REQUESTS {
             return Err(invalid(format!("a batch can have at most {} requests", batches::MAX_REQUESTS)));
         }
+
         let request = CallContent { peek: self.peek(&body)?, body };
         let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
         let known =
             self.models.iter().position(|model| model.line.call().peek.written_model() == request.peek.model);
-        if let Some(index) = known {
+        let index = if let Some(index) = known {
             self.models[index].line.authorize_next(self.ingress, self.call, request, context).await?;
+            index
         } else {
             let model = self.add_model(request, end_user.clone(), context).await?;
             self.models.push(model);
-        }
-        let Model { line, upstream, end_user: first_end_user } =
-            &self.models[known.unwrap_or(self.models.len() - 1)];
+            self.models.len() - 1
+        };
+
+        let Model { line, upstream, end_user: first_end_user } = &self.models[index];
         let is_trusted =
             line.caller().consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
         if is_trusted && self.ingress.config.snapshot.quota.uses_end_user() && end_user != *first_end_user {
@@ -112,6 +118,7 @@ impl<'a> Checker<'a> {
         line.add_to_batch(self.candidate(line)?, &mut self.cost).await
     }
 
+    /// Parses the routing fields of one request.
     fn peek(&self, body: &[u8]) -> Result<Peek, Refusal> {
         let peek = match self.path_model {
             Some(model) => peek::peek_gemini(&PathParams { model: model.to_owned(), stream: false }, body),
@@ -124,6 +131,7 @@ impl<'a> Checker<'a> {
         Ok(peek)
     }
 
+    /// Authorizes the first request that names a model.
     async fn add_model(
         &self,
         request: CallContent,
@@ -135,10 +143,11 @@ impl<'a> Checker<'a> {
         let line = self.ingress.authorize(call, context).await?;
         let model = &line.call().peek.model;
         let upstream = line.rule().candidates[self.candidate(&line)?].model(model).into_owned();
+
         if self.models.len() == MAX_MODELS {
             return Err(invalid(format!("a batch can use at most {MAX_MODELS} models")));
         } else if let Some(other) = self.models.iter().find(|other| other.upstream == upstream) {
-            // Their results could not be told apart.
+            // The results of the two models could not be told apart.
             let other = &other.line.call().peek.model;
             return Err(invalid(format!(
                 "`{other}` and `{model}` are the same model; use one name in a batch"
@@ -151,7 +160,10 @@ impl<'a> Checker<'a> {
     fn candidate(&self, line: &Authorized) -> Result<usize, Refusal> {
         objects::candidate_of(self.ingress.gateway.cipher(), line.rule(), self.account).ok_or_else(|| {
             let model = &line.call().peek.model;
-            invalid(format!("another backend serves the model `{model}`; use one backend per batch, and upload a batch's file with `?model=`"))
+            invalid(format!(
+                "another backend serves the model `{model}`; use one backend per batch, and upload a batch's \
+                 file with `?model=`"
+            ))
         })
     }
 }

@@ -17,13 +17,15 @@ use tollgate_pipeline::objects::scope::Scope;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{AccountClient, AccountRequest, Payload, TIMEOUT};
 
-/// OpenAI's limit is 200 MB.
+/// The max size of an input file. OpenAI's limit is 200 MB.
 const MAX_BYTES: u64 = 200 * 1024 * 1024;
+/// The max number of lines between the download of a file and the upload of its copy.
 const QUEUED_LINES: usize = 2;
-/// OpenAI deletes a batch's input after 30 days. Azure keeps it, and allows only 500 files that do not expire. These are
-/// the fields from its batch guide, with the shortest time that it takes: 14 days.
+/// OpenAI deletes a batch's input after 30 days. Azure keeps it, and allows only 500 files that do not expire. These
+/// are the fields from its batch guide, with the shortest time that it takes: 14 days.
 const AZURE_EXPIRY: [(&str, &str); 2] =
     [("expires_after.seconds", "1209600"), ("expires_after.anchor", "created_at")];
+/// The min time between two requests for the status of an uploaded copy.
 const MIN_STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A file at a provider, and what is needed to check its lines.
@@ -35,6 +37,14 @@ pub(super) struct InputFile<'a> {
     pub(super) name_prefix: String,
 }
 
+/// One line of an input file.
+struct CheckedLine {
+    /// The line as it is in the file, without its line break.
+    original: Bytes,
+    /// The line as the provider must get it, with a line break.
+    rewritten: Bytes,
+}
+
 impl InputFile<'_> {
     /// Checks every line. Returns the provider's ID of the copy, if one was needed.
     pub(super) async fn check(
@@ -44,34 +54,39 @@ impl InputFile<'_> {
     ) -> Result<Option<String>, Refusal> {
         let mut lines = self.open().await?;
         let mut is_changed = false;
-        let mut sizes = [0, 0];
-        while let Some((line, new_line)) = self.next(&mut lines, checker, context).await? {
-            is_changed |= line != new_line[..new_line.len() - 1];
-            sizes = [sizes[0] + line.len() as u64, sizes[1] + new_line.len() as u64];
-            if sizes[0] > MAX_BYTES {
+        let mut original_bytes = 0;
+        let mut rewritten_bytes = 0;
+        while let Some(CheckedLine { original, rewritten }) = self.next(&mut lines, checker, context).await? {
+            is_changed |= original != rewritten[..rewritten.len() - 1];
+            original_bytes += original.len() as u64;
+            rewritten_bytes += rewritten.len() as u64;
+            if original_bytes > MAX_BYTES {
                 return Err(invalid(format!("the input file is larger than {MAX_BYTES} bytes")));
             }
         }
         if !is_changed {
             return Ok(None);
         }
+
         let expiry: &[_] = if self.account.is_azure() { &AZURE_EXPIRY } else { &[] };
-        let file = match self.copy(sizes[1], expiry, checker, context).await {
+        let file = match self.copy(rewritten_bytes, expiry, checker, context).await {
             // An older `api-version` may not know the fields.
             Err(Refusal::Upstream { status: StatusCode::BAD_REQUEST, .. }) if !expiry.is_empty() => {
-                self.copy(sizes[1], &[], checker, context).await?
+                self.copy(rewritten_bytes, &[], checker, context).await?
             }
             file => file?,
         };
+
         let id = file["id"].as_str().unwrap_or_default().to_owned();
-        let processed = self.wait_until_processed(&id, file).await;
-        if processed.is_err() {
+        if let Err(refusal) = self.wait_until_processed(&id, file).await {
             self.account.delete_file(&id).await;
+            return Err(refusal);
         }
-        processed.map(|()| Some(id))
+        Ok(Some(id))
     }
 
-    /// Azure takes a file for a batch only when its status is `processed` (its batch guide, "Track file upload status").
+    /// Polls the status of an uploaded file. Azure takes a file for a batch only when its status is `processed` (its
+    /// batch guide, "Track file upload status").
     async fn wait_until_processed(&self, id: &str, mut file: Value) -> Result<(), Refusal> {
         let account = self.account;
         let started = Instant::now();
@@ -96,18 +111,19 @@ impl InputFile<'_> {
         }
     }
 
+    /// Starts to download the file.
     async fn open(&self) -> Result<Lines<'_>, Refusal> {
         Lines::open(self.account, &["files", self.id, "content"], self.account.gateway().limits.body_bytes)
             .await
     }
 
-    /// Returns the next line as it is, and as it must be with a line break.
+    /// Reads and checks the next line. Returns `None` at the end of the file.
     async fn next(
         &self,
         lines: &mut Lines<'_>,
         checker: &mut Checker<'_>,
         context: &mut RequestContext,
-    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+    ) -> Result<Option<CheckedLine>, Refusal> {
         let Some(line) = lines.next().await? else { return Ok(None) };
         let new_line = async {
             if std::str::from_utf8(&line).is_err() || line.contains(&0) {
@@ -126,7 +142,7 @@ impl InputFile<'_> {
         };
         let new_line =
             new_line.await.map_err(|refusal| locate(refusal, &format!("line {}", lines.number)))?;
-        Ok(Some((line, new_line)))
+        Ok(Some(CheckedLine { original: line, rewritten: new_line }))
     }
 
     /// Uploads the checked lines, which have `length` bytes, while they are downloaded again. `fields` are added to
@@ -139,6 +155,7 @@ impl InputFile<'_> {
         context: &mut RequestContext,
     ) -> Result<Value, Refusal> {
         checker.restart();
+
         let boundary = format!("{:032x}", rand::random::<u128>());
         let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
         let fields = [("purpose", "batch")].iter().chain(fields);
@@ -151,9 +168,11 @@ impl InputFile<'_> {
         let account = self.account;
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
         let content_type = Some(content_type.expect("the boundary is hexadecimal"));
+
         let (sender, chunks) = mpsc::channel(QUEUED_LINES);
         let payload =
             Payload::Form { chunks, length: Some(length + (head.len() + tail.len()) as u64), content_type };
+
         let feed = async {
             let mut lines = self.open().await?;
             let mut next = Some(Bytes::from(head));
@@ -161,21 +180,25 @@ impl InputFile<'_> {
             while let Some(chunk) = next
                 && sender.send(Some(chunk)).await.is_ok()
             {
-                next = self.next(&mut lines, checker, context).await?.map(|(_, new_line)| new_line);
+                next = self.next(&mut lines, checker, context).await?.map(|line| line.rewritten);
             }
             let is_complete = sender.send(Some(tail.into())).await.is_ok();
             let _stopped_reading = sender.send(None).await;
             Ok::<_, Refusal>(is_complete)
         };
+
         let upload = async {
             let response = account
                 .send(AccountRequest { method: Method::POST, segments: &["files"], query: &[], payload })
                 .await?;
             account.collect(response.into_body()).await
         };
+
         let (is_complete, file) = tokio::try_join!(feed, upload)?;
         let file: Value = serde_json::from_slice(&file).unwrap_or_default();
-        let is_stored = is_complete && file["id"].is_string();
-        is_stored.then_some(file).ok_or_else(|| account.invalid("it did not store the batch's input"))
+        if !is_complete || !file["id"].is_string() {
+            return Err(account.invalid("it did not store the batch's input"));
+        }
+        Ok(file)
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Viewer<'a> {
     pub(crate) scope: Scope,
 }
 
-/// The model that decides where a batch is created. That of an OpenAI batch is created where its file is.
+/// The model that decides where a batch is created. `None` for an OpenAI batch, which is created where its file is.
 pub(super) fn model(route: &Route, body: &[u8]) -> Result<Option<String>, Refusal> {
     let (_, input) = batches::input(route.dialect, body).map_err(Refusal::Malformed)?;
     let Input::Inline(requests) = input else { return Ok(None) };
@@ -49,13 +49,14 @@ pub(super) fn model(route: &Route, body: &[u8]) -> Result<Option<String>, Refusa
     Ok(path_model(route).or_else(in_body))
 }
 
+/// The model in Gemini's path, `models/MODEL:batchGenerateContent`.
 fn path_model(route: &Route) -> Option<String> {
     let [_, Segment::Text(model), _] = &route.segments[..] else { return None };
     Some(percent_encoding::percent_decode_str(model).decode_utf8_lossy().into_owned())
 }
 
 impl NewBatch<'_> {
-    /// Returns the provider's response.
+    /// Checks the requests, reserves their cost and submits the batch. Returns the provider's response.
     pub(super) async fn create(
         self,
         ingress: Ingress<'_>,
@@ -71,6 +72,7 @@ impl NewBatch<'_> {
         admitted.submit_batch(submission, cost, context).await
     }
 
+    /// Checks every request. Returns what to send to the provider, and the max cost.
     async fn check(
         self,
         ingress: Ingress<'_>,
@@ -83,6 +85,7 @@ impl NewBatch<'_> {
         let model = path_model(route);
         let mut checker =
             Checker::new(ingress, call, origin.account, LineApi { endpoint, path_model: model.as_deref() });
+
         let mut changes = Vec::new();
         let mut copy = None;
         match input {
@@ -90,23 +93,27 @@ impl NewBatch<'_> {
                 for (index, range) in requests.into_iter().enumerate() {
                     tokio::task::consume_budget().await;
                     let request = checker.check(body.slice(range.clone()), lines).await;
-                    changes.push((
-                        range,
-                        request.map_err(|refusal| locate(refusal, &format!("request {}", index + 1)))?,
-                    ));
+                    let request =
+                        request.map_err(|refusal| locate(refusal, &format!("request {}", index + 1)))?;
+                    changes.push((range, request));
                 }
             }
             Input::File(id, range) => {
                 let file =
                     InputFile { account, id: &id, scope, name_prefix: gateway.cipher().name_prefix(origin) };
                 copy = file.check(&mut checker, lines).await?;
-                changes.extend(copy.as_deref().map(|copy| (range, Value::from(copy).to_string().into())));
+                if let Some(copy_id) = copy.as_deref() {
+                    changes.push((range, Value::from(copy_id).to_string().into()));
+                }
             }
         }
+
         let upstream = checker.upstream_model().ok_or_else(|| invalid("the batch has no requests"))?;
         let path = match route.dialect {
-            Dialect::Gemini => check::check_named_models(&body, upstream)
-                .map(|()| vec!["models", upstream, ":batchGenerateContent"])?,
+            Dialect::Gemini => {
+                check::check_named_models(&body, upstream)?;
+                vec!["models", upstream, ":batchGenerateContent"]
+            }
             Dialect::Anthropic => vec!["messages", "batches"],
             Dialect::OpenAi | Dialect::Cohere => vec!["batches"],
         };
@@ -135,8 +142,8 @@ fn splice(body: &[u8], changes: &[(Range<usize>, Bytes)]) -> Bytes {
     result.into()
 }
 
-/// Returns a batch with the gateway's IDs. Anthropic's SDKs send their key to whatever `results_url` says, so it is pointed
-/// at `base_url`.
+/// Returns a batch with the gateway's IDs. Anthropic's SDKs send their key to whatever `results_url` says, so it is
+/// pointed at `base_url`.
 pub(super) fn present(
     batch: &Bytes,
     Viewer { cipher, scope }: Viewer<'_>,

@@ -1,4 +1,5 @@
-//! What the gateway knows of a session's conversation and settings: enough to size a reservation and to price its usage.
+//! What the gateway knows of a session's conversation and settings: enough to size a reservation and to price its
+//! usage.
 
 use serde_json::Value;
 use tollgate_api::canonical::Usage;
@@ -10,10 +11,36 @@ use tollgate_pipeline::driver::TurnSize;
 /// Base64 characters per second of 24 kHz 16-bit PCM, and of 8 kHz G.711.
 const PCM_CHARS_PER_S: u64 = 64_000;
 const G711_CHARS_PER_S: u64 = 10_667;
+/// The tokens in one second of input audio, and of output audio.
 const INPUT_TOKENS_PER_S: u64 = 10;
 const OUTPUT_TOKENS_PER_S: u64 = 20;
 /// The assumed tokens of an image.
 const IMAGE_TOKENS: u64 = 2_000;
+
+/// The encoding of a session's input or output audio.
+#[derive(Clone, Copy, Default)]
+enum AudioFormat {
+    #[default]
+    Pcm,
+    G711,
+}
+
+impl AudioFormat {
+    /// Reads the format of one `side` of a session. `beta_name` is the setting's name in the beta protocol.
+    fn read(session: &Value, side: &str, beta_name: &str) -> Self {
+        match session["audio"][side]["format"]["type"].as_str().or(session[beta_name].as_str()) {
+            Some("audio/pcmu" | "audio/pcma" | "g711_ulaw" | "g711_alaw") => Self::G711,
+            Some(_) | None => Self::Pcm,
+        }
+    }
+
+    const fn chars_per_s(self) -> u64 {
+        match self {
+            Self::Pcm => PCM_CHARS_PER_S,
+            Self::G711 => G711_CHARS_PER_S,
+        }
+    }
+}
 
 /// The state of a session, as its events show it.
 #[derive(Default)]
@@ -29,8 +56,8 @@ pub(super) struct Conversation {
     /// Audio that is too short to be a token yet.
     audio_chars: u64,
     max_output_tokens: Option<u64>,
-    /// Whether the input and the output are G.711 instead of PCM.
-    is_g711: [bool; 2],
+    input_format: AudioFormat,
+    output_format: AudioFormat,
     transcription_model: Option<String>,
     is_transcribing: bool,
     /// The number of audio items whose transcription has not ended.
@@ -58,7 +85,7 @@ impl Conversation {
         }
     }
 
-    /// Takes the input audio, and adds `output_tokens` of output audio.
+    /// Returns the milliseconds of audio to bill: the unsettled input, which is reset, plus `output_tokens` of output.
     pub(super) fn settle_audio(&mut self, output_tokens: u64) -> u64 {
         let ms = self.timed_audio_ms() + output_tokens * 1_000 / OUTPUT_TOKENS_PER_S;
         self.unsettled_audio_ms = 0;
@@ -75,7 +102,7 @@ impl Conversation {
 
     /// Counts `chars` of base64 audio input.
     pub(super) fn add_audio(&mut self, chars: usize) {
-        let per_token = chars_per_s(self.is_g711[0]) / INPUT_TOKENS_PER_S;
+        let per_token = self.input_format.chars_per_s() / INPUT_TOKENS_PER_S;
         self.has_audio = true;
         self.audio_chars += chars as u64;
         self.new_tokens += self.audio_chars / per_token;
@@ -98,7 +125,7 @@ impl Conversation {
     }
 
     pub(super) const fn output_audio_tokens(&self, chars: u64) -> u64 {
-        chars * OUTPUT_TOKENS_PER_S / chars_per_s(self.is_g711[1])
+        chars * OUTPUT_TOKENS_PER_S / self.output_format.chars_per_s()
     }
 
     /// Records the settings in `session.created` or `session.updated`, under their current or their beta names.
@@ -106,11 +133,9 @@ impl Conversation {
         self.model = self.model.take().or_else(|| session["model"].as_str().map(str::to_owned));
         self.max_output_tokens =
             session["max_output_tokens"].as_u64().or(session["max_response_output_tokens"].as_u64());
-        self.is_g711 =
-            [("input", "input_audio_format"), ("output", "output_audio_format")].map(|(side, beta)| {
-                let format = session["audio"][side]["format"]["type"].as_str().or(session[beta].as_str());
-                matches!(format, Some("audio/pcmu" | "audio/pcma" | "g711_ulaw" | "g711_alaw"))
-            });
+        self.input_format = AudioFormat::read(session, "input", "input_audio_format");
+        self.output_format = AudioFormat::read(session, "output", "output_audio_format");
+
         let model = transcription_models(session).next().map(str::to_owned);
         self.is_transcribing = model.is_some();
         self.transcription_model = model.or(self.transcription_model.take());
@@ -144,9 +169,9 @@ impl Conversation {
                 audio_ms: u64::try_from(duration.as_millis()).ok()?,
             })
         };
-        let call = read_usage(usage).or_else(by_duration);
-        self.transcriptions
-            .extend(call.map(|call| CallUsage { model: self.transcription_model.clone(), ..call }));
+        if let Some(call) = read_usage(usage).or_else(by_duration) {
+            self.transcriptions.push(CallUsage { model: self.transcription_model.clone(), ..call });
+        }
     }
 }
 
@@ -163,11 +188,13 @@ pub(super) fn read_usage(usage: &Value) -> Option<CallUsage> {
     let output = count(&usage["output_tokens"]);
     let read = &usage["input_token_details"];
     let written = &usage["output_token_details"];
-    let [audio, images] = ["audio_tokens", "image_tokens"].map(|name| Tokens {
+    let tokens_of = |name: &str| Tokens {
         input: count(&read[name]),
         cached_input: count(&read["cached_tokens_details"][name]),
         output: count(&written[name]),
-    });
+    };
+    let audio = tokens_of("audio_tokens");
+    let images = tokens_of("image_tokens");
     let cached_input = count(&read["cached_tokens"]);
     let reasoning = count(&written["reasoning_tokens"]);
     let usage = Usage {
@@ -179,8 +206,4 @@ pub(super) fn read_usage(usage: &Value) -> Option<CallUsage> {
         ..Usage::default()
     };
     Some(CallUsage { model: None, usage, modalities: Modalities { audio, images }, audio_ms: 0 })
-}
-
-const fn chars_per_s(is_g711: bool) -> u64 {
-    if is_g711 { G711_CHARS_PER_S } else { PCM_CHARS_PER_S }
 }

@@ -26,7 +26,7 @@ pub(super) enum Forward {
 }
 
 impl Session<'_> {
-    /// Returns what the provider gets.
+    /// Checks and admits one event. Returns what to send to the provider.
     pub(super) async fn on_client_event(&mut self, text: &Utf8Bytes) -> Result<Forward, Failure> {
         let _memory =
             self.client.handshake.memory_to_parse(text.as_bytes()).map_err(|refusal| self.refuse(refusal))?;
@@ -34,6 +34,7 @@ impl Session<'_> {
         let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
         let event_id: Value = event.get("event_id").unwrap_or_default();
         let text: Bytes = text.clone().into();
+
         let cleared = match &*kind {
             "response.cancel" if self.ending.is_some() => {
                 return Ok(Forward::Cancel(event.get("response_id")));
@@ -52,15 +53,12 @@ impl Session<'_> {
         })
     }
 
-    /// Returns the event with its masks.
+    /// Applies the input guardrails. Returns the event with any masked text replaced.
     async fn guard(&mut self, text: &Utf8Bytes) -> Result<Utf8Bytes, Failure> {
         let mut context = self.context();
         let config = self.client.gateway.config.latest();
-        match self
-            .link
-            .guard_input(self.client.ingress(&config), &self.client.handshake, text.clone(), &mut context)
-            .await
-        {
+        let ingress = self.client.ingress(&config);
+        match self.link.guard_input(ingress, &self.client.handshake, text.clone(), &mut context).await {
             Ok(masked) => {
                 context.discard();
                 Ok(masked)
@@ -79,15 +77,13 @@ impl Session<'_> {
     async fn on_other(&mut self, kind: &str, event: &mut Object, text: Bytes) -> Result<Cleared, Failure> {
         let mut context = self.context();
         let config = self.client.gateway.config.latest();
-        let cleared = match self
-            .link
-            .clear(self.client.ingress(&config), &self.client.handshake, text, &mut context)
-            .await
-        {
+        let ingress = self.client.ingress(&config);
+        let cleared = match self.link.clear(ingress, &self.client.handshake, text, &mut context).await {
             Ok(cleared) => cleared,
             Err(refusal) => return Err(Failure::of_turn(refusal, context)),
         };
         context.discard();
+
         match kind {
             "input_audio_buffer.append" => {
                 self.conversation.add_audio(event.raw("audio").map_or(0, str::len));
@@ -100,6 +96,7 @@ impl Session<'_> {
         Ok(cleared)
     }
 
+    /// Handles `response.create`: reserves for the response, and limits its output to what was reserved.
     async fn on_create(
         &mut self,
         event: &mut Object,
@@ -110,13 +107,15 @@ impl Session<'_> {
             let message = format!("a session can have at most {MAX_TURNS} unfinished responses");
             return Err(Failure::with_code(StatusCode::TOO_MANY_REQUESTS, "too_many_responses", message));
         }
+
         let mut response = self.settings(event, "response")?;
         let earlier_tokens = self.conversation.new_tokens;
         self.conversation.add_content("", &event.get("response").unwrap_or_default());
         let demand = self.conversation.demand(response.get("max_output_tokens"));
         // The response's own instructions and input do not stay in the conversation.
         self.conversation.new_tokens = earlier_tokens;
-        self.standby.take().into_iter().for_each(Turn::release);
+        self.release_standby();
+
         let (mut turn, cleared) = self.admit(demand, text).await?;
         if let Some(max_output) = turn.start() {
             response.set("max_output_tokens", &max_output);
@@ -131,6 +130,7 @@ impl Session<'_> {
         Ok(cleared)
     }
 
+    /// Handles `session.update`, which may name models for transcription.
     fn on_update(&mut self, event: &mut Object) -> Result<(), Failure> {
         let session = self.settings(event, "session")?;
         event.set("session", &session);
@@ -146,9 +146,10 @@ impl Session<'_> {
 
     /// Returns the settings in the member `name` without `model`, which must be the session's.
     fn settings(&self, event: &Object, name: &str) -> Result<Object, Failure> {
-        let settings = event.raw(name).map_or_else(|| Some(Object::default()), |_| event.get(name));
+        let settings = if event.raw(name).is_some() { event.get(name) } else { Some(Object::default()) };
         let mut settings =
             settings.ok_or_else(|| self.refuse(invalid(name, format!("`{name}` must be an object"))))?;
+
         let known =
             [Some(self.link.model()), Some(self.link.backend_model()), self.conversation.model.as_deref()];
         let is_known = settings.get::<String>("model").is_some_and(|model| known.contains(&Some(&*model)));
@@ -159,14 +160,13 @@ impl Session<'_> {
             );
             return Err(self.refuse(invalid(&format!("{name}.model"), message)));
         }
+
         settings.remove("model");
         // A stored prompt's variables can name files.
         if let Some(prompt) = settings.raw("prompt") {
             let resolved = self.link.resolve_ids(&format!(r#"{{"prompt":{prompt}}}"#).into());
-            settings.extend(
-                serde_json::from_slice(&resolved.map_err(|refusal| self.refuse(refusal))?)
-                    .unwrap_or_default(),
-            );
+            let resolved = resolved.map_err(|refusal| self.refuse(refusal))?;
+            settings.extend(serde_json::from_slice(&resolved).unwrap_or_default());
         }
         Ok(settings)
     }
@@ -179,7 +179,8 @@ impl Session<'_> {
         if !self.turns.is_empty() || self.standby.as_ref().is_some_and(covers) {
             return Ok(());
         }
-        self.standby.take().into_iter().for_each(Turn::release);
+        self.release_standby();
+
         let demand = TurnSize { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
         let standby = self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn);
         self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);

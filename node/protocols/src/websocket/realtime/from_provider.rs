@@ -17,7 +17,7 @@ use tollgate_pipeline::driver::TurnSize;
 const MAX_UNSETTLED_AUDIO_MS: u64 = 60_000;
 
 impl Session<'_> {
-    /// Returns the event for the client.
+    /// Updates the turns and the conversation from one event. Returns the event for the client.
     pub(super) async fn on_provider_event(&mut self, mut text: Utf8Bytes) -> Result<Utf8Bytes, End> {
         // An event that cannot be read might carry usage.
         let mut event: Value = serde_json::from_str(&text).map_err(|_| End::ProviderFailed)?;
@@ -27,7 +27,9 @@ impl Session<'_> {
             "session.created" | "session.updated" | "transcription_session.updated" => {
                 self.conversation.record_settings(&event["session"]);
             }
-            "response.created" => _ = self.turn_of(response_id).await?,
+            "response.created" => {
+                self.turn_of(response_id).await?;
+            }
             "response.done" if self.refused.iter().any(|id| id == response_id) => {
                 self.refused.retain(|id| id != response_id);
                 self.charge_unreserved(read_usage(&event["response"]["usage"]));
@@ -91,7 +93,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Charges a response or transcriptions that could not be admitted. Without `reported` usage, the input is estimated.
+    /// Charges a response or transcriptions that could not be admitted. Without `reported` usage, the input is
+    /// estimated.
     pub(super) fn charge_unreserved(&mut self, reported: Option<CallUsage>) {
         let input = self.conversation.demand(None).input_tokens;
         let estimate =

@@ -11,6 +11,7 @@ use tollgate_pipeline::call::{Call, Ingress};
 use tollgate_pipeline::driver::{RealtimeLink, session_content};
 use tollgate_pipeline::refusal::Refusal;
 
+/// The operation under which a session's turns are logged.
 pub(super) const OPERATION: &str = "realtime";
 
 /// Connects the client to a backend.
@@ -25,10 +26,13 @@ pub(crate) async fn open(
     ingress.authorize(call, context).await?.connect(protocol(&client.handshake), context).await
 }
 
-/// Azure's SDKs name the model `deployment`.
+/// Reads the model from the query. Azure's SDKs name that parameter `deployment`.
 fn requested_model(handshake: &Call) -> Result<String, Refusal> {
-    let query = form_urlencoded::parse(handshake.uri.query().unwrap_or_default().as_bytes());
-    let find = |wanted: &str| { query }.find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned());
+    let query = handshake.uri.query().unwrap_or_default();
+    let find = |wanted: &str| {
+        let (_, value) = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == wanted)?;
+        Some(value.into_owned())
+    };
     if let Some(name) = ["call_id", "intent"].into_iter().find(|name| find(name).is_some()) {
         return Err(invalid(name, format!("the query parameter `{name}` is not supported")));
     }

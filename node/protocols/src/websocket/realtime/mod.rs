@@ -40,6 +40,7 @@ const PROVIDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the provider has to report the usage of the responses that are cancelled when a session ends.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// One client's Realtime session with one backend.
 struct Session<'a> {
     client: &'a Client,
     link: RealtimeLink,
@@ -50,7 +51,7 @@ struct Session<'a> {
     standby: Option<Turn>,
     /// The responses that the provider started, that were refused, and whose usage has not arrived yet.
     refused: Vec<String>,
-    /// Who pays for those: the payer of the last turn.
+    /// Who pays for refused responses: the payer of the last turn.
     payer: Option<Payer>,
     /// The error that closes the connection when no turn runs any more.
     ending: Option<Failure>,
@@ -73,14 +74,22 @@ impl From<LinkLost> for End {
 /// Serves a session until either side closes it.
 pub(super) async fn serve(client: &Client, mut socket: Socket, link: RealtimeLink) {
     let conversation = Conversation::new(link.is_timed);
-    let (turns, refused, payer) = Default::default();
-    let mut session =
-        Session { client, link, conversation, turns, standby: None, refused, payer, ending: None };
+    let mut session = Session {
+        client,
+        link,
+        conversation,
+        turns: Vec::new(),
+        standby: None,
+        refused: Vec::new(),
+        payer: None,
+        ending: None,
+    };
     let end = loop {
         if let Err(end) = session.step(&mut socket).await {
             break end;
         }
     };
+
     let reason = if matches!(end, End::Local(_)) { EndReason::ClientGone } else { EndReason::UpstreamClosed };
     let close = async {
         match end {
@@ -145,10 +154,12 @@ impl Session<'_> {
         if let Some(failure) = socket.idle_failure() {
             return Err(End::Local(Some(failure)));
         }
+
         let is_ignored = |turn: &mut Turn| {
             turn.response_id.is_none() && turn.call.context().started.elapsed() > PROVIDER_TIMEOUT
         };
         self.turns.extract_if(.., is_ignored).for_each(Turn::reject);
+
         if self.ending.is_none() && socket.is_check_due() {
             let mut context = self.context();
             match self.authorize(Bytes::new(), &mut context).await {
@@ -203,10 +214,17 @@ impl Session<'_> {
         if self.settle_transcriptions(0).await.is_err() {
             self.charge_unreserved(Some(CallUsage::default()));
         }
-        self.standby.take().into_iter().for_each(Turn::release);
+        self.release_standby();
         self.link.close().await;
     }
 
+    fn release_standby(&mut self) {
+        if let Some(standby) = self.standby.take() {
+            standby.release();
+        }
+    }
+
+    /// Cancels the running responses, and reads the provider's events until all usage has been reported.
     async fn read_final_usage(&mut self) -> Result<(), End> {
         // Audio that the provider is still processing can start a response. Events are handled in order, so the reply
         // to this one shows that none is left.

@@ -51,23 +51,31 @@ impl Turn {
         self.call.start(self.demand)
     }
 
+    /// Returns a reservation that no response has used.
     pub(super) fn release(self) {
         self.call.release();
     }
 
+    /// Ends a turn for which the provider has created no response.
     pub(super) fn reject(self) {
         self.call.reject();
     }
 
     /// Counts the output in a delta event of type `kind`. Returns true, once, if the response must be cancelled.
     pub(super) fn observe(&mut self, kind: &str, delta: &str, conversation: &Conversation) -> bool {
-        *(if kind.ends_with("audio.delta") { &mut self.audio_chars } else { &mut self.text_bytes }) +=
-            delta.len() as u64;
-        self.call.context_mut().reply_bytes += delta.len() as u64;
+        let length = delta.len() as u64;
+        if kind.ends_with("audio.delta") {
+            self.audio_chars += length;
+        } else {
+            self.text_bytes += length;
+        }
+        self.call.context_mut().reply_bytes += length;
         self.timing.record(Instant::now());
+
         let output = self.observed(conversation).usage.output;
-        let is_over = self.cancel_at_tokens.take_if(|limit| output >= *limit).is_some();
+        let is_over = self.cancel_at_tokens.is_some_and(|limit| output >= limit);
         if is_over {
+            self.cancel_at_tokens = None;
             self.call.record_truncation();
         }
         is_over
@@ -79,6 +87,7 @@ impl Turn {
         self.call.settle(&stats, self.timing, end);
     }
 
+    /// Estimates the usage from the deltas so far.
     fn observed(&self, conversation: &Conversation) -> CallUsage {
         let audio = conversation.output_audio_tokens(self.audio_chars);
         let input = self.demand.input_tokens;

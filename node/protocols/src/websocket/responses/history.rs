@@ -12,8 +12,9 @@ use crate::websocket::event::{Object, invalid};
 use tollgate_pipeline::pools::Permit;
 use tollgate_pipeline::refusal::Refusal;
 
+/// The request member that names the response to continue.
 pub(super) const PREVIOUS: &str = "previous_response_id";
-/// Starts the IDs of responses that exist only in a connection.
+/// The prefix of the IDs of responses that exist only in a connection.
 pub(super) const LOCAL_PREFIX: &str = "resp_warmup_";
 
 /// The latest history of each lane, oldest first.
@@ -53,6 +54,7 @@ impl Histories {
         self.0.retain(|history| history.lane != *lane || history.response_id != response_id);
     }
 
+    /// Replaces the history of a lane. At the limit, the oldest lane's history is forgotten.
     pub(super) fn insert(&mut self, history: History) {
         self.0.retain(|other| other.lane != history.lane);
         if self.0.len() == MAX_TURNS {
@@ -112,7 +114,7 @@ impl Conversation {
         self.items.iter().map(|item| item.get().len() + size_of::<Box<RawValue>>()).sum()
     }
 
-    /// Returns `None` if the node has no memory for it.
+    /// Keeps the conversation for later turns. Returns `None` if the node has no memory for it.
     pub(super) fn into_history(self, lane: Lane, response_id: String, memory: &Permit) -> Option<History> {
         let permit = memory.more(self.bytes()).ok()?;
         Some(History { lane, response_id, conversation: self, permit })

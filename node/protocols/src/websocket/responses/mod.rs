@@ -39,10 +39,12 @@ struct Create {
     memory: Permit,
 }
 
+/// The state of one client's connection.
 struct Connection<'a> {
     client: &'a Client,
     socket: Socket,
     waiting: VecDeque<Create>,
+    /// The lanes that have a running turn.
     running: Vec<Lane>,
     histories: Histories,
     /// The error that closes the connection when no turn runs any more.
@@ -51,10 +53,17 @@ struct Connection<'a> {
 
 /// Serves a connection until it closes. Dropping a turn has the effect of an HTTP client's disconnect.
 pub(super) async fn serve(client: &Client, socket: Socket) {
-    let (waiting, running, histories) = Default::default();
-    let mut connection = Connection { client, socket, waiting, running, histories, ending: None };
+    let mut connection = Connection {
+        client,
+        socket,
+        waiting: VecDeque::new(),
+        running: Vec::new(),
+        histories: Histories::default(),
+        ending: None,
+    };
     let (sender, mut outputs) = mpsc::channel(MAX_QUEUED_EVENTS);
     let mut turns = FuturesUnordered::new();
+
     let failure = loop {
         while let Some(create) = connection.next_turn() {
             let previous = connection.histories.find(&create.request);
@@ -81,26 +90,28 @@ pub(super) async fn serve(client: &Client, socket: Socket) {
 impl Connection<'_> {
     /// Takes the first waiting turn whose lane is free.
     fn next_turn(&mut self) -> Option<Create> {
-        let at = self.waiting.iter().position(|create| !self.running.contains(&create.lane));
-        let create = self.waiting.remove(at.filter(|_| self.ending.is_none())?)?;
+        if self.ending.is_some() {
+            return None;
+        }
+        let at = self.waiting.iter().position(|create| !self.running.contains(&create.lane))?;
+        let create = self.waiting.remove(at)?;
         self.running.push(create.lane.clone());
         Some(create)
     }
 
+    /// Queues the turn that a client's message requests, or reports why it cannot run.
     async fn enqueue(&mut self, text: &str) {
         let mut lane = None;
         let memory = match self.client.handshake.memory_to_parse(text.as_bytes()) {
             Ok(memory) => memory,
             // Without parsing the event, its lane is not known, so all lanes must learn of the failure.
             Err(refusal) => {
-                return self
-                    .report(
-                        Failure::of_turn(refusal, self.client.context(OPERATION)).closing(CloseCode::Again),
-                        None,
-                    )
-                    .await;
+                let failure = Failure::of_turn(refusal, self.client.context(OPERATION));
+                self.report(failure.closing(CloseCode::Again), None).await;
+                return;
             }
         };
+
         let failure = match parse(text, &mut lane) {
             Ok(request) if self.waiting.len() + self.running.len() < MAX_TURNS => {
                 return self.waiting.push_back(Create { lane, request, memory });
@@ -118,6 +129,7 @@ impl Connection<'_> {
         self.report(failure, lane).await;
     }
 
+    /// Handles one output of a running turn.
     async fn apply(&mut self, output: Output) {
         match output {
             Output::Event(text) => self.socket.send(text).await,
@@ -132,6 +144,7 @@ impl Connection<'_> {
         }
     }
 
+    /// Sends an error to the client. One that closes the connection is held back until the running turns have ended.
     async fn report(&mut self, mut failure: Failure, lane: Lane) {
         if let Some(lane) = lane {
             failure.event["stream_id"] = lane.into();
@@ -180,6 +193,7 @@ fn parse(text: &str, lane: &mut Lane) -> Result<Object, Refusal> {
             "background responses are not supported over WebSocket; use HTTP POST",
         ));
     }
+
     for name in ["type", "stream_id", "event_id"] {
         request.remove(name);
     }

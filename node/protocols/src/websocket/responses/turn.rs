@@ -34,10 +34,11 @@ pub(super) struct Turn<'a> {
     client: &'a Client,
     lane: Lane,
     outputs: mpsc::Sender<Output>,
-    /// Taken when the response ends.
+    /// The turn's input and the memory that accounts for it, until the response ends.
     conversation: Option<(Conversation, Permit)>,
     may_be_stored: bool,
     has_succeeded: bool,
+    /// The output items that the response has finished so far.
     items: Vec<Object>,
     /// What the client is told if the stream has no final event. None after that event.
     failure: Option<Failure>,
@@ -59,6 +60,7 @@ impl<'a> Turn<'a> {
         }
     }
 
+    /// Runs the turn to its end. `previous` is the history that it continues.
     pub(super) async fn run(mut self, create: Create, previous: Option<Arc<History>>) {
         let mut context = self.client.context(OPERATION);
         let continued: Option<String> = create.request.get(PREVIOUS);
@@ -69,12 +71,15 @@ impl<'a> Turn<'a> {
             }
             Err(refusal) => Some(Failure::of_turn(refusal, context)),
         };
-        if let Some(id) = continued.filter(|_| !self.has_succeeded) {
+        if !self.has_succeeded
+            && let Some(id) = continued
+        {
             self.send(Output::Evict(self.lane.clone(), id)).await;
         }
         self.send(Output::Ended(self.lane.clone(), failure)).await;
     }
 
+    /// Builds the HTTP request from the event and the history, and returns the streamed response.
     async fn start(
         &mut self,
         mut create: Create,
@@ -100,11 +105,11 @@ impl<'a> Turn<'a> {
             context.operation = "responses_warmup";
             return Ok(warmup_response(&authorized.call().peek.model));
         }
-        authorized.admit(context).await?.call_model(context).await.map_err(|refusal| {
+        let response = authorized.admit(context).await?.call_model(context).await;
+        response.map_err(|refusal| match stored_id {
             // A client that has reconnected sends its history again only after this error.
-            let is_missing = matches!(&refusal, Refusal::Untranslatable(error) if error.param.as_deref() == Some(PREVIOUS))
-                || matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
-            stored_id.filter(|_| is_missing).map_or(refusal, |id| Refusal::unknown_object(&id, Some(PREVIOUS)))
+            Some(id) if is_previous_missing(&refusal) => Refusal::unknown_object(&id, Some(PREVIOUS)),
+            Some(_) | None => refusal,
         })
     }
 
@@ -120,6 +125,7 @@ impl<'a> Turn<'a> {
         }
     }
 
+    /// Passes one server-sent event to the client, and records what it says about the response.
     async fn on_event(&mut self, data: &[u8]) {
         let Ok(mut event) = serde_json::from_slice::<Object>(data) else { return };
         if self.failure.is_none() {
@@ -127,7 +133,10 @@ impl<'a> Turn<'a> {
         }
         match event.get::<String>("type").as_deref() {
             // A turn has one final event, and `response.failed` may follow.
-            Some("error") | None => return self.failure = Some(Failure::new(&ApiError::from_event(data))),
+            Some("error") | None => {
+                self.failure = Some(Failure::new(&ApiError::from_event(data)));
+                return;
+            }
             Some("response.output_item.done") => self.items.extend(event.get::<Object>("item")),
             Some("response.completed" | "response.incomplete") => {
                 self.failure = None;
@@ -145,22 +154,33 @@ impl<'a> Turn<'a> {
         self.send(Output::Event(event.to_json())).await;
     }
 
-    /// Returns `None` if the provider has stored the response.
+    /// The conversation including `response`. Returns `None` if the provider has stored the response.
     fn history(&mut self, response: &Object) -> Option<History> {
         let is_stored = self.may_be_stored && response.get("store") != Some(false);
-        let (mut conversation, _) = self.conversation.take().filter(|_| !is_stored)?;
-        let items = std::mem::take(&mut self.items);
-        conversation.extend(if items.is_empty() {
-            response.get("output").unwrap_or_default()
-        } else {
-            items
-        });
+        let (mut conversation, _) = self.conversation.take()?;
+        if is_stored {
+            return None;
+        }
+
+        let mut items = std::mem::take(&mut self.items);
+        if items.is_empty() {
+            items = response.get("output").unwrap_or_default();
+        }
+        conversation.extend(items);
         conversation.into_history(self.lane.clone(), response.get("id")?, &self.client.handshake.memory)
     }
 
     async fn send(&self, output: Output) {
         let _the_connection_outlives_its_turns = self.outputs.send(output).await;
     }
+}
+
+/// Whether a refusal means that the backend does not have the response that the turn continues.
+fn is_previous_missing(refusal: &Refusal) -> bool {
+    if let Refusal::Untranslatable(error) = refusal {
+        return error.param.as_deref() == Some(PREVIOUS);
+    }
+    matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. })
 }
 
 /// The stream for `generate: false`: an empty response that a later turn can continue.
