@@ -32,8 +32,8 @@ impl McpContext {
         })
     }
 
-    /// Returns the index of each server that may own `subject`, and that server's name for it. Only unprefixed names can
-    /// have several.
+    /// Returns the index of each server that may own `subject`, and that server's name for it. Only unprefixed names
+    /// can have several.
     pub(super) fn owners(&self, subject: &Subject) -> Vec<(usize, Subject)> {
         let matches = self
             .selected_servers()
@@ -53,6 +53,7 @@ impl McpContext {
             };
             (!naming.is_prefixed, !is_listed)
         };
+
         let mut owners: Vec<_> = matches.filter(is_exposed).collect();
         let best = owners.iter().map(rank).min();
         owners.retain(|owner| Some(rank(owner)) == best);
@@ -74,9 +75,11 @@ impl McpContext {
         if !is_basic {
             self.check_allowlist(index, tool)?;
         }
-        let Some(authorization) = self.route.authorization.as_ref().filter(|_| !is_response) else {
+        if is_response {
             return Ok(());
-        };
+        }
+        let Some(authorization) = &self.route.authorization else { return Ok(()) };
+
         let params = serde_json::to_value(message.params()).unwrap_or_default();
         let server = &self.route.servers[index].name;
         let caller = self.mcp_caller();
@@ -89,6 +92,7 @@ impl McpContext {
         if verdict == Verdict::Allow {
             return Ok(());
         }
+
         let scopes =
             authorization.missing_scopes(&caller, &operation).into_iter().map(str::to_owned).collect();
         let tool_suffix = tool.map_or_else(String::new, |tool| format!(" for the tool {tool}"));
@@ -101,9 +105,11 @@ impl McpContext {
     /// Applies `limitedTo.models`. A tool counts as a model, with or without its prefix. Prompts and resources do not,
     /// so a client that is limited to some models cannot use them.
     fn check_allowlist(&self, index: usize, tool: Option<&str>) -> Result<(), Refusal> {
+        if !self.caller.limits_models() {
+            return Ok(());
+        }
         let check = |model: &str| self.caller.authorize(&self.route.rules[index], model);
         match tool {
-            _ if !self.caller.limits_models() => Ok(()),
             Some(tool) => {
                 check(&format!("{}__{tool}", self.route.servers[index].name)).or_else(|_| check(tool))
             }
@@ -129,16 +135,26 @@ impl McpContext {
             "prompts/list" => ("prompts/get", server.prompts.allows(name)),
             _ => ("resources/read", true),
         };
+        if !is_selected {
+            return false;
+        }
         let tool = (list == "tools/list").then_some(name);
+
+        // Among servers without a prefix, only the owner of a tool or prompt name shows it.
+        if method != "resources/read" && !server.is_prefixed && self.namings.len() > 1 {
+            let subject = if tool.is_some() {
+                Subject::Tool(name.to_owned())
+            } else {
+                Subject::Prompt(name.to_owned())
+            };
+            if !self.owners(&subject).iter().any(|(owner, _)| *owner == index) {
+                return false;
+            }
+        }
+
         let operation = McpOperation { method, server: &server.name, tool, params: &Value::Null };
         let authorization = self.route.authorization.as_ref();
-        let is_shadowed = || {
-            let subject = if tool.is_some() { Subject::Tool } else { Subject::Prompt };
-            !self.owners(&subject(name.to_owned())).iter().any(|(owner, _)| *owner == index)
-        };
-        is_selected
-            && !(method != "resources/read" && !server.is_prefixed && self.namings.len() > 1 && is_shadowed())
-            && self.check_allowlist(index, tool).is_ok()
+        self.check_allowlist(index, tool).is_ok()
             && authorization.is_none_or(|rules| rules.could_allow(&self.mcp_caller(), &operation))
     }
 

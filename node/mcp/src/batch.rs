@@ -36,6 +36,7 @@ impl Batch {
         Ok(Self { mcp, messages })
     }
 
+    /// Responds with a stream if the batch has a request, and otherwise with 202 once all messages are delivered.
     pub(super) async fn serve(
         self,
         authorized: Authorized,
@@ -44,6 +45,7 @@ impl Batch {
         let admitted = authorized.carrier().admit(context).await?;
         context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
         let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
+
         let run = |out| self.run(authorized, contexts, out);
         if context.streamed {
             return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context).await;
@@ -52,6 +54,7 @@ impl Batch {
         admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context).await
     }
 
+    /// Serves each message in turn, and sends its response to `out` as SSE events.
     async fn run(self, authorized: Authorized, contexts: Vec<RequestContext>, out: Sink<Chunk>) {
         for (message, mut context) in self.messages.into_iter().zip(contexts) {
             let is_request = matches!(message.kind(), Kind::Request { .. });
@@ -61,6 +64,7 @@ impl Batch {
             let refuse =
                 |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);
             let response = response.unwrap_or_else(refuse);
+
             let (head, mut body) = context.finish(response).into_parts();
             let mut json = Vec::new();
             while let Some(Ok(frame)) = body.frame().await {

@@ -13,7 +13,14 @@ const MAX_CACHE_ENTRIES: usize = 10_000;
 
 /// A bounded map whose entries expire.
 pub(crate) struct Cache<K, V> {
-    entries: Mutex<LruCache<K, (V, Instant, Duration)>>,
+    entries: Mutex<LruCache<K, Entry<V>>>,
+    /// The lifetime of an entry that is inserted without its own.
+    ttl: Duration,
+}
+
+struct Entry<V> {
+    value: V,
+    inserted: Instant,
     ttl: Duration,
 }
 
@@ -24,7 +31,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
 
     pub(super) fn get(&self, key: &K) -> Option<V> {
         let mut entries = lock(&self.entries);
-        let (value, inserted, ttl) = entries.get(key)?;
+        let Entry { value, inserted, ttl } = entries.get(key)?;
         (inserted.elapsed() < *ttl).then(|| value.clone())
     }
 
@@ -34,7 +41,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
 
     pub(super) fn insert_for(&self, key: K, value: V, ttl: Duration) {
         let mut entries = lock(&self.entries);
-        entries.put(key, (value, Instant::now(), ttl));
+        entries.put(key, Entry { value, inserted: Instant::now(), ttl });
         if entries.len() > MAX_CACHE_ENTRIES {
             entries.pop_lru();
         }

@@ -25,9 +25,10 @@ use tollgate_pipeline::headers::hop;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{AttemptState, Charge, Unmetered};
 
-/// How long a connection's response may take to be sent as plain JSON instead of a stream: for a stateless client, which
-/// cancels by closing the stream, and for others.
-const JSON_WAIT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+/// How long to wait for a connection's response, so that it can be sent as plain JSON instead of a stream.
+const JSON_WAIT: Duration = Duration::from_secs(5);
+/// The same wait for a stateless client. It is shorter, because such a client cancels by closing the stream.
+const STATELESS_JSON_WAIT: Duration = Duration::from_millis(500);
 
 /// A client's request for one server.
 pub(crate) struct ServerCall {
@@ -42,7 +43,7 @@ pub(crate) struct ServerCall {
 }
 
 impl ServerCall {
-    /// Returns when the response headers are known.
+    /// Forwards the request as one attempt. Returns when the response headers are known.
     pub(super) async fn forward(
         mut self,
         admitted: &mut Admitted,
@@ -63,14 +64,16 @@ impl ServerCall {
         Ok(response)
     }
 
+    /// Sends the request directly if the client has a session with the server, and otherwise through the broker.
     async fn send(&mut self, admitted: &mut Admitted) -> Result<Response<Unmetered>, Failure> {
         let link = self.link.clone();
         let client_subject = Subject::of(&self.message);
-        if let Some(subject) =
-            self.subject.as_ref().filter(|subject| Some(*subject) != client_subject.as_ref())
+        if let Some(subject) = &self.subject
+            && self.subject != client_subject
         {
             subject.write_to(&mut self.message);
         }
+
         let needs_connection = self.node.or(self.resumes).is_some();
         let session = if needs_connection { None } else { link.direct_session().await? };
         admitted.start_attempt();
@@ -80,6 +83,7 @@ impl ServerCall {
                 response => return self.relay_response(response?, admitted).await,
             }
         }
+
         let events = if let Some(node) = self.resumes {
             let operation =
                 Operation::Resume { principal: link.principal.clone(), request: self.message.clone() };
@@ -91,7 +95,8 @@ impl ServerCall {
         self.relay_events(events, admitted).await
     }
 
-    /// The route's only server gets a stateless client's headers as they are, because it validates them.
+    /// Builds the direct request. The route's only server gets a stateless client's headers as they are, because it
+    /// validates them.
     fn outgoing(&self, session: &BackendSession, client_subject: Option<&Subject>) -> Outgoing {
         let mut outgoing = self.link.post(&self.message, session);
         let headers = &self.link.context.head.headers;
@@ -103,8 +108,8 @@ impl ServerCall {
                     .extend(headers.get_all(&name).iter().map(|value| (name.clone(), value.clone())));
             }
             let name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
-            if let Some(Subject::Task(id)) =
-                self.subject.as_ref().filter(|_| name.as_deref() == client_subject.map(Subject::text))
+            if let Some(Subject::Task(id)) = &self.subject
+                && name.as_deref() == client_subject.map(Subject::text)
             {
                 outgoing.set(NAME_HEADER, Some(&encode_header_value(id)));
             }
@@ -121,7 +126,8 @@ impl ServerCall {
         let (head, body) = response.into_parts();
         let mut headers = headers_for_client(&head.headers);
         let mut relayed = Relayed::new(&self.link, Some(&self.message));
-        let mut error = ServerError(None);
+        let mut error = None;
+
         let is_too_large = body.size_hint().lower() > MAX_RESPONSE_BYTES as u64;
         let body = if is_event_stream(&head.headers) {
             set_sse_headers(&mut headers);
@@ -131,24 +137,25 @@ impl ServerCall {
         } else {
             let body = read_body(body).await?;
             let body = relayed.relay.message(body.into()).unwrap_or_default();
-            error.0 = relayed.relay.error.take();
+            error = relayed.relay.error.take();
             let failure = Failure::Status(head.status.as_u16());
             let has_run = head.status.is_success() || failure.may_have_run();
             // An HTTP error would make the client give up on the other servers too.
             if head.status.is_server_error() && self.link.context.namings.len() > 1 {
                 return Err(failure);
             }
-            if let Some(Charge::Waived(state)) = relayed.charge().filter(|_| has_run) {
-                admitted.fail_attempt(state);
-            } else if !has_run {
+            if !has_run {
                 admitted.fail_attempt(AttemptState::Rejected);
+            } else if let Some(Charge::Waived(state)) = relayed.charge() {
+                admitted.fail_attempt(state);
             }
             Unmetered::Complete(body.into())
         };
+
         let mut response = Response::new(body);
         *response.status_mut() = head.status;
         *response.headers_mut() = headers;
-        response.extensions_mut().insert(error);
+        response.extensions_mut().insert(ServerError(error));
         Ok(response)
     }
 
@@ -162,8 +169,9 @@ impl ServerCall {
         let mcp = &self.link.context;
         let accept = header_str(&mcp.head.headers, header::ACCEPT).unwrap_or_default();
         let can_stream = accept.contains("text/event-stream") || !mcp.client.capabilities.is_empty();
-        let wait = if mcp.client.is_stateless { JSON_WAIT.0 } else { JSON_WAIT.1 };
+        let wait = if mcp.client.is_stateless { STATELESS_JSON_WAIT } else { JSON_WAIT };
         let deadline = Instant::now() + if can_stream { wait } else { CALL_TIMEOUT };
+
         let mut seen = Vec::new();
         while let Ok(Some(event)) = timeout_at(deadline, events.next()).await {
             match event {
@@ -173,11 +181,13 @@ impl ServerCall {
                     seen = vec![event];
                 }
                 Event::Message(message) if *message.kind() == Kind::Response => {
-                    let status =
-                        message.error_code().filter(|_| mcp.client.is_stateless).map(stateless_status);
+                    let status = match message.error_code() {
+                        Some(code) if mcp.client.is_stateless => stateless_status(code),
+                        Some(_) | None => StatusCode::OK,
+                    };
                     let mut response =
                         json_response(relayed.relay.message(message.to_json()).unwrap_or_default());
-                    *response.status_mut() = status.unwrap_or(StatusCode::OK);
+                    *response.status_mut() = status;
                     response.extensions_mut().insert(ServerError(relayed.relay.error.take()));
                     if let Some(Charge::Waived(state)) = relayed.charge() {
                         admitted.fail_attempt(state);

@@ -49,7 +49,7 @@ pub(crate) struct McpClient {
 
 /// Who sent a message, and in which request.
 #[derive(Clone, Copy)]
-pub(crate) struct Client<'a> {
+pub(crate) struct Sender<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) head: &'a Call,
 }
@@ -59,7 +59,7 @@ impl McpClient {
     pub(super) fn new(
         gateway: &McpGateway,
         route: &McpRoute,
-        Client { caller, head }: Client<'_>,
+        Sender { caller, head }: Sender<'_>,
         message: Option<&Message>,
     ) -> Result<Self, Refusal> {
         let meta = message.map(Message::meta).unwrap_or_default();
@@ -71,6 +71,7 @@ impl McpClient {
             let capabilities = normalize(meta.get(CAPABILITIES_META).map(serde_json::value::RawValue::get));
             return Ok(Self { session: None, is_stateless: true, version, capabilities });
         }
+
         let subject = &*caller.consumer.owner();
         let session = if let Some(initialize) = message.filter(|message| message.method() == "initialize") {
             let capabilities =
@@ -92,11 +93,13 @@ impl McpClient {
             }
             session
         };
+
         let capabilities = session.as_ref().map(|session| session.capabilities.clone()).unwrap_or_default();
         Ok(Self { session, is_stateless: false, version, capabilities })
     }
 }
 
+/// Decrypts a session ID. Fails if the session belongs to another consumer or has ended.
 fn decrypt_session(
     gateway: &McpGateway,
     route: &McpRoute,
@@ -121,8 +124,11 @@ fn normalize(capabilities: Option<&str>) -> String {
     if capabilities.is_some_and(|text| text.len() > MAX_CAPABILITIES_BYTES) {
         all.retain(|name, _| matches!(name.as_str(), "elicitation" | "roots" | "sampling"));
     }
-    let text = (!all.is_empty()).then(|| Value::Object(all).to_string());
-    text.filter(|text| text.len() <= MAX_CAPABILITIES_BYTES).unwrap_or_default()
+    if all.is_empty() {
+        return String::new();
+    }
+    let text = Value::Object(all).to_string();
+    if text.len() <= MAX_CAPABILITIES_BYTES { text } else { String::new() }
 }
 
 /// The error that tells the client to start a new session (Streamable HTTP, "Session management").

@@ -72,7 +72,9 @@ impl McpContext {
         let own_key = server.key.as_ref().filter(|key| key.only_if_absent).and_then(key_header);
         let renamed = server.forward_headers.iter().map(|(name, upstream_name)| (name, upstream_name));
         let names = claims.chain(own_key).map(|name| (name, name)).chain(renamed);
-        let names = names.filter(|_| server.transport != McpTransport::Stdio);
+        // A stdio server receives no headers.
+        let is_http = server.transport != McpTransport::Stdio;
+        let names = names.filter(move |_| is_http);
         names.filter_map(|(name, upstream_name)| Some((upstream_name, self.head.headers.get(name)?)))
     }
 
@@ -96,6 +98,7 @@ impl McpContext {
         {
             headers.insert(name, value.clone());
         }
+
         if let Some(key) = &server.key {
             let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
             let value = key.value.expose();
@@ -109,6 +112,7 @@ impl McpContext {
                 McpKeyLocation::Query(name) => query = Some(format!("{}={}", encode(name), encode(value))),
             }
         }
+
         if let Some(exchange) = &server.exchange {
             let token = Box::pin(self.exchange_token(&server.name, exchange)).await?;
             set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {token}"))?;
@@ -162,8 +166,9 @@ impl McpContext {
 
     /// Forgets the exchanged token after the server has rejected it. Returns `false` if the server uses none.
     pub(super) fn forget_token(&self, index: usize) -> bool {
-        let exchange = self.route.servers[index].exchange.as_ref();
-        exchange.inspect(|exchange| self.gateway.mcp.tokens.remove(&self.token_key(exchange))).is_some()
+        let Some(exchange) = &self.route.servers[index].exchange else { return false };
+        self.gateway.mcp.tokens.remove(&self.token_key(exchange));
+        true
     }
 
     fn token_key(&self, TokenExchange { endpoint, client, fields, .. }: &TokenExchange) -> String {
@@ -172,6 +177,7 @@ impl McpContext {
     }
 }
 
+/// The header that carries a server's API key. `None` if the key is in the query.
 fn key_header(key: &McpKey) -> Option<&HeaderName> {
     static AUTHORIZATION: HeaderName = header::AUTHORIZATION;
     match &key.location {

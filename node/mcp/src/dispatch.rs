@@ -14,16 +14,18 @@ use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::driver::Admitted;
 use tollgate_pipeline::refusal::Refusal;
 
+/// What an HTTP request asks for, once its message has been validated.
 pub(crate) enum Content {
     /// A GET or DELETE request.
     None,
     /// A request that names a tool, prompt, resource or task.
     Call(ServerCall),
+    /// Any other message.
     Other(Message),
 }
 
 impl McpContext {
-    /// Returns when the response headers are known.
+    /// Serves an admitted request. Returns when the response headers are known.
     pub(crate) async fn forward(
         self: &Arc<Self>,
         request: Content,
@@ -53,6 +55,7 @@ impl McpContext {
             Kind::Notification { .. } => return Ok(self.notify(message).await),
             Kind::Request { method } => method.as_str(),
         };
+
         let is_list = list_member(method).is_some();
         let only_server =
             (self.is_passthrough() && self.selected_servers().next().is_some()).then(|| self.link(0));
@@ -65,13 +68,14 @@ impl McpContext {
             }
             (Some(_), _) => true,
         };
-        if let Some(link) = only_server.filter(|_| is_forwarded) {
+        if is_forwarded && let Some(link) = only_server {
             self.authorize(0, &message, None)?;
             let message = if method == LISTEN { link.allowed_subscription(&message) } else { message };
             return ServerCall { link, message, subject: None, node: None, resumes: None }
                 .forward(admitted, context)
                 .await;
         }
+
         match method {
             _ if is_list => self.list(&message).await,
             "server/discover" => self.discover(&message).await,

@@ -30,7 +30,9 @@ impl MetadataDocument {
     /// The protected resource metadata, with a `resource` that is only a path completed to a URL.
     pub fn resource(json: &str, incoming: &Incoming) -> Self {
         let mut document: Value = serde_json::from_str(json).unwrap_or_default();
-        if let Some(path) = document["resource"].as_str().filter(|resource| resource.starts_with('/')) {
+        if let Some(path) = document["resource"].as_str()
+            && path.starts_with('/')
+        {
             document["resource"] = (incoming.base_url() + path).into();
         }
         Self::Resource(document.to_string().into())

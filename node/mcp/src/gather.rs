@@ -31,10 +31,10 @@ impl Link {
     }
 }
 
-/// Queries every link. Once one has succeeded, the others get at most `patience` from the start.
+/// Queries every link. Once one has succeeded, the others get at most `max_wait` from the start.
 pub(crate) async fn gather<T, F>(
     links: &[Link],
-    patience: Duration,
+    max_wait: Duration,
     query: impl Fn(Link) -> F,
 ) -> Vec<Result<T, Failure>>
 where
@@ -53,7 +53,7 @@ where
         let awaits_healthy =
             results.iter().zip(&was_slow).any(|(result, was_slow)| result.is_none() && !was_slow);
         let next = if results.iter().flatten().any(Result::is_ok) {
-            let wait = if awaits_healthy { patience } else { SLOW_SERVER_WAIT };
+            let wait = if awaits_healthy { max_wait } else { SLOW_SERVER_WAIT };
             timeout_at(started + wait, pending.next()).await.ok().flatten()
         } else {
             pending.next().await
@@ -61,6 +61,8 @@ where
         let Some((position, result)) = next else { break };
         results[position] = Some(result);
     }
+
+    // Record which servers were slow, so that the next query waits less for them.
     let finish = |(link, result): (&Link, Option<Result<T, Failure>>)| {
         let result = result.unwrap_or(Err(Failure::Timeout(started.elapsed())));
         // A process that is still starting gets the full time for its first list.

@@ -27,7 +27,7 @@ use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::refusal::Refusal;
 
 /// How long a server is awaited once another has responded. A later one is connected when it is first used.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LATE_SERVER_WAIT: Duration = Duration::from_secs(5);
 
 /// The client and server capabilities that are counted in metrics.
 const CAPABILITIES: [&str; 10] = [
@@ -59,28 +59,33 @@ impl McpContext {
             durations.lock().unwrap_or_else(PoisonError::into_inner).push((name, started.elapsed()));
             Ok(server)
         };
-        let outcomes = gather(&links, PATIENCE, timed).await;
+        let outcomes = gather(&links, LATE_SERVER_WAIT, timed).await;
         if let Some(info) = &mut context.mcp {
             info.initialized = durations.into_inner().unwrap_or_else(PoisonError::into_inner);
             info.capabilities.extend(capabilities(None, &request.params()));
-            for (link, server) in
-                links.iter().zip(&outcomes).filter_map(|(link, outcome)| Some((link, outcome.as_ref().ok()?)))
-            {
-                info.capabilities.extend(capabilities(Some(&link.server().name), &server.info));
+            for (link, outcome) in links.iter().zip(&outcomes) {
+                if let Ok(server) = outcome {
+                    info.capabilities.extend(capabilities(Some(&link.server().name), &server.info));
+                }
             }
         }
+
         if let Err(challenge) = self.check_token(&links, &outcomes) {
-            let opened =
-                links.iter().zip(&outcomes).filter_map(|(link, outcome)| {
-                    Some(link.delete(
-                        Some(&outcome.as_ref().ok()?.session).filter(|session| session.id.is_some())?,
-                    ))
-                });
-            join_all(opened.collect::<Vec<_>>()).await;
+            // The client gets no session, so end those that servers have opened.
+            let mut deletions = Vec::new();
+            for (link, outcome) in links.iter().zip(&outcomes) {
+                if let Ok(server) = outcome
+                    && server.session.id.is_some()
+                {
+                    deletions.push(link.delete(&server.session));
+                }
+            }
+            join_all(deletions).await;
             return Err(challenge);
         } else if !outcomes.iter().any(Result::is_ok) {
             return self.first_failure(&links, outcomes, request);
         }
+
         let legs: Vec<BackendSession> =
             outcomes.iter().flatten().map(|server| server.session.clone()).collect();
         let infos = infos(&links, outcomes.into_iter().map(|outcome| outcome.map(|server| server.info)));
@@ -116,7 +121,7 @@ impl McpContext {
         request: &Message,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
-        let outcomes = gather(&links, PATIENCE, |link| async move { link.discover().await }).await;
+        let outcomes = gather(&links, LATE_SERVER_WAIT, |link| async move { link.discover().await }).await;
         self.check_token(&links, &outcomes)?;
         if !outcomes.iter().any(Result::is_ok) {
             return self.first_failure(&links, outcomes, request);
@@ -134,16 +139,19 @@ impl McpContext {
         outcomes: &[Result<T, Failure>],
     ) -> Result<(), Refusal> {
         let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
-        let mut all = links.iter().zip(outcomes);
-        let is_served = all
-            .clone()
+        let is_served = links
+            .iter()
+            .zip(outcomes)
             .any(|(link, outcome)| outcome.is_ok() && (!has_token || self.uses_client_token(link.index)));
-        let challenge = all.find_map(|(link, outcome)| {
-            let failure =
-                outcome.as_ref().err().filter(|failure| matches!(failure, Failure::Challenge(..)))?;
-            Some(link.refusal(failure.clone()))
-        });
-        challenge.filter(|_| !is_served).map_or(Ok(()), Err)
+        if is_served {
+            return Ok(());
+        }
+        for (link, outcome) in links.iter().zip(outcomes) {
+            if let Err(challenge @ Failure::Challenge(..)) = outcome {
+                return Err(link.refusal(challenge.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// The response to a request for which no server has a result.
@@ -202,6 +210,7 @@ async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated,
 }
 
 impl Link {
+    /// Initializes one server: directly if it speaks Streamable HTTP, and otherwise through the broker.
     async fn initialize(&self, request: &Message) -> Result<Negotiated, Failure> {
         let gateway = &*self.context.gateway;
         let server = self.server().name.clone();
@@ -227,6 +236,7 @@ impl Link {
         Ok(Negotiated { session: BackendSession { server, node, ..BackendSession::default() }, info })
     }
 
+    /// Returns one server's description of itself.
     async fn discover(&self) -> Result<Fields, Failure> {
         let gateway = &*self.context.gateway;
         let may_be_stateless = gateway.mcp.servers.is_stateless.get(&self.server_key()) != Some(false);

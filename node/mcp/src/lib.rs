@@ -12,7 +12,8 @@
 //! ```
 //!
 //! Whatever the gateway keeps or issues for a client belongs to one *principal* (see `link`). A client's session is
-//! stored in its session ID (see `session`), so any node can serve it. `tollgate_api::mcp` parses and rewrites messages.
+//! stored in its session ID (see `session`), so any node can serve it. `tollgate_api::mcp` parses and rewrites
+//! messages.
 
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]

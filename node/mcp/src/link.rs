@@ -23,6 +23,7 @@ use super::transport::{
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::refusal::Refusal;
 
+/// One server of the route, as the client of one request uses it.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(super) context: Arc<McpContext>,
@@ -67,12 +68,16 @@ impl Link {
 
     /// The client's own session with the server, unless it is lost or another principal opened it.
     pub(super) fn own_session(&self) -> Option<&BackendSession> {
-        let is_owner =
-            |leg: &&BackendSession| leg.principal.as_ref().is_none_or(|owner| *owner == self.principal);
-        let leg = self.leg().filter(|leg| leg.id.is_some()).filter(is_owner)?;
-        self.context.gateway.mcp.lost_sessions.get(&self.lost_key()?).is_none().then_some(leg)
+        let leg = self.leg()?;
+        let is_owner = leg.principal.as_ref().is_none_or(|owner| *owner == self.principal);
+        if leg.id.is_none() || !is_owner {
+            return None;
+        }
+        let is_lost = self.context.gateway.mcp.lost_sessions.get(&self.lost_key()?).is_some();
+        if is_lost { None } else { Some(leg) }
     }
 
+    /// The key in `lost_sessions`: the client's session and the server's name.
     fn lost_key(&self) -> Option<(String, String)> {
         Some((self.context.client.session.as_ref()?.id.clone(), self.server().name.clone()))
     }
@@ -105,12 +110,14 @@ impl Link {
         let mut is_retry = false;
         loop {
             let result = request(self.context.target(self.index).await?).await;
-            let is_rejected = matches!(result, Err(Failure::CredentialRejected));
-            if !(is_rejected && self.context.forget_token(self.index))
-                || std::mem::replace(&mut is_retry, true)
-            {
+            if !matches!(result, Err(Failure::CredentialRejected)) {
                 return result;
             }
+            let had_token = self.context.forget_token(self.index);
+            if !had_token || is_retry {
+                return result;
+            }
+            is_retry = true;
         }
     }
 
@@ -198,6 +205,7 @@ impl Link {
         self.leg().filter(|leg| is_http && leg.id.is_none() && leg.version.is_some())
     }
 
+    /// Describes to the broker the connection that this client needs.
     fn spec(&self, target: Target) -> Spec {
         let client = &self.context.client;
         let negotiated = self.sessionless_leg().cloned();
@@ -210,7 +218,7 @@ impl Link {
             capabilities: client.capabilities.clone(),
         };
         let is_per_session = target.transport != McpTransport::Stdio && negotiated.is_none();
-        Spec { target, client, session: session.filter(|_| is_per_session), negotiated }
+        Spec { target, client, session: if is_per_session { session } else { None }, negotiated }
     }
 
     /// Sends a request that the server should answer at once, and returns the response.

@@ -20,9 +20,16 @@ pub(crate) struct ListKey {
     pub(super) owner: String,
 }
 
+#[derive(Clone)]
+struct CachedList {
+    pages: Arc<[Fields]>,
+    /// When the list was requested. A change that is reported later makes it stale.
+    requested: Instant,
+}
+
+/// The cached lists of all servers and principals.
 pub(crate) struct ListCache {
-    /// The pages of each list, and when they were requested.
-    lists: Cache<ListKey, (Arc<[Fields]>, Instant)>,
+    lists: Cache<ListKey, CachedList>,
     /// When each server last reported a change.
     changes: Cache<String, Instant>,
 }
@@ -34,7 +41,7 @@ impl ListCache {
 
     /// Returns the cached pages of a list and their age.
     pub(super) fn get(&self, key: &ListKey) -> Option<(Arc<[Fields]>, Duration)> {
-        let (pages, requested) = self.lists.get(key)?;
+        let CachedList { pages, requested } = self.lists.get(key)?;
         let is_current = self.changes.get(&key.server).is_none_or(|changed| changed < requested);
         is_current.then(|| (pages, requested.elapsed()))
     }
@@ -43,11 +50,8 @@ impl ListCache {
     pub(super) fn insert(&self, key: ListKey, pages: &Arc<[Fields]>, requested: Instant) {
         let ttl_ms = pages.iter().map(|page| page.number("ttlMs").unwrap_or(0)).min().unwrap_or(0);
         if ttl_ms > 0 {
-            self.lists.insert_for(
-                key,
-                (Arc::clone(pages), requested),
-                Duration::from_millis(ttl_ms).min(MAX_TTL),
-            );
+            let list = CachedList { pages: Arc::clone(pages), requested };
+            self.lists.insert_for(key, list, Duration::from_millis(ttl_ms).min(MAX_TTL));
         }
     }
 

@@ -65,9 +65,12 @@ impl McpContext {
         } else {
             last_event_id.and_then(EventCursor::decode).unwrap_or_default()
         };
+
         let resumed =
             links.iter().find(|link| cursor.is_response && cursor.last_ids.contains_key(&link.index));
-        if let Some((link, session)) = resumed.and_then(|link| Some((link, link.own_session()?))) {
+        if let Some(link) = resumed
+            && let Some(session) = link.own_session()
+        {
             let outgoing = Outgoing::get(session, cursor.last_ids.get(&link.index).map(String::as_str));
             match link.send(session, &outgoing, CALL_TIMEOUT).await {
                 Ok(response) if is_event_stream(response.headers()) => {
@@ -86,7 +89,8 @@ impl McpContext {
                 JsonRpcError::invalid("the response cannot be resumed: its server has restarted").into()
             );
         }
-        self.merge(links, None, if cursor.is_response { EventCursor::default() } else { cursor }, context)
+        let cursor = if cursor.is_response { EventCursor::default() } else { cursor };
+        self.merge(links, None, cursor, context)
     }
 
     /// Handles `subscriptions/listen`, in which the client selects its notifications.
@@ -102,6 +106,7 @@ impl McpContext {
         self.merge(links, Some(request.clone()), EventCursor::default(), context)
     }
 
+    /// Responds with one stream of the messages of all `links`, until the client may no longer listen.
     fn merge(
         self: &Arc<Self>,
         links: Vec<Link>,
@@ -144,6 +149,7 @@ struct Merger {
 }
 
 impl Merger {
+    /// Follows every server, and sends their updates to `out`.
     async fn run(&mut self, out: &Sink<Chunk>) {
         let mut sources = vec![self.recoveries()];
         for (position, link) in self.links.iter().enumerate() {
@@ -154,6 +160,7 @@ impl Merger {
                 generate(|out| async move { link.follow(request.as_ref(), last_event_id, &out).await });
             sources.push(updates.map(move |update| (position, update)).boxed());
         }
+
         let mut updates = stream::select_all(sources);
         if let Some(acknowledgement) = self.acknowledgement() {
             // The client relies on every change after the acknowledgement, which must be the first message.
@@ -169,8 +176,8 @@ impl Merger {
         }
         while let Some((position, update)) = updates.next().await {
             let bytes = self.update(position, update);
-            out.send(Chunk { progress: std::mem::take(&mut self.relays[position].progress), ..bytes.into() })
-                .await;
+            let progress = std::mem::take(&mut self.relays[position].progress);
+            out.send(Chunk { progress, ..bytes.into() }).await;
         }
     }
 
@@ -209,7 +216,7 @@ impl Merger {
         Some(sse_event(Message::notification(ACKNOWLEDGED, &params).to_json()))
     }
 
-    /// Returns the bytes for the client.
+    /// Applies an update from the server at `position`. Returns the bytes for the client.
     fn update(&mut self, position: usize, update: Update) -> Vec<u8> {
         let link = &self.links[position];
         let relay = &mut self.relays[position];
@@ -279,6 +286,7 @@ impl Link {
         }
     }
 
+    /// Reads the server's own event stream until it ends.
     async fn follow_directly(
         &self,
         session: &BackendSession,
@@ -313,17 +321,19 @@ impl Link {
         Ok(())
     }
 
+    /// Listens on the principal's connection until it fails.
     async fn follow_connection(&self, filter: Option<Fields>, attempt: &Attempt<'_>) -> Result<(), Failure> {
         let mut events = self.connect(Action::Listen(filter), None);
         let mut is_first = true;
         while let Some(event) = events.next().await {
             match event {
-                Event::Ready(node) if std::mem::take(&mut is_first) => attempt.opened(Some(node)).await,
+                Event::Ready(node) if is_first => {
+                    is_first = false;
+                    attempt.opened(Some(node)).await;
+                }
                 Event::Message(message) => {
-                    attempt
-                        .out
-                        .send(Update::Event(Block { data: message.to_json(), ..Block::default() }))
-                        .await;
+                    let block = Block { data: message.to_json(), ..Block::default() };
+                    attempt.out.send(Update::Event(block)).await;
                 }
                 // The server may still be deployed, so an HTTP status is not final here.
                 Event::Failed(_) => break,
@@ -342,6 +352,7 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
+    /// Reports the open stream. If the client may have missed changes, also announces the server's lists.
     async fn opened(&self, node: Option<u64>) {
         self.out.send(Update::Open(node)).await;
         if self.was_missing || node.is_some() && self.started.elapsed() > READY_WAIT {

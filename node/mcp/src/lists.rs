@@ -24,22 +24,26 @@ use tollgate_pipeline::refusal::Refusal;
 const MAX_PAGES: usize = 100;
 
 impl McpContext {
+    /// Handles a request for a list. Servers that fail are left out, unless all do.
     pub(super) async fn list(self: &Arc<Self>, request: &Message) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
         let outcomes = gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await }).await;
         self.check_token(&links, &outcomes)?;
-        // A cursor is the client's mistake if it is rejected, and means nothing to a probe.
-        for (link, outcome) in
-            links.iter().zip(&outcomes).filter(|_| request.params().get("cursor").is_none())
-        {
-            let is_unsupported = matches!(outcome, Err(Failure::Rejected(error)) if error.error_code() == Some(UNKNOWN_METHOD));
-            if !matches!(outcome, Ok(_) | Err(Failure::Challenge(..))) && !is_unsupported {
-                probe(link.clone(), request.clone());
+
+        // Probe the servers that failed, but not for a request with a cursor, which may be the client's mistake.
+        if request.params().get("cursor").is_none() {
+            for (link, outcome) in links.iter().zip(&outcomes) {
+                match outcome {
+                    Ok(_) | Err(Failure::Challenge(..)) => {}
+                    Err(Failure::Rejected(error)) if error.error_code() == Some(UNKNOWN_METHOD) => {}
+                    Err(_) => probe(link.clone(), request.clone()),
+                }
             }
         }
         if !links.is_empty() && outcomes.iter().all(Result::is_err) {
             return self.first_failure(&links, outcomes, request);
         }
+
         let is_complete = outcomes.iter().all(Result::is_ok);
         let mut pages: Vec<Page> = outcomes.into_iter().flatten().collect();
         if self.namings.iter().filter(|naming| !naming.is_prefixed).count() > 1 {
@@ -90,7 +94,9 @@ impl Link {
         let key = ListKey { server: self.server_key(), method: method.to_owned(), owner };
         let cache = &mcp.gateway.mcp.list_cache;
         let is_first_page = request.params().get("cursor").is_none();
-        let (results, age) = if let Some(cached) = cache.get(&key).filter(|_| is_first_page) {
+        let (results, age) = if let Some(cached) = cache.get(&key)
+            && is_first_page
+        {
             cached
         } else {
             let requested = Instant::now();
@@ -100,6 +106,7 @@ impl Link {
             }
             (results, Duration::ZERO)
         };
+
         let mut merged = Page { is_public: !mcp.is_per_user(self.index), ..Page::default() };
         for result in &*results {
             let page =
@@ -107,7 +114,7 @@ impl Link {
             merged.entries.extend(page.entries);
             merged.is_public &= page.is_public;
             merged.ttl_ms = [merged.ttl_ms, page.ttl_ms].into_iter().flatten().min();
-            merged.next = page.next.filter(|_| mcp.namings.len() == 1);
+            merged.next = if mcp.namings.len() == 1 { page.next } else { None };
         }
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         merged.ttl_ms = merged.ttl_ms.map(|ttl| ttl.saturating_sub(age_ms));

@@ -43,6 +43,7 @@ impl McpContext {
             }
             request = self.resolve(message).await?;
         }
+
         if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &request
         {
             context.original_model.clone_from(tool);
@@ -61,12 +62,13 @@ impl McpContext {
         if let Content::Call(ServerCall { message, .. }) = &request {
             authorized.record(|| message.to_json(), context)?;
         }
+
         let mut admitted = authorized.admit(context).await?;
         let mut response = self.forward(request, &mut admitted, context).await;
         let error =
-            response.as_mut().ok().and_then(|response| response.extensions_mut().remove::<ServerError>()?.0);
+            response.as_mut().ok().and_then(|response| response.extensions_mut().remove::<ServerError>());
         if let Some(message) = &mut context.mcp {
-            message.error = error;
+            message.error = error.and_then(|ServerError(code)| code);
         }
         admitted.respond(response, context).await
     }
@@ -99,21 +101,31 @@ impl McpContext {
                 return Ok(Content::Other(message));
             }
         };
+
         let (index, mut server_subject) =
             self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
         self.authorize(index, &message, Some(&server_subject))?;
         let link = self.link(index);
         let mut node = None;
         if let Subject::Task(client_id) = &subject {
-            // The only server reports an unknown task itself, after the checks that precede that.
-            let unknown = self.is_passthrough().then(|| (random_id(), None));
-            let id;
-            (id, node) = link.own_task(client_id).or(unknown).ok_or_else(|| unknown_subject(&subject))?;
-            server_subject = Subject::Task(id);
+            if let Some((id, task_node)) = link.own_task(client_id) {
+                server_subject = Subject::Task(id);
+                node = task_node;
+            } else if self.is_passthrough() {
+                // The only server reports an unknown task itself, after the checks that precede that.
+                server_subject = Subject::Task(random_id());
+            } else {
+                return Err(unknown_subject(&subject));
+            }
         }
-        let state = self.client.is_stateless.then(|| message.params().text("requestState")).flatten();
-        let resumes =
-            state.and_then(|state| QuestionId::of_request_state(&self.gateway.mcp.cipher, &state)?.node);
+
+        let mut resumes = None;
+        if self.client.is_stateless
+            && let Some(state) = message.params().text("requestState")
+            && let Some(question) = QuestionId::of_request_state(&self.gateway.mcp.cipher, &state)
+        {
+            resumes = question.node;
+        }
         Ok(Content::Call(ServerCall { link, message, subject: Some(server_subject), node, resumes }))
     }
 
@@ -155,14 +167,18 @@ impl McpContext {
                 "the mcp-method header does not match the message's method",
             ));
         }
-        let subject = Subject::of(message).filter(|subject| !matches!(subject, Subject::Task(_)));
-        let header_name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
-        match subject.filter(|_| message.method() != "completion/complete") {
-            Some(subject) if header_name.as_deref() != Some(subject.text()) => Err(
-                JsonRpcError::header_mismatch("the mcp-name header does not match the name or URI in params"),
-            ),
-            Some(_) | None => Ok(()),
+
+        let Some(subject) = Subject::of(message) else { return Ok(()) };
+        if matches!(subject, Subject::Task(_)) || message.method() == "completion/complete" {
+            return Ok(());
         }
+        let header_name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
+        if header_name.as_deref() != Some(subject.text()) {
+            return Err(JsonRpcError::header_mismatch(
+                "the mcp-name header does not match the name or URI in params",
+            ));
+        }
+        Ok(())
     }
 }
 

@@ -39,7 +39,7 @@ impl McpContext {
                     links.clear();
                 }
             }
-            // It belongs to a request of one server.
+            // Progress belongs to a request of one server, which the token names.
             ("notifications/progress", _) if !self.is_passthrough() => {
                 let origin = params.get("progressToken").and_then(Naming::server_id);
                 links.retain(|link| origin.as_ref().is_some_and(|(index, _)| *index == link.index));
@@ -53,10 +53,10 @@ impl McpContext {
 
     /// Cancels one of the session's requests if it runs on a connection. Returns whether that is on this node.
     pub(super) fn cancel(&self, request: &RawValue) -> bool {
-        let Some(session) = self.client.session.as_ref().filter(|_| request.get().len() <= MAX_ID_BYTES)
-        else {
+        let Some(session) = &self.client.session else { return false };
+        if request.get().len() > MAX_ID_BYTES {
             return false;
-        };
+        }
         let notice = McpNotice::Cancelled { session: session.id.clone(), request: request.get().to_owned() };
         let is_local = apply_notice(&self.gateway, notice.clone());
         if !is_local {
@@ -85,6 +85,7 @@ impl McpContext {
         {
             return Ok(empty_response(StatusCode::ACCEPTED));
         }
+
         let id = response.id_or_null();
         let origin = if self.is_passthrough() { Some((0, id.to_owned())) } else { Naming::server_id(id) };
         let direct = origin.and_then(|(index, id)| {
@@ -120,6 +121,7 @@ impl McpContext {
             Some(tokio::spawn(async move { link.delete(&session).await }))
         };
         let deleted = join_all(links.into_iter().filter_map(end).collect::<Vec<_>>());
+
         let notice = McpNotice::SessionEnded(
             self.client.session.as_ref().map(|session| session.id.clone()).unwrap_or_default(),
         );
@@ -130,6 +132,7 @@ impl McpContext {
     }
 }
 
+/// Sends a message to each server in a task of its own, and waits for them up to `DELIVERY_WAIT`.
 async fn deliver(links: Vec<Link>, message: &Message) {
     let send = |link: Link| {
         let message = message.clone();

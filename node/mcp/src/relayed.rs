@@ -27,14 +27,23 @@ pub(crate) struct Relayed {
     link: Link,
     pub(super) relay: Relay,
     cursor: EventCursor,
-    /// The request's method, and its ID. `None` for a resumed stream.
-    request: Option<(String, Box<RawValue>)>,
+    /// `None` for a resumed stream.
+    request: Option<RequestHead>,
+}
+
+/// What is kept of the client's request.
+struct RequestHead {
+    method: String,
+    id: Box<RawValue>,
 }
 
 impl Relayed {
     pub(super) fn new(link: &Link, request: Option<&Message>) -> Self {
         let relay = link.relay(request.map_or("", Message::method), None);
-        let request = request.map(|request| (request.method().to_owned(), request.id_or_null().to_owned()));
+        let request = request.map(|request| RequestHead {
+            method: request.method().to_owned(),
+            id: request.id_or_null().to_owned(),
+        });
         Self {
             link: link.clone(),
             relay,
@@ -44,7 +53,7 @@ impl Relayed {
     }
 
     fn method(&self) -> &str {
-        self.request.as_ref().map_or("", |(method, _)| method)
+        self.request.as_ref().map_or("", |request| &request.method)
     }
 
     pub(super) fn set_node(&mut self, node: u64) {
@@ -74,6 +83,7 @@ impl Relayed {
         })
     }
 
+    /// Relays the events of a connection, up to the response.
     pub(super) fn stream_events(self, mut events: Events) -> McpStream {
         self.stream(|mut this, out| async move {
             while let Some(event) = events.next().await {
@@ -104,14 +114,14 @@ impl Relayed {
         F: Future<Output = ()> + Send + 'static,
     {
         let mcp = Arc::clone(&self.link.context);
-        let id = self.request.as_ref().map(|(_, id)| id.clone());
+        let id = self.request.as_ref().map(|request| request.id.clone());
         let watched = if matches!(self.method(), "" | LISTEN) { Watched::Listener } else { Watched::Call };
         McpStream::new(move |out| async move {
             tokio::select! {
                 biased;
                 () = relay(self, out.clone()) => {}
                 _ = watchdog::until_invalid(&mcp, watched) => {
-                    if let Some(id) = id.filter(|_| watched == Watched::Call) {
+                    if watched == Watched::Call && let Some(id) = id {
                         mcp.cancel(&id);
                         let response = Message::failure(&id, REFUSED, "your credential has been revoked");
                         out.send(Chunk::from(sse_event(response.to_json()))).await;
@@ -121,6 +131,7 @@ impl Relayed {
         })
     }
 
+    /// Wraps bytes for the client with what the relay has learned since the last chunk.
     fn chunk(&mut self, bytes: Vec<u8>) -> Chunk {
         if std::mem::take(&mut self.relay.list_changed) {
             self.link.context.gateway.mcp.list_cache.invalidate(&self.link.server_key());
@@ -142,12 +153,13 @@ impl Relayed {
             EndReason::UpstreamClosed
         };
         let refusal = self.link.refusal(failure);
-        let response = self.request.as_ref().map(|(method, id)| failure_event(method, id, refusal));
+        let response =
+            self.request.as_ref().map(|request| failure_event(&request.method, &request.id, refusal));
         Chunk { charge, end: Some(end), ..response.unwrap_or_default().into() }
     }
 
-    /// A stateless server that needs input runs the call again, so only the last round is charged. A suspended call
-    /// continues, so its first round is.
+    /// Whether the call must be paid for, as far as its messages show. A stateless server that needs input runs the
+    /// call again, so only the last round is charged. A suspended call continues, so its first round is charged.
     pub(super) fn charge(&self) -> Option<Charge> {
         let mcp = &self.link.context;
         let is_suspended =

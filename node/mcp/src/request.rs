@@ -12,7 +12,7 @@ use tollgate_pipeline::refusal::Refusal;
 use tollgate_telemetry::context::RequestContext;
 
 use super::batch::Batch;
-use super::context::{Client, McpClient, McpContext, check_audience};
+use super::context::{McpClient, McpContext, Sender, check_audience};
 use super::message::describe;
 use super::state::McpGateway;
 
@@ -28,6 +28,7 @@ pub async fn serve(
     let servers = authorized.tool_servers().expect("an MCP message has an MCPRoute");
     let route = Arc::clone(servers.route());
     check_audience(&route, authorized.caller(), authorized.call())?;
+
     let mut message = None;
     let mut batch = None;
     if authorized.call().method == Method::POST {
@@ -37,13 +38,16 @@ pub async fn serve(
         let estimate = if route.authorization.is_some() { parsed_bytes } else { forwarded_message_bytes };
         let _memory = authorized.call().memory_for(&body, estimate)?;
         batch = Message::read_batch(&body).transpose()?;
-        message = batch.is_none().then(|| Message::read(&body)).transpose()?;
+        if batch.is_none() {
+            message = Some(Message::read(&body)?);
+        }
         context.mcp = message.as_ref().map(describe).map(Box::new);
     }
+
     let caller = authorized.caller();
     let head = authorized.call();
     let mcp = Arc::new(McpContext {
-        client: McpClient::new(gateway, &route, Client { caller, head }, message.as_ref())?,
+        client: McpClient::new(gateway, &route, Sender { caller, head }, message.as_ref())?,
         gateway: Arc::clone(gateway),
         revision: ingress.config.revision,
         namings: route.namings().collect(),

@@ -39,11 +39,12 @@ impl ErrorFormat {
             refusal,
             Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey(_) | Refusal::Inactive(..)
         );
-        let of_server = if let Refusal::McpChallenge { challenge, .. } = &refusal {
+        let server_challenge = if let Refusal::McpChallenge { challenge, .. } = &refusal {
             HeaderValue::from_str(challenge).ok()
         } else {
             None
         };
+
         let (rpc_error, scopes) = if let Refusal::Mcp(rpc_error) = refusal {
             (*rpc_error, Vec::new())
         } else if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
@@ -59,13 +60,17 @@ impl ErrorFormat {
                 error.status,
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE
             );
-            if let Some(id) = id.filter(|_| is_call && !keeps_status) {
+            if is_call
+                && !keeps_status
+                && let Some(id) = id
+            {
                 return with_json(StatusCode::OK, tool_error(id, &error.message, &details).to_json());
             }
             let status = if id.is_none() || keeps_status { error.status } else { StatusCode::OK };
             let rpc_error = JsonRpcError::new(status, REFUSED, error.message);
             (JsonRpcError { data: Some(details), ..rpc_error }, Vec::new())
         };
+
         let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
         let challenge = match rpc_error.status {
             StatusCode::UNAUTHORIZED => self.challenge(is_invalid.then_some("invalid_token"), &self.scopes),
@@ -74,7 +79,7 @@ impl ErrorFormat {
             }
             _ => None,
         };
-        if let Some(challenge) = of_server.or(challenge) {
+        if let Some(challenge) = server_challenge.or(challenge) {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         response

@@ -48,6 +48,7 @@ pub(crate) struct McpStream {
     /// `None` if the body is not an SSE stream, because a keep-alive would corrupt it.
     keep_alive: Option<Pin<Box<Sleep>>>,
     charge: Option<Charge>,
+    /// When the call is charged, unless the server rejects it first.
     due: Option<Pin<Box<Sleep>>>,
     /// The number of progress notifications relayed so far.
     pub(crate) progress: u64,
@@ -99,6 +100,7 @@ impl McpStream {
         Unmetered::Stream(Source::Mcp(Box::new(self)))
     }
 
+    /// Wraps bytes as a frame, and restarts the keep-alive timer.
     fn frame(&mut self, bytes: Bytes) -> Frame<Bytes> {
         if let Some(timer) = &mut self.keep_alive {
             timer.as_mut().reset(Instant::now() + KEEP_ALIVE_INTERVAL);
@@ -115,19 +117,25 @@ impl ToolStream for McpStream {
             self.progress += progress;
             self.end = end.unwrap_or(self.end);
             match charge {
-                Some(Charge::DueSoon) => _ = self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME))),
+                Some(Charge::DueSoon) => {
+                    self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME)));
+                }
                 Some(Charge::Due | Charge::Waived(_)) => {
                     self.charge = charge;
                     self.due = None;
                 }
                 None => {}
             }
-            if let (Some(end), None) = (end, &self.keep_alive) {
+            // An SSE stream reports a failure as an event. Any other body can only be aborted.
+            if let Some(end) = end
+                && self.keep_alive.is_none()
+            {
                 return Poll::Ready(Some(Err(end)));
             } else if !bytes.is_empty() {
                 return Poll::Ready(Some(Ok(self.frame(bytes))));
             }
         }
+
         if self.due.as_mut().is_some_and(|due| due.poll_unpin(cx).is_ready()) {
             self.charge = Some(Charge::Due);
             self.due = None;

@@ -100,7 +100,10 @@ impl StateCipher {
 
     /// Decrypts a value. Returns `None` if it is malformed or was encrypted by another cluster or for another scope.
     pub(super) fn decrypt<T: DeserializeOwned>(&self, scope: &str, id: &str) -> Option<T> {
-        let ciphertext = BASE64.decode(Some(id).filter(|id| id.len() <= MAX_ID_BYTES)?).ok()?;
+        if id.len() > MAX_ID_BYTES {
+            return None;
+        }
+        let ciphertext = BASE64.decode(id).ok()?;
         let plaintext =
             self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&ciphertext, scope)).ok()?;
         match &plaintext[..] {
@@ -121,7 +124,8 @@ impl StateCipher {
 
     /// Returns the server's task ID and the node, if the task belongs to `principal`.
     pub(super) fn verify_task<'a>(&self, principal: &str, signed: &'a str) -> Option<(&'a str, Option<u64>)> {
-        let (id, node) = signed.rsplit_once('.')?.0.rsplit_once('.')?;
+        let (payload, _tag) = signed.rsplit_once('.')?;
+        let (id, node) = payload.rsplit_once('.')?;
         let node = u64::from_str_radix(node, 16).ok();
         // Comparing hashes keeps the time independent of the correct tag.
         (hash([self.sign_task(principal, id, node)]) == hash([signed])).then_some((id, node))

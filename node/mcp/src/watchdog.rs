@@ -20,6 +20,8 @@ pub(crate) enum Invalid {
     Changed,
 }
 
+/// Waits until a stream must end. A call ends only if its credential is revoked; a listener also ends for other
+/// reasons.
 pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid {
     let gateway = &*mcp.gateway;
     let is_listener = watched == Watched::Listener;
@@ -33,8 +35,11 @@ pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid
         match verdict {
             Verdict::Revoked => return Invalid::Closed,
             Verdict::Unrouted if is_listener => return Invalid::Closed,
-            Verdict::Renewed(renewed) if is_listener && !has_same_access(mcp, &renewed.0, &renewed.1) => {
-                return Invalid::Changed;
+            Verdict::Renewed(renewed) if is_listener => {
+                let (caller, matched) = &*renewed;
+                if !has_same_access(mcp, caller, matched) {
+                    return Invalid::Changed;
+                }
             }
             Verdict::Renewed(_) | Verdict::Unchanged | Verdict::Unrouted => {}
         }
@@ -67,6 +72,7 @@ fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> b
         && describe_access(&after) == describe_access(before)
 }
 
+/// A text that is equal for two contexts if their clients can see the same servers, tools and prompts.
 fn describe_access(mcp: &McpContext) -> String {
     let request = Message::request(&0, LISTEN, &serde_json::json!({}));
     let servers = mcp.selected_servers().filter(|index| mcp.authorize(*index, &request, None).is_ok());

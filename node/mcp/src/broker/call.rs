@@ -44,6 +44,7 @@ impl Connection {
         if self.closed.borrow().is_some() {
             return Err(Failure::SessionLost);
         }
+
         let added = lock(&self.mux).add_call(request.method(), client.clone());
         let (id, inbox) =
             added.ok_or_else(|| Failure::NotSent("it has too many open requests".to_owned()))?;
@@ -52,6 +53,7 @@ impl Connection {
             request.edit_meta(|meta| meta.set("progressToken", &id));
         }
         let connection = Arc::clone(self);
+
         let sending = Box::pin(async move {
             if let Some(client) = client {
                 roots::refresh(&connection, &client).await;
@@ -93,7 +95,8 @@ impl Connection {
         tokio::spawn(async move {
             let pong = connection.request(Message::request(&0, "ping", &json!({})), PING_TIMEOUT).await;
             if matches!(pong, Err(Failure::Timeout(_))) {
-                tracing::warn!(server = %connection.target().server, "replacing an MCP server that does not respond");
+                let target = connection.target();
+                tracing::warn!(server = %target.server, "replacing an MCP server that does not respond");
                 connection.is_retired.store(true, Ordering::Relaxed);
             } else {
                 connection.is_pinging.store(false, Ordering::Relaxed);
@@ -135,7 +138,11 @@ impl OpenCall {
                 }
             }
         };
-        if result.as_ref().ok().is_none_or(|message| *message.kind() == Kind::Response) {
+        let is_last = match &result {
+            Ok(message) => *message.kind() == Kind::Response,
+            Err(_) => true,
+        };
+        if is_last {
             self.state = State::Ended;
         }
         result
@@ -176,6 +183,7 @@ impl Drop for OpenCall {
         if self.has_ended() || !is_running {
             return;
         }
+
         let questions = lock(&connection.mux).questions_of(self.id);
         for question in questions {
             connection.broker.state.waiters.withdraw(question);

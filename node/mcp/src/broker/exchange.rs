@@ -61,6 +61,7 @@ impl Exchange {
         }
         let can_ask = matches!(outgoing.method(), "tools/call" | "prompts/get" | "resources/read")
             || outgoing.method() == "tasks/result" && !self.client.is_stateless;
+
         for _ in 0..MAX_ROUNDS {
             outgoing.edit_params(|params| {
                 params.edit("inputResponses", |inputs| {
@@ -70,11 +71,16 @@ impl Exchange {
             let mut call = connection.start(outgoing.clone(), can_ask.then(|| Arc::clone(&self.client)))?;
             let Some(response) = self.relay(connection, &mut call).await? else { return Ok(()) };
             streamable::learn_param_headers(connection, outgoing.method(), &response);
-            if response.error_code() == Some(HEADER_MISMATCH) && !std::mem::replace(&mut has_listed, true) {
+            if response.error_code() == Some(HEADER_MISMATCH) && !has_listed {
+                // The tool's parameter headers are unknown or stale. Fetch them, and try once more.
+                has_listed = true;
                 streamable::fetch_param_headers(connection).await;
                 continue;
             }
-            let Some(required) = response.input_required().filter(|_| !self.client.is_stateless) else {
+
+            // A stateless client handles `input_required` itself.
+            let required = if self.client.is_stateless { None } else { response.input_required() };
+            let Some(required) = required else {
                 self.respond(connection, response).await;
                 return Ok(());
             };
@@ -110,11 +116,11 @@ impl Exchange {
                 Kind::Response => return Ok(Some(message)),
                 Kind::Request { .. } if self.client.is_stateless => {
                     let answer = self.suspend(connection, &message, &mut rounds).await;
-                    let declined =
-                        || Message::failure(message.id_or_null(), REFUSED, "the client did not respond");
-                    let response =
-                        answer.as_ref().map(|result| Message::result(message.id_or_null(), result));
-                    questions::answer(connection, call.id, response.unwrap_or_else(declined));
+                    let response = match &answer {
+                        Some(result) => Message::result(message.id_or_null(), result),
+                        None => Message::failure(message.id_or_null(), REFUSED, "the client did not respond"),
+                    };
+                    questions::answer(connection, call.id, response);
                     if answer.is_none() {
                         return if rounds > MAX_ROUNDS { Err(too_many_rounds()) } else { Ok(None) };
                     }
@@ -157,8 +163,9 @@ impl Exchange {
         call.abandon();
     }
 
-    /// Ends the stateless client's request with `input_required`, and waits for the request that brings the answer. That
-    /// request replaces the current one. Its `requestState` works once, so an answer cannot reach another question.
+    /// Ends the stateless client's request with `input_required`, and waits for the request that brings the answer.
+    /// That request replaces the current one. Its `requestState` works once, so an answer cannot reach another
+    /// question.
     async fn suspend(
         &mut self,
         connection: &Connection,
@@ -183,6 +190,7 @@ impl Exchange {
             result.set("inputRequests", &requests);
             result.set("requestState", &waiter.id.to_request_state(&broker.state.cipher));
             self.send(Message::result(self.request.id_or_null(), &result)).await;
+
             let Reply { message, events } = timeout(INPUT_TIMEOUT, waiter.reply()).await.ok()??;
             self.events = events?;
             self.request = message;
@@ -214,11 +222,13 @@ impl Exchange {
         };
         let answers =
             try_join_all(requests.objects().take(super::MAX_QUESTIONS).map(ask).collect::<Vec<_>>());
+
         let answers = tokio::select! {
             answers = within(INPUT_TIMEOUT, answers) => answers?,
             () = self.cancelled.notified() => return Ok(None),
             () = self.events.closed() => return Ok(None),
         };
+
         let mut inputs = Fields::default();
         for (name, answer) in answers {
             inputs.set(&name, &answer);
@@ -226,6 +236,7 @@ impl Exchange {
         Ok(Some(inputs))
     }
 
+    /// Adapts the server's final response to the client's ID and protocol version, and sends it.
     async fn respond(&self, connection: &Connection, mut response: Message) {
         let method = self.request.method();
         if method == "resources/subscribe" && response.error().is_some() {
@@ -256,9 +267,11 @@ pub(super) fn call_owner(principal: &str, request: &Message) -> String {
     let subject = Subject::of(request);
     let params = request.params();
     let raw = params.get("arguments").map_or("null", |raw| raw.get());
-    let parsed =
-        (raw.len() <= MAX_NORMALIZED_BYTES).then(|| serde_json::from_str::<Value>(raw).unwrap_or_default());
-    let arguments = parsed.map_or_else(|| raw.to_owned(), |value| value.to_string());
+    let arguments = if raw.len() <= MAX_NORMALIZED_BYTES {
+        serde_json::from_str::<Value>(raw).unwrap_or_default().to_string()
+    } else {
+        raw.to_owned()
+    };
     hash([principal, request.method(), subject.as_ref().map_or("", Subject::text), &arguments])
 }
 

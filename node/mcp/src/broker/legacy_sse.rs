@@ -33,6 +33,7 @@ pub(super) async fn connect(
     if !is_event_stream(response.headers()) {
         return Err(invalid());
     }
+
     let mut events = EventReader::new(response.into_body());
     loop {
         let block = events.next().await?.ok_or_else(invalid)?;
@@ -51,7 +52,10 @@ fn resolve(base: &str, reference: &str) -> Option<String> {
         b'/' => reference.to_owned(),
         b'?' => format!("{base}{reference}"),
         _ if reference.starts_with("http://") || reference.starts_with("https://") => reference.to_owned(),
-        _ => format!("{}/{reference}", base.rsplit_once('/')?.0),
+        _ => {
+            let (directory, _) = base.rsplit_once('/')?;
+            format!("{directory}/{reference}")
+        }
     };
     Some(absolute.parse::<Uri>().ok()?.path_and_query()?.to_string())
 }

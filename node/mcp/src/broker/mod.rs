@@ -63,6 +63,7 @@ struct Connection {
     negotiated: OnceLock<Handshake>,
     mux: Mutex<Mux>,
     subscriptions: Subscriptions,
+    /// Limits the server's requests that wait for a client.
     questions: Arc<Semaphore>,
     roots: watch::Sender<roots::RootsState>,
     /// The `Mcp-Param-*` headers of each tool that has any.
@@ -124,6 +125,7 @@ impl Connection {
         self.negotiated.get().is_some_and(|handshake| handshake.is_stateless)
     }
 
+    /// The stdio server's configuration. `None` for other transports.
     fn program(&self) -> Option<&Arc<Installed>> {
         match &self.transport {
             Transport::Stdio(_, installed) => Some(installed),
@@ -186,12 +188,19 @@ impl Connection {
 
     /// Closes the connection. Its transport's task then ends the session or stops the process.
     fn close(&self, reason: Closed) {
-        self.closed.send_if_modified(|closed| closed.is_none() && closed.replace(reason).is_none());
+        self.closed.send_if_modified(|closed| {
+            if closed.is_some() {
+                return false; // The first reason stays.
+            }
+            *closed = Some(reason);
+            true
+        });
     }
 
+    /// Waits until the connection is closed, and returns why.
     async fn closed(&self) -> Closed {
         let mut receiver = self.closed.subscribe();
         let closed = receiver.wait_for(Option::is_some).await;
-        closed.ok().and_then(|closed| closed.clone()).unwrap_or(Closed::Unused)
+        closed.ok().and_then(|reason| reason.clone()).unwrap_or(Closed::Unused)
     }
 }

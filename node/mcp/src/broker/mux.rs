@@ -24,17 +24,25 @@ const PROMPT_QUESTION: Duration = Duration::from_secs(1);
 /// The calls and listeners of one connection, by their request ID at the server.
 pub(super) struct Mux {
     next_id: u64,
-    calls: BTreeMap<u64, Call>,
+    calls: BTreeMap<u64, CallEntry>,
     listeners: BTreeMap<u64, Listener>,
-    /// The client and the ID under which it got each open request of the server, by the server's ID.
-    questions: BTreeMap<String, (Recipient, QuestionId)>,
+    /// The server's open requests, by the server's ID.
+    questions: BTreeMap<String, Question>,
     /// When each task whose result has not been fetched expires. The connection stays open for it.
     tasks: BTreeMap<String, Instant>,
     last_used: Instant,
     is_shared: bool,
 }
 
-struct Call {
+/// A server's request that waits for a client's response.
+struct Question {
+    recipient: Recipient,
+    /// The ID under which the client got the request.
+    id: QuestionId,
+}
+
+/// A client's request that waits for the server's response.
+struct CallEntry {
     /// Set if the client can receive the server's requests and logs during this call.
     client: Option<Arc<Client>>,
     inbox: mpsc::Sender<Message>,
@@ -44,6 +52,7 @@ struct Call {
     is_background: bool,
 }
 
+/// A client's stream for the messages that belong to no request.
 struct Listener {
     client: Arc<Client>,
     inbox: mpsc::Sender<Message>,
@@ -65,14 +74,11 @@ impl Mux {
             // A server without sessions cannot tell the IDs of different connections apart.
             Transport::Sse(_) | Transport::Http(_) => (request_id(), false),
         };
-        let calls = BTreeMap::new();
-        let listeners = BTreeMap::new();
-        let questions = BTreeMap::new();
         Self {
             next_id,
-            calls,
-            listeners,
-            questions,
+            calls: BTreeMap::new(),
+            listeners: BTreeMap::new(),
+            questions: BTreeMap::new(),
             tasks: BTreeMap::new(),
             last_used: Instant::now(),
             is_shared,
@@ -91,8 +97,10 @@ impl Mux {
         let (inbox, messages) = mpsc::channel(INBOX_CAPACITY);
         let is_background = method == tollgate_api::mcp::LISTEN;
         self.next_id += 1;
-        self.calls
-            .insert(self.next_id, Call { client, inbox, working_since: Some(Instant::now()), is_background });
+        self.calls.insert(
+            self.next_id,
+            CallEntry { client, inbox, working_since: Some(Instant::now()), is_background },
+        );
         Some((self.next_id, messages))
     }
 
@@ -141,8 +149,9 @@ impl Mux {
     /// Selects the receiver of a server's request. Only Streamable HTTP says which call a request belongs to, so it is
     /// otherwise a guess among the calls of one principal.
     pub(super) fn recipient(&mut self, origin: Option<u64>) -> Option<Recipient> {
-        let id = self.guess_call(origin);
-        if let Some((id, call)) = id.and_then(|id| Some((id, self.calls.get_mut(&id)?))) {
+        if let Some(id) = self.guess_call(origin)
+            && let Some(call) = self.calls.get_mut(&id)
+        {
             call.working_since = None;
             return Some(Recipient { id, client: call.client.clone()?, inbox: call.inbox.clone() });
         }
@@ -150,24 +159,36 @@ impl Mux {
         Some(Recipient { id: *id, client: Arc::clone(&listener.client), inbox: listener.inbox.clone() })
     }
 
+    /// The call that a server's message most likely belongs to. That is `origin` if it is known. Otherwise it is the
+    /// oldest call that has just got work, then the call that got work last, then the newest call.
     fn guess_call(&self, origin: Option<u64>) -> Option<u64> {
         let mut calls = self.calls.iter().filter(|(_, call)| call.client.is_some());
         if let Some(origin) = origin {
             return calls.any(|(id, _)| *id == origin).then_some(origin);
         }
         let working = calls.clone().filter_map(|(id, call)| Some((call.working_since?, *id)));
-        let prompt = working.clone().filter(|(since, _)| since.elapsed() < PROMPT_QUESTION).min();
-        prompt.or_else(|| working.max()).map(|(_, id)| id).or_else(|| calls.next_back().map(|(id, _)| *id))
+        let recent = working.clone().filter(|(since, _)| since.elapsed() < PROMPT_QUESTION);
+        if let Some((_, oldest_recent)) = recent.min() {
+            return Some(oldest_recent);
+        }
+        if let Some((_, newest)) = working.max() {
+            return Some(newest);
+        }
+        calls.next_back().map(|(id, _)| *id)
     }
 
     /// Remembers where a server's request went, in case the server cancels it.
     pub(super) fn add_question(&mut self, server_id: &RawValue, recipient: Recipient, id: QuestionId) {
-        self.questions.insert(server_id.get().to_owned(), (recipient, id));
+        self.questions.insert(server_id.get().to_owned(), Question { recipient, id });
     }
 
     /// The open requests of the server that went to a call.
     pub(super) fn questions_of(&self, call: u64) -> Vec<QuestionId> {
-        self.questions.values().filter(|(recipient, _)| recipient.id == call).map(|(_, id)| *id).collect()
+        self.questions
+            .values()
+            .filter(|question| question.recipient.id == call)
+            .map(|question| question.id)
+            .collect()
     }
 
     /// Tracks the task that a request has started or finished.
@@ -210,13 +231,13 @@ impl Mux {
         let is_public = match message.method() {
             ACKNOWLEDGED => return,
             "notifications/progress" => {
-                return self
-                    .call_of(params.get("progressToken"))
-                    .into_iter()
-                    .for_each(|call| offer(&call.inbox, &message));
+                if let Some(call) = self.call_of(params.get("progressToken")) {
+                    offer(&call.inbox, &message);
+                }
+                return;
             }
             "notifications/cancelled" => {
-                if let Some((recipient, id)) =
+                if let Some(Question { recipient, id }) =
                     params.get("requestId").and_then(|id| self.questions.get(id.get()))
                 {
                     message.edit_params(|params| params.set("requestId", &id.to_string()));
@@ -226,29 +247,33 @@ impl Mux {
             }
             method => method.ends_with("/list_changed") || method == "notifications/resources/updated",
         };
-        // Nothing says whose log or task it is.
+
+        // A shared server does not say which principal a log or a task belongs to.
         if self.is_shared && !is_public {
             return;
         }
-        let call = self.guess_call(origin).and_then(|id| self.calls.get(&id)).filter(|_| !self.is_shared);
-        if let Some(call) = call.filter(|_| origin.is_some() && !is_public) {
+        let call =
+            if self.is_shared { None } else { self.guess_call(origin).and_then(|id| self.calls.get(&id)) };
+        if origin.is_some()
+            && !is_public
+            && let Some(call) = call
+        {
             return offer(&call.inbox, &message);
         }
-        let listeners = self.listeners.values().filter(|listener| listener.wants(&message, subscriptions));
-        let clients: Vec<&str> = listeners
-            .map(|listener| {
-                offer(&listener.inbox, &message);
-                listener.client.id.as_str()
-            })
-            .collect();
-        let has_heard =
-            |call: &&Call| call.client.as_ref().is_some_and(|client| clients.contains(&&*client.id));
-        if let Some(call) = call.filter(|call| !has_heard(call)) {
+
+        let mut notified: Vec<&str> = Vec::new();
+        for listener in self.listeners.values().filter(|listener| listener.wants(&message, subscriptions)) {
+            offer(&listener.inbox, &message);
+            notified.push(&listener.client.id);
+        }
+        let Some(call) = call else { return };
+        let has_heard = call.client.as_ref().is_some_and(|client| notified.contains(&client.id.as_str()));
+        if !has_heard {
             offer(&call.inbox, &message);
         }
     }
 
-    fn call_of(&self, id: Option<&RawValue>) -> Option<&Call> {
+    fn call_of(&self, id: Option<&RawValue>) -> Option<&CallEntry> {
         self.calls.get(&number(id)?)
     }
 }
@@ -270,7 +295,7 @@ impl Listener {
     }
 }
 
-/// Some servers return a numeric ID as a string.
+/// Parses a request ID. Some servers return a numeric ID as a string.
 fn number(id: Option<&RawValue>) -> Option<u64> {
     id?.get().trim_matches('"').parse().ok()
 }

@@ -18,7 +18,7 @@ use crate::transport::{Failure, SHORT_TIMEOUT, Target, within};
 /// The timeout for a process's first response. It is long because the first start may download a package.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// `negotiated` replaces the handshake with a Streamable HTTP server.
+/// Opens the connection of a slot. If `negotiated` is set, it replaces the handshake with a Streamable HTTP server.
 pub(super) async fn open(
     broker: &Broker,
     slot: &Slot,
@@ -38,6 +38,7 @@ pub(super) async fn open(
         tokio::spawn(legacy_sse::receive(Arc::clone(&connection), events));
         handshake(connection, slot, SHORT_TIMEOUT).await
     };
+
     let connection = match (target.transport, negotiated) {
         (McpTransport::Stdio, _) => {
             let installed = pool.programs.require(&target.server)?;
@@ -67,12 +68,14 @@ pub(super) async fn open(
             }
         }
     };
+
     if !connection.is_stateless() {
         subscriptions::subscribe(&connection, slot.subscriptions.uris()).await;
     }
     Ok(connection)
 }
 
+/// Completes the handshake of a Streamable HTTP connection, and starts its background tasks.
 async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Result<Arc<Connection>, Failure> {
     let has_session = matches!(&connection.transport, Transport::Http(session) if session.id.is_some());
     if has_session {

@@ -86,7 +86,9 @@ impl Operation {
         let (events, mut receiver) = mpsc::channel(EVENT_QUEUE_CAPACITY);
         let waiters = &broker.state.waiters;
         match self {
-            Self::Use(spec, action) => drop(tokio::spawn(run(broker.clone(), spec, action, events))),
+            Self::Use(spec, action) => {
+                tokio::spawn(run(broker.clone(), spec, action, events));
+            }
             Self::Respond { principals, response } => {
                 let id = QuestionId::of_message(&response);
                 let reply = Reply { message: response, events: None };
@@ -114,8 +116,11 @@ impl Operation {
     }
 }
 
-const EXPIRED: &str = "requestState has expired, was already used, or belongs to another request; repeat the request without it";
+/// The error for a `requestState` that no suspended call waits for.
+const EXPIRED: &str = "requestState has expired, was already used, or belongs to another request; repeat the \
+                       request without it";
 
+/// Performs an action, and reports its failure as an event.
 async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::Sender<Event>) {
     let result = match action {
         Action::Connect => describe(&broker, &spec, &events).await,
@@ -142,6 +147,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
     }
 }
 
+/// Opens the connection, and sends the server's description of itself.
 async fn describe(broker: &Broker, spec: &Spec, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
     let connection = broker.state.pool.slot(spec)?.connect(broker, spec).await?;
     let info = connection.negotiated.get().map(|handshake| handshake.info.clone()).unwrap_or_default();
@@ -151,6 +157,7 @@ async fn describe(broker: &Broker, spec: &Spec, events: &mpsc::Sender<Event>) ->
     Ok(())
 }
 
+/// Serves one request. The gateway answers pings and subscription changes itself if the server need not see them.
 async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
     let slot = broker.state.pool.slot(spec)?;
     let connection = tokio::select! {
@@ -164,6 +171,7 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
     {
         let _client_may_be_gone = exchange.events.send(Event::Sessionless).await;
     }
+
     let client = &spec.client.id;
     let is_stateless = connection.is_stateless();
     let uri = || exchange.request.params().text("uri").unwrap_or_default();
@@ -183,6 +191,7 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
     exchange.run(&connection).await
 }
 
+/// Passes a message to the principal's own session-based connection, if one is open.
 async fn notify(broker: &Broker, spec: &Spec, message: Message) {
     let connection = broker.state.pool.slot(spec).ok().and_then(|slot| slot.current());
     let Some(connection) =
@@ -210,6 +219,7 @@ async fn listen(
         .as_ref()
         .and_then(|filter| serde_json::from_str(filter.get("resourceSubscriptions")?.get()).ok());
     let uris: Vec<String> = uris.unwrap_or_default();
+
     let mut connection = slot.connect(broker, spec).await?;
     loop {
         let (id, mut inbox) = lock(&connection.mux).add_listener(Arc::clone(&client), filter.clone());

@@ -49,6 +49,7 @@ pub(crate) async fn dispatch(broker: &Broker, operation: Operation, placement: P
     if home == local {
         return if is_required { operation.start(broker) } else { start_anywhere(broker, operation).await };
     }
+
     let is_live = || !broker.pipeline.member.node.presumed_live(|node, _| node == home).is_empty();
     if (is_required || is_live())
         && let Some(events) = Box::pin(start_on(broker, home, &operation)).await
@@ -81,7 +82,7 @@ pub(crate) fn can_serve(broker: &Broker, operation: &Operation) -> bool {
         || broker.state.pool.programs.require(&spec.target.server).is_ok()
 }
 
-/// Returns `None` if the operation may be tried elsewhere.
+/// Starts an operation on another node. Returns `None` if the operation may be tried elsewhere.
 async fn start_on(broker: &Broker, node: u64, operation: &Operation) -> Option<Events> {
     let interrupted = || Failure::Interrupted("the node that holds its connection failed".to_owned());
     let request = Bytes::from(serde_json::to_vec(operation).expect("an operation is plain JSON"));
@@ -96,6 +97,7 @@ async fn start_on(broker: &Broker, node: u64, operation: &Operation) -> Option<E
         Err(error) if error.is_definite_failure() || operation.is_idempotent() => return None,
         Err(_) => return Some(failed(interrupted())),
     };
+
     let decode = move |response: Result<Bytes, _>| {
         let event = response.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         event.unwrap_or_else(|| Event::Failed(interrupted()))
@@ -112,6 +114,7 @@ pub(crate) fn serve_peer(broker: &Broker, operation: Operation) -> BoxStream<'st
     let is_listener = matches!(operation, Operation::Use(_, Action::Listen(_)));
     let in_flight = (!is_listener).then(|| Arc::clone(&broker.state.pool.peer_requests));
     let encode = |event: Event| Bytes::from(serde_json::to_vec(&event).expect("an event is plain JSON"));
+    // The end of the stream owns `in_flight`, so a drain waits until the whole response has been sent.
     let end = stream::once(async move { drop(in_flight) }).flat_map(|()| stream::empty());
     stream::iter([ACCEPTED]).chain(operation.start(broker).map(encode)).chain(end).boxed()
 }

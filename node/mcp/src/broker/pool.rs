@@ -23,6 +23,7 @@ const MAX_PROCESSES_PER_PRINCIPAL: usize = 4;
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 pub(crate) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// All connections that the gateway owns on this node.
 pub struct Pool {
     slots: Mutex<HashMap<Key, Arc<Slot>>>,
     /// Every connection whose transport is still running, including retired ones.
@@ -53,6 +54,7 @@ pub(super) struct Slot {
     pub(super) subscriptions: Subscriptions,
 }
 
+/// The state of a slot's connection.
 #[derive(Clone)]
 enum Phase {
     New,
@@ -73,6 +75,7 @@ impl Pool {
         }
     }
 
+    /// Finds or creates the slot for a client's connection.
     pub(super) fn slot(&self, spec: &Spec) -> Result<Arc<Slot>, Failure> {
         let mut key = Key {
             server: spec.target.key.clone(),
@@ -87,6 +90,7 @@ impl Pool {
             key.principal = String::new();
             key.capabilities = String::new();
         }
+
         let mut slots = lock(&self.slots);
         let slot = slots.entry(key).or_insert_with_key(|key| {
             let phase = watch::Sender::new(Phase::New);
@@ -147,10 +151,12 @@ impl Pool {
 
     /// Closes the connections and subscriptions of a client's session.
     pub(crate) fn end_session(&self, session: &str) {
-        self.find(|key| key.session.as_deref() == Some(session))
-            .iter()
-            .for_each(|own| own.close(Closed::Unused));
-        lock(&self.slots).values().for_each(|slot| slot.subscriptions.remove_client(session));
+        for connection in self.find(|key| key.session.as_deref() == Some(session)) {
+            connection.close(Closed::Unused);
+        }
+        for slot in lock(&self.slots).values() {
+            slot.subscriptions.remove_client(session);
+        }
     }
 
     /// Whether requests from other nodes are in flight.
@@ -189,6 +195,7 @@ impl Pool {
                 connection.close(Closed::Unused);
             }
         }
+
         let is_open =
             |weak: &Weak<Connection>| weak.upgrade().is_some_and(|open| open.closed.borrow().is_none());
         lock(&self.connections).retain(|(_, weak)| is_open(weak));
@@ -200,7 +207,9 @@ impl Pool {
 fn evict(connections: &[Arc<Connection>]) -> bool {
     let open = connections.iter().filter(|connection| connection.negotiated.get().is_some());
     let unused = open.filter_map(|connection| Some((lock(&connection.mux).unused_since()?, connection)));
-    unused.min_by_key(|(since, _)| *since).map(|(_, connection)| connection.close(Closed::Unused)).is_some()
+    let Some((_, oldest)) = unused.min_by_key(|(since, _)| *since) else { return false };
+    oldest.close(Closed::Unused);
+    true
 }
 
 impl Slot {
@@ -232,7 +241,7 @@ impl Slot {
         }
         if must_open {
             // After a failure, the server may use another protocol.
-            let negotiated = spec.negotiated.clone().filter(|_| is_new);
+            let negotiated = if is_new { spec.negotiated.clone() } else { None };
             let slot = Arc::clone(self);
             let broker = broker.clone();
             let target = spec.target.clone();

@@ -57,8 +57,15 @@ pub(super) fn spawn(
     if let Some(directory) = &program.cwd {
         command.current_dir(directory);
     }
+
     let child = command.spawn().map_err(|error| {
-        tracing::warn!(server = %program.name, command = %program.command, cwd = program.cwd.as_ref().map(tracing::field::debug), %error, "stdio MCP server failed to start");
+        tracing::warn!(
+            server = %program.name,
+            command = %program.command,
+            cwd = program.cwd.as_ref().map(tracing::field::debug),
+            %error,
+            "stdio MCP server failed to start"
+        );
         Failure::NotSent(format!("its command cannot be started (check `command` and `cwd`): {error}"))
     })?;
     tracing::info!(server = %program.name, pid = child.id(), "stdio MCP server started");
@@ -77,6 +84,7 @@ impl Process {
         };
         let mut logging = tokio::spawn(log_stderr(self.name.clone(), stderr));
         let mut stdout = BufReader::new(stdout);
+
         let ended = async {
             tokio::select! {
                 _ = self.child.wait() => {}
@@ -89,6 +97,7 @@ impl Process {
             () = ended => None,
             _ = connection.closed() => None,
         };
+
         self.messages.close();
         if connection.closed.borrow().is_none() {
             let status = timeout(LAST_OUTPUT, self.child.wait()).await.ok().and_then(Result::ok);
@@ -99,6 +108,7 @@ impl Process {
             connection.close(Closed::Failed(reason));
         }
         drop(connection);
+
         // Stdout is still read, so that the process does not block on a full pipe while it shuts down.
         let discard = async {
             let _end_or_error = tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await;
@@ -113,7 +123,8 @@ impl Process {
         }
     }
 
-    /// Stdin is closed by now. MCP, "Lifecycle", "Shutdown": wait, then SIGTERM, then SIGKILL.
+    /// Stops the process group, whose stdin is closed by now. MCP, "Lifecycle", "Shutdown": wait, then SIGTERM, then
+    /// SIGKILL.
     async fn stop(&mut self, group: Option<Pid>) {
         let _exited_or_timed_out = timeout(EXIT_TIMEOUT, self.child.wait()).await;
         let Some(group) = group.filter(|group| kill_process_group(*group, Signal::TERM).is_ok()) else {

@@ -13,8 +13,10 @@ use tollgate_config::read_files_as_is;
 use crate::sync::lock;
 use crate::transport::Failure;
 
-/// The min time between two reads of the files: periodic, and for an unknown name.
-const RELOAD_INTERVALS: (Duration, Duration) = (Duration::from_millis(1_500), Duration::from_millis(100));
+/// The min time between two periodic reads of the files.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(1_500);
+/// The min time between two reads when a request names an unknown server.
+const UNKNOWN_NAME_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A stdio server's configuration, and the limit on its processes.
 pub(super) struct Installed {
@@ -22,6 +24,7 @@ pub(super) struct Installed {
     pub(super) permits: Arc<Semaphore>,
 }
 
+/// The stdio servers of this node, by the file that defines them.
 pub(super) struct Programs {
     paths: Vec<PathBuf>,
     by_file: Mutex<BTreeMap<PathBuf, Vec<Arc<Installed>>>>,
@@ -35,13 +38,13 @@ impl Programs {
 
     /// Finds a server. The route may have been reloaded before this table.
     pub(super) fn require(&self, name: &str) -> Result<Arc<Installed>, Failure> {
-        let reloaded = || {
-            self.reload_after(RELOAD_INTERVALS.1);
-            self.find(name)
-        };
-        let missing =
-            || Failure::NotSent("no reachable node has its command in an mcpServers file".to_owned());
-        self.find(name).or_else(reloaded).ok_or_else(missing)
+        if let Some(installed) = self.find(name) {
+            return Ok(installed);
+        }
+        self.reload_after(UNKNOWN_NAME_INTERVAL);
+        self.find(name).ok_or_else(|| {
+            Failure::NotSent("no reachable node has its command in an mcpServers file".to_owned())
+        })
     }
 
     pub(super) fn is_current(&self, installed: &Arc<Installed>) -> bool {
@@ -49,19 +52,21 @@ impl Programs {
     }
 
     pub(super) fn reload(&self) {
-        self.reload_after(RELOAD_INTERVALS.0);
+        self.reload_after(RELOAD_INTERVAL);
     }
 
     fn find(&self, name: &str) -> Option<Arc<Installed>> {
         lock(&self.by_file).values().flatten().find(|installed| installed.program.name == name).cloned()
     }
 
-    /// A file that cannot be read keeps its last valid servers, as the route does.
+    /// Reads the files again, unless that was done within `interval`. A file that cannot be read keeps its last valid
+    /// servers, as the route does.
     fn reload_after(&self, interval: Duration) {
         let mut read_at = lock(&self.read_at);
         if read_at.is_some_and(|at| at.elapsed() < interval) {
             return;
         }
+
         let mut by_file = BTreeMap::new();
         let previous = lock(&self.by_file).clone();
         for file in read_files_as_is(&self.paths) {

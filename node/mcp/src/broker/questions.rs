@@ -14,9 +14,10 @@ use crate::sync::lock;
 
 /// How long to wait for the client's input, which may come from a person.
 pub(super) const INPUT_TIMEOUT: Duration = Duration::from_mins(10);
-/// How often, and how many times, a request without a recipient is tried again. Servers ask for roots right after
-/// `initialize`, just before the client opens its stream.
-const RETRIES: (Duration, usize) = (Duration::from_millis(100), 20);
+/// How many times a request without a recipient is tried again. Servers ask for roots right after `initialize`, just
+/// before the client opens its stream.
+const MAX_RETRIES: usize = 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Handles a request from the server. `origin` is the call on whose stream it arrived.
 pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Option<u64>) {
@@ -27,6 +28,7 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
         let reason = "a shared server cannot send requests to clients";
         return connection.write_later(Message::failure(id, UNKNOWN_METHOD, reason));
     }
+
     let Ok(permit) = Arc::clone(&connection.questions).try_acquire_owned() else {
         return connection.write_later(Message::failure(id, REFUSED, "too many open requests to the client"));
     };
@@ -36,8 +38,8 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
     }
     let connection = Arc::clone(connection);
     tokio::spawn(async move {
-        for _ in 0..RETRIES.1 {
-            sleep(RETRIES.0).await;
+        for _ in 0..MAX_RETRIES {
+            sleep(RETRY_INTERVAL).await;
             let recipient = lock(&connection.mux).recipient(None);
             if let Some(recipient) = recipient {
                 return ask(&connection, request, recipient, permit);
@@ -47,6 +49,7 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
     });
 }
 
+/// Queues a server's request for a client. For a session-based client, also waits for the response in a task.
 fn ask(
     connection: &Arc<Connection>,
     mut request: Message,
@@ -57,9 +60,12 @@ fn ask(
     let server_id = request.id_or_null().to_owned();
     let refuse = |code, reason| answer(connection, recipient, Message::failure(&server_id, code, reason));
     if request.method() == "roots/list" {
-        let asked = (Some(client.id.clone()), Some(server_id.get().to_owned()));
-        connection.roots.send_modify(|state| (state.client, state.pending) = asked);
+        connection.roots.send_modify(|state| {
+            state.client = Some(client.id.clone());
+            state.pending = Some(server_id.get().to_owned());
+        });
     }
+
     if client.is_stateless {
         let capability = request.method().split('/').next().unwrap_or_default();
         let declared = serde_json::from_str::<Fields>(&client.capabilities).unwrap_or_default();
@@ -70,6 +76,7 @@ fn ask(
         }
         return;
     }
+
     let waiter = connection.broker.state.waiters.register(&connection.broker, client.principal.clone());
     request.set_id(&waiter.id.to_string());
     if inbox.try_send(request).is_err() {
@@ -107,7 +114,13 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
 pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: Message) {
     lock(&connection.mux).end_question(response.id_or_null(), recipient);
     let id = response.id_or_null().get();
-    connection.roots.send_if_modified(|state| state.pending.take_if(|pending| pending == id).is_some());
+    connection.roots.send_if_modified(|state| {
+        let is_answered = state.pending.as_deref() == Some(id);
+        if is_answered {
+            state.pending = None;
+        }
+        is_answered
+    });
     response.edit_result(|result| roots::restrict(connection, result));
     connection.write_later(response);
 }

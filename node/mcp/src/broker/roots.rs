@@ -52,11 +52,11 @@ pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
 
 /// Removes the forbidden roots from a client's result.
 pub(super) fn restrict(connection: &Connection, result: &mut Fields) {
-    let program = connection.program().map(|installed| &installed.program);
-    let Some(program) = program.filter(|program| !program.allows_any_roots && result.get("roots").is_some())
-    else {
+    let Some(installed) = connection.program() else { return };
+    let program = &installed.program;
+    if program.allows_any_roots || result.get("roots").is_none() {
         return;
-    };
+    }
     let directories = directories(program);
     if !directories.is_empty() {
         let mut roots = result.list("roots").unwrap_or_default();
@@ -69,11 +69,15 @@ pub(super) fn restrict(connection: &Connection, result: &mut Fields) {
     }
 }
 
+/// The existing directories that a program's arguments name.
 fn directories(program: &Program) -> Vec<PathBuf> {
     let resolve = |argument: &str| {
-        let path = match argument.strip_prefix("~/").or((argument == "~").then_some("")) {
-            Some(rest) => std::env::home_dir()?.join(rest),
-            None => program.cwd.as_deref().unwrap_or(Path::new(".")).join(argument),
+        let path = if argument == "~" {
+            std::env::home_dir()?
+        } else if let Some(rest) = argument.strip_prefix("~/") {
+            std::env::home_dir()?.join(rest)
+        } else {
+            program.cwd.as_deref().unwrap_or(Path::new(".")).join(argument)
         };
         path.canonicalize().ok().filter(|path| path.is_dir())
     };

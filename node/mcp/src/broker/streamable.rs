@@ -18,13 +18,18 @@ use crate::transport::{
 };
 use tollgate_pipeline::call::response::PermitBody;
 
-/// The delay before resuming a stream, unless the server sets one, and the range of delays that it can set.
-const RESUME_DELAYS_MS: [u64; 3] = [1_000, 50, 60_000];
+/// The delay before resuming a stream, unless the server sets one.
+const DEFAULT_RESUME_DELAY_MS: u64 = 1_000;
+/// The range of delays that a server can set.
+const MIN_RESUME_DELAY_MS: u64 = 50;
+const MAX_RESUME_DELAY_MS: u64 = 60_000;
 /// How long a new session waits for its event stream. Some servers send the headers only with the first event.
 const STREAM_WAIT: Duration = Duration::from_millis(250);
 const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The max number of pages of a tool list, and of tools with headers.
-const MAX_TOOLS: (usize, usize) = (100, 10_000);
+/// The max number of pages that are read of a tool list.
+const MAX_TOOL_PAGES: usize = 100;
+/// The max number of tools whose headers are remembered.
+const MAX_TOOLS_WITH_HEADERS: usize = 10_000;
 
 /// A position in an event stream.
 #[derive(Default)]
@@ -59,10 +64,12 @@ pub(super) async fn post(
     let mut position = Position::default();
     let interrupted = || Failure::Interrupted("the stream ended without a response".to_owned());
     while !read(connection, response, call, &mut position).await? {
-        let last_event_id = position.last_event_id.as_deref().filter(|_| !session.is_stateless());
-        let outgoing = Outgoing::get(session, Some(last_event_id.ok_or_else(interrupted)?));
-        let [default, min, max] = RESUME_DELAYS_MS;
-        sleep(Duration::from_millis(position.retry_ms.unwrap_or(default).clamp(min, max))).await;
+        if session.is_stateless() || position.last_event_id.is_none() {
+            return Err(interrupted());
+        }
+        let outgoing = Outgoing::get(session, position.last_event_id.as_deref());
+        let delay_ms = position.retry_ms.unwrap_or(DEFAULT_RESUME_DELAY_MS);
+        sleep(Duration::from_millis(delay_ms.clamp(MIN_RESUME_DELAY_MS, MAX_RESUME_DELAY_MS))).await;
         let resumed = send(connection, session, &outgoing).await.ok();
         response = resumed.filter(|response| is_event_stream(response.headers())).ok_or_else(interrupted)?;
     }
@@ -99,7 +106,9 @@ async fn read(
         position.last_event_id = block.id.or(position.last_event_id.take());
         position.retry_ms = block.retry.or(position.retry_ms);
         let Ok(mut message) = Message::read(&block.data) else { continue };
-        if let Some(call) = call.filter(|_| *message.kind() == Kind::Response) {
+        if let Some(call) = call
+            && *message.kind() == Kind::Response
+        {
             message.set_id(&call);
             connection.dispatch(message, Some(call));
             events.drain();
@@ -124,6 +133,7 @@ pub(super) async fn start_receiving(connection: &Arc<Connection>, session: &Back
     let _opened_or_slow = timeout(STREAM_WAIT, opened).await;
 }
 
+/// Reads the session's event stream, and reopens it with backoff. Drops `opening` after the first attempt.
 async fn receive(
     connection: &Arc<Connection>,
     session: &BackendSession,
@@ -160,6 +170,7 @@ pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<(
     }
 }
 
+/// Copies a tool call's arguments into the `Mcp-Param-*` headers that the tool declares.
 fn add_param_headers(connection: &Connection, message: &Message, outgoing: &mut Outgoing) {
     let known = lock(&connection.param_headers);
     if known.is_empty() || message.method() != "tools/call" {
@@ -186,7 +197,7 @@ pub(super) fn learn_param_headers(connection: &Connection, method: &str, respons
         let name = tool["name"].as_str().unwrap_or_default();
         let headers = ParamHeaders::read(&tool["inputSchema"]);
         known.remove(name);
-        if !headers.is_empty() && known.len() < MAX_TOOLS.1 {
+        if !headers.is_empty() && known.len() < MAX_TOOLS_WITH_HEADERS {
             known.insert(name.to_owned(), headers);
         }
     }
@@ -195,7 +206,7 @@ pub(super) fn learn_param_headers(connection: &Connection, method: &str, respons
 /// Lists the tools for their headers, because the client listed them elsewhere or they have changed.
 pub(super) async fn fetch_param_headers(connection: &Arc<Connection>) {
     let mut params = json!({});
-    for _ in 0..MAX_TOOLS.0 {
+    for _ in 0..MAX_TOOL_PAGES {
         let Ok(page) = connection.request(Message::request(&0, "tools/list", &params), SHORT_TIMEOUT).await
         else {
             return;

@@ -16,13 +16,26 @@ use crate::sync::lock;
 /// The encryption scope of `requestState`. It is not a valid route name.
 const STATE_SCOPE: &str = "requestState";
 
-/// A session's ID and a request's ID.
-type RequestKey = (String, String);
+/// Identifies a client's request.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct RequestKey {
+    session: String,
+    /// The request's ID, as JSON.
+    request: String,
+}
 
+/// A question that waits for its reply.
+struct Pending {
+    /// Who may reply.
+    owner: String,
+    sender: oneshot::Sender<Reply>,
+}
+
+/// The open questions and the cancellable requests of this node.
 #[derive(Default)]
 pub(crate) struct Waiters {
-    /// The owner and the receiver of each question, by token.
-    questions: Mutex<HashMap<u64, (String, oneshot::Sender<Reply>)>>,
+    /// The open questions, by token.
+    questions: Mutex<HashMap<u64, Pending>>,
     running: Mutex<HashMap<RequestKey, Arc<Notify>>>,
 }
 
@@ -60,15 +73,17 @@ impl Waiters {
     pub(super) fn register(&self, broker: &Broker, owner: String) -> Waiter {
         let id = QuestionId { token: rand::random(), node: Some(broker.node_id()) };
         let (sender, reply) = oneshot::channel();
-        lock(&self.questions).insert(id.token, (owner, sender));
+        lock(&self.questions).insert(id.token, Pending { owner, sender });
         Waiter { id, broker: broker.clone(), reply }
     }
 
     /// Returns `false` if no question of an accepted owner has this ID.
     pub(super) fn deliver(&self, id: QuestionId, is_owner: impl Fn(&String) -> bool, reply: Reply) -> bool {
         let mut questions = lock(&self.questions);
-        questions.get(&id.token).is_some_and(|(owner, _)| is_owner(owner))
-            && questions.remove(&id.token).is_some_and(|(_, sender)| sender.send(reply).is_ok())
+        if !questions.get(&id.token).is_some_and(|pending| is_owner(&pending.owner)) {
+            return false;
+        }
+        questions.remove(&id.token).is_some_and(|pending| pending.sender.send(reply).is_ok())
     }
 
     /// Ends the wait for a question without a reply.
@@ -76,27 +91,30 @@ impl Waiters {
         lock(&self.questions).remove(&id.token);
     }
 
+    /// Makes a request cancellable for as long as the result is kept.
     pub(super) fn track(&self, broker: &Broker, session: &str, request: &RawValue) -> Running {
-        let key = (session.to_owned(), request.get().to_owned());
+        let key = RequestKey { session: session.to_owned(), request: request.get().to_owned() };
         let cancelled = Arc::new(Notify::new());
         lock(&self.running).insert(key.clone(), Arc::clone(&cancelled));
         Running { cancelled, broker: broker.clone(), key }
     }
 
+    /// Cancels all requests of a session that run on this node.
     pub(crate) fn cancel_all(&self, session: &str) {
-        lock(&self.running)
-            .iter()
-            .filter(|(key, _)| key.0 == session)
-            .for_each(|(_, cancelled)| cancelled.notify_one());
+        for (key, cancelled) in lock(&self.running).iter() {
+            if key.session == session {
+                cancelled.notify_one();
+            }
+        }
     }
 
     /// Returns `false` if the request is not running on this node.
     pub(crate) fn cancel(&self, session: &str, request: &str) -> bool {
         let running = lock(&self.running);
-        running
-            .get(&(session.to_owned(), request.to_owned()))
-            .inspect(|cancelled| cancelled.notify_one())
-            .is_some()
+        let key = RequestKey { session: session.to_owned(), request: request.to_owned() };
+        let Some(cancelled) = running.get(&key) else { return false };
+        cancelled.notify_one();
+        true
     }
 }
 
@@ -133,14 +151,16 @@ impl QuestionId {
         Self::parse(&cipher.decrypt::<String>(STATE_SCOPE, state)?)
     }
 
-    /// It is encrypted, so that it differs from the state of a server that is itself a Tollgate.
+    /// The `requestState` for this question. It is encrypted, so that it differs from the state of a server that is
+    /// itself a Tollgate.
     pub(super) fn to_request_state(self, cipher: &StateCipher) -> String {
         cipher.encrypt(STATE_SCOPE, &self.to_string())
     }
 
     fn parse(text: &str) -> Option<Self> {
         let (token, node) = text.strip_prefix("tollgate:")?.split_once(':')?;
-        let node = node.parse().ok().filter(|_| node.len() == 20);
+        // A node's ID is padded to 20 digits. Earlier releases put a shorter number there.
+        let node = if node.len() == 20 { node.parse().ok() } else { None };
         Some(Self { token: u64::from_str_radix(token, 16).ok()?, node })
     }
 }

@@ -75,7 +75,8 @@ async fn send_discover(client: HttpClient<'_>, target: &Target) -> Result<Option
 }
 
 /// Whether a response with `status` means that the server has forgotten the session or changed its protocol. The
-/// specification requires 404, but many servers send 400, and both have other causes. A second request tells them apart.
+/// specification requires 404, but many servers send 400, and both have other causes. A second request tells them
+/// apart.
 pub(super) async fn is_lost(
     client: HttpClient<'_>,
     target: &Target,

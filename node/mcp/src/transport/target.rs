@@ -16,7 +16,8 @@ use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
 const MAX_ATTEMPTS: usize = 5;
 const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
 
-/// It is serializable, because another node may hold the principal's connection.
+/// A server's address and one principal's credentials for it. It is serializable, because another node may hold the
+/// principal's connection.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Target {
     /// Identifies the server in a node's caches, independent of the route.
@@ -69,15 +70,17 @@ impl Target {
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
-        let send = |token| self.send_with(client, (address, token), outgoing, timeout);
+        let send = |token| self.send_with(client, address, token, outgoing, timeout);
         let bearer = self.bare_token_as_bearer();
         let known = &client.servers.needs_bearer;
         let starts_with_bearer = bearer.is_some() && known.get(&self.key).is_some();
-        let result = send(bearer.as_ref().filter(|_| starts_with_bearer)).await;
+        let result = send(if starts_with_bearer { bearer.as_ref() } else { None }).await;
         if bearer.is_none() || !matches!(result, Err(Failure::CredentialRejected)) {
             return result;
         }
-        let response = Box::pin(send(bearer.as_ref().filter(|_| !starts_with_bearer))).await?;
+
+        // Try the other form, and remember it if it works.
+        let response = Box::pin(send(if starts_with_bearer { None } else { bearer.as_ref() })).await?;
         if starts_with_bearer {
             known.remove(&self.key);
         } else {
@@ -88,7 +91,10 @@ impl Target {
 
     /// `None` unless the gateway's own `Authorization` value has no scheme.
     fn bare_token_as_bearer(&self) -> Option<HeaderValue> {
-        let token = self.headers.get(header::AUTHORIZATION).filter(|_| !self.uses_client_token)?.as_bytes();
+        if self.uses_client_token {
+            return None;
+        }
+        let token = self.headers.get(header::AUTHORIZATION)?.as_bytes();
         if token.contains(&b' ') {
             return None;
         }
@@ -101,7 +107,8 @@ impl Target {
     async fn send_with(
         &self,
         client: HttpClient<'_>,
-        (address, authorization): (&str, Option<&HeaderValue>),
+        address: &str,
+        authorization: Option<&HeaderValue>,
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
@@ -112,12 +119,16 @@ impl Target {
             headers.insert(header::AUTHORIZATION, value.clone());
         }
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
+
         let path = outgoing.path.clone().or_else(|| client.servers.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
-            let full_path = match self.query.as_ref().filter(|query| !path.contains(*query)) {
-                Some(query) => format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }),
-                None => path,
+            let full_path = match &self.query {
+                Some(query) if !path.contains(query) => {
+                    let separator = if path.contains('?') { '&' } else { '?' };
+                    format!("{path}{separator}{query}")
+                }
+                Some(_) | None => path,
             };
             let method = &outgoing.method;
             let body = &outgoing.body;
@@ -130,6 +141,7 @@ impl Target {
             } else if !response.status().is_redirection() {
                 return Ok((response, address));
             }
+
             let location = header_str(response.headers(), header::LOCATION).unwrap_or_default();
             path = same_origin_path(location, &address).ok_or_else(|| {
                 Failure::NotSent("it redirects to another host or port; configure that address".to_owned())
@@ -172,10 +184,13 @@ impl From<ToolError> for Failure {
 /// The path of a redirect, unless it leaves `address` and so would send the credentials elsewhere. The scheme is
 /// ignored, because a server behind a TLS proxy often gets it wrong.
 fn same_origin_path(location: &str, address: &str) -> Option<String> {
-    let uri: Uri = location.parse().ok().filter(|_| !location.starts_with("//"))?;
+    if location.starts_with("//") {
+        return None;
+    }
+    let uri: Uri = location.parse().ok()?;
     let bare = |address: &str| address.trim_end_matches(":80").trim_end_matches(":443").to_ascii_lowercase();
     let is_same = uri.authority().is_none_or(|other| bare(other.as_str()) == bare(address));
-    uri.path_and_query().map(PathAndQuery::to_string).filter(|_| is_same)
+    if is_same { uri.path_and_query().map(PathAndQuery::to_string) } else { None }
 }
 
 fn write_headers<S: Serializer>(headers: &HeaderMap, serializer: S) -> Result<S::Ok, S::Error> {
