@@ -14,13 +14,19 @@ use super::{Shared, services};
 /// Gateway API's limit for `status.addresses`.
 const MAX_ADDRESSES: usize = 16;
 
+/// Why a listener of a Gateway with its own Service cannot be reached.
+const NO_NODE_PORT: &str =
+    "no node port is assigned: service.gatewayPorts or the tenant's share of it may be used up";
+const PORT_NOT_IN_SERVICE: &str =
+    "the Gateway's Service does not have this port yet; the watcher's log has any error";
+
 /// The addresses of a Service or of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Addresses {
     /// IP addresses and hostnames.
     pub(super) hosts: Vec<String>,
-    /// The ports of the Service, each with its target unless that is named. `None` for the nodes, which open the port of
-    /// every listener.
+    /// The ports of the Service, each with its target unless that is named. `None` for the nodes, which open the port
+    /// of every listener.
     pub(super) ports: Option<BTreeMap<u16, Option<u16>>>,
     /// The Service's pod selector.
     pub(super) selector: Value,
@@ -37,10 +43,12 @@ pub(crate) struct Exposure {
 }
 
 impl Exposure {
+    /// Reads the addresses of every Gateway from its Service or, without one, from the nodes.
     pub(super) fn find(shared: &Shared, mirror: &Mirror, active: &ActiveConfig) -> Self {
         let name = shared.options.gateway_service.as_deref();
         let registry = &active.view.registry;
         let of_service = |name: &str| mirror.service(name).map(|service| service.addresses.clone());
+
         let mut exposure = Self::default();
         if registry.gateway_ports.is_none() {
             exposure.shared =
@@ -60,8 +68,8 @@ impl Exposure {
         self.own.get(gateway).unwrap_or(&self.shared)
     }
 
-    /// Finds the listeners that the Service at their Gateway's address does not forward to. A listener on the nodes' own
-    /// port may have any port of the Service.
+    /// Finds the listeners that the Service at their Gateway's address does not forward to. A listener on the nodes'
+    /// own port may have any port of the Service.
     pub(super) fn check(&mut self, snapshot: &Snapshot, client_port: Option<u16>) {
         for (id, listener) in snapshot.listeners.iter().enumerate() {
             let reaches = |(port, target): (&u16, &Option<u16>)| {
@@ -74,11 +82,12 @@ impl Exposure {
                 (_, Some(ports)) if ports.iter().any(reaches) => continue,
                 (ListenerAddress::Shared, None) => continue,
                 (ListenerAddress::Shared, Some(_)) => format!(
-                    "the Service at the Gateway's address does not forward port {} to this listener; set the chart's service.ports or service.perGateway",
+                    "the Service at the Gateway's address does not forward port {} to this listener; set the \
+                     chart's service.ports or service.perGateway",
                     listener.port
                 ),
-                (ListenerAddress::Own(None), _) => "no node port is assigned: service.gatewayPorts or the tenant's share of it may be used up".to_owned(),
-                (ListenerAddress::Own(Some(_)), _) => "the Gateway's Service does not have this port yet; the watcher's log has any error".to_owned(),
+                (ListenerAddress::Own(None), _) => NO_NODE_PORT.to_owned(),
+                (ListenerAddress::Own(Some(_)), _) => PORT_NOT_IN_SERVICE.to_owned(),
             };
             self.unreachable.insert((listener.gateway.clone(), listener.name.clone()), reason);
         }
@@ -95,6 +104,7 @@ impl Addresses {
             [ingress.collect(), items(&spec["externalIPs"]), items(&spec["clusterIPs"])].into_iter();
         let hosts = lists.find(|list| !list.is_empty()).unwrap_or_default();
         let hosts = hosts.iter().filter_map(Value::as_str).filter(|host| *host != "None").map(str::to_owned);
+
         let number = |port: &Value| u16::try_from(port.as_u64()?).ok();
         let port = |port: &Value| {
             Some((number(&port["port"])?, number(port.get("targetPort").unwrap_or(&port["port"]))))
@@ -103,6 +113,7 @@ impl Addresses {
         Self { hosts: hosts.take(MAX_ADDRESSES).collect(), ports, selector: spec["selector"].clone() }
     }
 
+    /// The IP addresses of the nodes in this node's Kubernetes cluster.
     fn from_nodes(shared: &Shared, registry: &Registry) -> Self {
         let node = &shared.member.node;
         let peers = shared.member.node.gossip().peers();

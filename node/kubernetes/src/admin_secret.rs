@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
@@ -50,6 +51,7 @@ pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenErr
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let path = data.join(TOKEN_FILE);
     let saved = std::fs::read_to_string(&path).ok().filter(|token| !token.is_empty());
+
     let token = loop {
         let result = runtime.block_on(read_or_generate(&api, name));
         match result.map_err(|error| with_context(Cause::Request(error.into()))) {
@@ -63,6 +65,7 @@ pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenErr
         }
         std::thread::sleep(RETRY_DELAY);
     };
+
     if saved.as_ref() == Some(&token) {
         return Ok(token); // The disk may be full.
     }
@@ -82,11 +85,13 @@ pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenErr
 
 async fn read_or_generate(api: &Api<Secret>, name: &str) -> kube::Result<String> {
     let secret = api.get(name).await?;
-    let stored =
-        secret.data.as_ref().and_then(|data| data.get(KEY)).map(|bytes| String::from_utf8_lossy(&bytes.0));
-    if let Some(token) = stored.as_deref().map(str::trim).filter(|token| !token.is_empty()) {
-        return Ok(token.to_owned());
+    if let Some(ByteString(bytes)) = secret.data.as_ref().and_then(|data| data.get(KEY)) {
+        let stored = String::from_utf8_lossy(bytes);
+        if !stored.trim().is_empty() {
+            return Ok(stored.trim().to_owned());
+        }
     }
+
     let token = Alphanumeric.sample_string(&mut rand::rng(), TOKEN_CHARS);
     // Conditional on the resource version, so that only one node's token is stored.
     let body = json!({"metadata": {"resourceVersion": secret.metadata.resource_version}, "stringData": {KEY: token}});

@@ -113,6 +113,7 @@ impl Registration {
         }
     }
 
+    /// Writes the registry if this node's entry is outdated. A watcher also checks its API server periodically.
     async fn update(&mut self) -> Result<(), RegistrationError> {
         let view = self.shared.store.view();
         let node = self.shared.member.node.id();
@@ -125,6 +126,7 @@ impl Registration {
         if is_checked {
             return self.forget_predecessors(&view.registry).await;
         }
+
         let id = self.shared.connection.cluster_id().await;
         let mut next = view.registry.clone();
         if let Ok(id) = &id {
@@ -143,6 +145,7 @@ impl Registration {
         Ok(())
     }
 
+    /// The registry as it should be, with this node registered and removed nodes gone.
     fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
         let Shared { member, options, pod, .. } = &*self.shared;
         let mut next = view.registry.clone();
@@ -168,6 +171,7 @@ impl Registration {
         next
     }
 
+    /// Whether this node should replace its cluster's watcher: it is the leader, or the watcher is failing.
     fn should_take_over(&mut self, registry: &Registry) -> bool {
         let node = &self.shared.member.node;
         let Some((_, cluster)) = registry.cluster_of(node.id()) else { return node.is_leader() };
@@ -178,6 +182,7 @@ impl Registration {
         if watcher_is_serving.is_some() {
             self.watcher_seen_at = Instant::now();
         }
+
         let is_failing = cluster.is_unreachable
             || watcher_is_serving == Some(false)
             || self.watcher_seen_at.elapsed() > TAKEOVER_DELAY;

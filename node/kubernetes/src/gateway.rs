@@ -15,10 +15,18 @@ const AI_GROUP: &str = "aigateway.envoyproxy.io";
 const INSECURE_MODE: &str = "InsecureFrontendValidationMode";
 
 /// A listener of a Gateway, and its problems.
-#[derive(Clone, Copy)]
 struct ListenerState<'a> {
     listener: &'a Value,
-    problems: &'a [&'a Problem],
+    problems: Vec<&'a Problem>,
+}
+
+/// A Gateway whose problems are sorted by the listeners that they concern.
+struct GatewayState<'a> {
+    object: &'a Object,
+    name: ResourceName,
+    listeners: Vec<ListenerState<'a>>,
+    /// The problems that concern no listener.
+    own_problems: Vec<&'a Problem>,
 }
 
 /// Returns the `status` object of a Gateway.
@@ -28,80 +36,114 @@ pub(super) fn status(
     object: &Object,
     validation: &Validation<'_>,
 ) -> Value {
-    let listeners =
-        object.spec().and_then(|spec| spec["listeners"].as_array()).map_or(&[][..], Vec::as_slice);
     let frontend = object.spec().map_or(&Value::Null, |spec| &spec["tls"]["frontend"]);
-    let concerns_listener =
-        |problem: &Problem, index, listener| concerns_listener(problem, (index, listener), frontend);
-    let is_listener_problem = |problem: &&&Problem| {
-        listeners.iter().enumerate().any(|(index, listener)| concerns_listener(problem, index, listener))
-    };
-    let (listener_problems, gateway_problems): (Vec<&Problem>, Vec<&Problem>) =
-        validation.rejected.iter().partition(|problem| is_listener_problem(problem));
-    let is_invalid = |(index, listener)| {
-        listener_problems.iter().any(|problem| concerns_listener(problem, index, listener))
-    };
-    let all_invalid = listeners.iter().enumerate().all(is_invalid);
-    let (is_true, reason) = acceptance(&gateway_problems, !listener_problems.is_empty(), all_invalid);
-    let name = ResourceName::new(&*object.key.namespace, &*object.key.name);
-    let unreachable = |listener: &Value| {
-        view.exposure.unreachable.get(&(name.clone(), listener["name"].as_str()?.to_owned()))
-    };
-    let valid = listeners.iter().enumerate().filter(|listener| !is_invalid(*listener));
-    let mut programmed =
-        Condition::new("Programmed", is_true, ("Programmed", "Invalid"), validation.message());
-    if let Some(Some(reasons)) =
-        is_true.then(|| valid.map(|(_, one)| unreachable(one)).collect::<Option<Vec<_>>>())
-    {
-        let message = reasons.first().map_or(programmed.message, |reason| (*reason).clone());
-        programmed = Condition { is_true: false, reason: "AddressNotAssigned", message, ..programmed };
-    }
-    let mut conditions =
-        vec![Condition { type_name: "Accepted", is_true, reason, message: validation.message() }, programmed];
+    let gateway = GatewayState::new(object, frontend, &validation.rejected);
+
+    let accepted = gateway.accepted(validation.message());
+    let programmed = gateway.programmed(view, &accepted);
+    let mut conditions = vec![accepted, programmed];
     conditions.extend(insecure_mode(frontend));
-    let listener_statuses = listeners.iter().enumerate().map(|(index, listener)| {
-        let problems: Vec<&Problem> = listener_problems
-            .iter()
-            .copied()
-            .filter(|problem| concerns_listener(problem,index, listener))
-            .collect();
-        let mut conditions = listener_conditions(&problems, gateway_problems.is_empty());
-        let programmed = conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true);
-        if let Some((programmed, reason)) = programmed.zip(unreachable(listener)) {
-            programmed.is_true = false;
-programmed.reason = "Pending";
-programmed.message.clone_from(reason);
+    let conditions = view.serialize_conditions(&conditions, object.generation, &object.status["conditions"]);
+
+    let listeners: Vec<Value> =
+        gateway.listeners.iter().map(|state| gateway.listener_status(view, ownership, state)).collect();
+    let addresses = view.exposure.of(&gateway.name).to_status();
+    json!({"conditions": conditions, "listeners": listeners, "addresses": addresses})
+}
+
+impl<'a> GatewayState<'a> {
+    fn new(object: &'a Object, frontend: &Value, rejected: &[&'a Problem]) -> Self {
+        let specs = object.spec().and_then(|spec| spec["listeners"].as_array()).into_iter().flatten();
+        let mut listeners: Vec<_> =
+            specs.map(|listener| ListenerState { listener, problems: Vec::new() }).collect();
+
+        let mut own_problems = Vec::new();
+        for &problem in rejected {
+            let mut is_own = true;
+            for (index, state) in listeners.iter_mut().enumerate() {
+                if concerns_listener(problem, index, state.listener, frontend) {
+                    state.problems.push(problem);
+                    is_own = false;
+                }
+            }
+            if is_own {
+                own_problems.push(problem);
+            }
         }
-        let mut current = object.status["listeners"].as_array().into_iter().flatten();
+
+        let name = ResourceName::new(&*object.key.namespace, &*object.key.name);
+        Self { object, name, listeners, own_problems }
+    }
+
+    /// A Gateway with invalid listeners is still accepted if one listener is valid.
+    fn accepted(&self, message: String) -> Condition {
+        let valid_listeners = self.listeners.iter().filter(|state| state.problems.is_empty()).count();
+        let (is_true, reason) =
+            if self.own_problems.iter().any(|problem| problem.field.ends_with("parametersRef")) {
+                (false, "InvalidParameters")
+            } else if !self.own_problems.is_empty() {
+                (false, "Invalid")
+            } else if valid_listeners < self.listeners.len() {
+                (valid_listeners > 0, "ListenersNotValid")
+            } else {
+                (true, "Accepted")
+            };
+        Condition { type_name: "Accepted", is_true, reason, message }
+    }
+
+    /// An accepted Gateway is programmed if clients can reach one of its valid listeners.
+    fn programmed(&self, view: &StatusInputs<'_>, accepted: &Condition) -> Condition {
+        let mut programmed = Condition::new(
+            "Programmed",
+            accepted.is_true,
+            ("Programmed", "Invalid"),
+            accepted.message.clone(),
+        );
+        let valid = self.listeners.iter().filter(|state| state.problems.is_empty());
+        let mut reasons = valid.map(|state| self.unreachable_reason(view, state.listener));
+        if accepted.is_true && reasons.clone().all(|reason| reason.is_some()) {
+            programmed.is_true = false;
+            programmed.reason = "AddressNotAssigned";
+            if let Some(Some(first)) = reasons.next() {
+                programmed.message.clone_from(first);
+            }
+        }
+        programmed
+    }
+
+    /// One entry of `status.listeners`.
+    fn listener_status(
+        &self,
+        view: &StatusInputs<'_>,
+        ownership: &Ownership,
+        state: &ListenerState<'_>,
+    ) -> Value {
+        let listener = state.listener;
+        let mut conditions = listener_conditions(&state.problems, self.own_problems.is_empty());
+        if let Some(reason) = self.unreachable_reason(view, listener)
+            && let Some(programmed) =
+                conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true)
+        {
+            programmed.is_true = false;
+            programmed.reason = "Pending";
+            programmed.message.clone_from(reason);
+        }
+
+        let mut current = self.object.status["listeners"].as_array().into_iter().flatten();
         let current = current.find(|item| item["name"] == listener["name"]);
         let current = current.map_or(&Value::Null, |item| &item["conditions"]);
         json!({
             "name": listener["name"],
-            "attachedRoutes": attached_routes(view,ownership, object,ListenerState { listener, problems: &problems }),
+            "attachedRoutes": attached_routes(view, ownership, self.object, state),
             "supportedKinds": supported_kinds(listener),
-            "conditions": view.serialize_conditions(&conditions,object.generation, current),
+            "conditions": view.serialize_conditions(&conditions, self.object.generation, current),
         })
-    });
-    json!({
-        "conditions": view.serialize_conditions(&conditions,object.generation, &object.status["conditions"]),
-        "listeners": listener_statuses.collect::<Vec<_>>(),
-        "addresses": view.exposure.of(&name).to_status(),
-    })
-}
+    }
 
-/// Whether a Gateway is accepted, and the reason.
-fn acceptance(
-    own_problems: &[&Problem],
-    has_invalid_listener: bool,
-    all_invalid: bool,
-) -> (bool, &'static str) {
-    match own_problems {
-        [] if has_invalid_listener => (!all_invalid, "ListenersNotValid"),
-        [] => (true, "Accepted"),
-        _ if own_problems.iter().any(|problem| problem.field.ends_with("parametersRef")) => {
-            (false, "InvalidParameters")
-        }
-        _ => (false, "Invalid"),
+    /// Why clients cannot reach a listener. `None` if they can.
+    fn unreachable_reason<'v>(&self, view: &StatusInputs<'v>, listener: &Value) -> Option<&'v String> {
+        let name = listener["name"].as_str()?;
+        view.exposure.unreachable.get(&(self.name.clone(), name.to_owned()))
     }
 }
 
@@ -139,6 +181,7 @@ fn is_reference_problem(problem: &Problem) -> bool {
         .any(|field| problem.field.contains(field))
 }
 
+/// The Conflicted, Accepted, Programmed and ResolvedRefs conditions of a listener with these problems.
 fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition; 4] {
     let (references, others): (Vec<&Problem>, Vec<&Problem>) =
         problems.iter().partition(|problem| is_reference_problem(problem));
@@ -146,6 +189,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         let messages: Vec<String> = problems.iter().map(|problem| problem_message(problem)).collect();
         if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
     };
+
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
     // One invalid CA reference invalidates them all.
     let authority = references.iter().find(|problem| problem.field.contains("caCertificateRefs"));
@@ -167,6 +211,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
             None => "InvalidCertificateRef",
         }
     };
+
     // These prefixes must match the messages of `tollgate_crds::compile`.
     let expects = |prefix: &str| others.iter().any(|problem| problem.expected.starts_with(prefix));
     let has_protocol_conflict = expects("the protocol ");
@@ -174,6 +219,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     let conflict = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
     let conflict_message =
         messages(if is_conflicted { &others } else { &[] }, "no port or hostname conflicts");
+
     let invalid_by: Vec<&Problem> = others.iter().chain(authority).copied().collect();
     let accepted_message = messages(&invalid_by, "the listener is valid");
     let is_programmed = gateway_valid && problems.is_empty();
@@ -188,11 +234,11 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     ]
 }
 
-/// Whether a problem concerns this listener and not the whole Gateway. Port conflicts identify the listener by name, not
-/// by field path. `frontend` is the Gateway's `tls.frontend`.
-fn concerns_listener(problem: &Problem, (index, listener): (usize, &Value), frontend: &Value) -> bool {
-    if let Some(settings) =
-        problem.field.strip_prefix("spec.tls.frontend.").filter(|rest| rest.contains("caCertificateRefs"))
+/// Whether a problem concerns this listener and not the whole Gateway. Port conflicts identify the listener by name,
+/// not by field path. `frontend` is the Gateway's `tls.frontend`.
+fn concerns_listener(problem: &Problem, index: usize, listener: &Value, frontend: &Value) -> bool {
+    if let Some(settings) = problem.field.strip_prefix("spec.tls.frontend.")
+        && settings.contains("caCertificateRefs")
     {
         let own = frontend["perPort"]
             .as_array()
@@ -212,13 +258,13 @@ fn concerns_listener(problem: &Problem, (index, listener): (usize, &Value), fron
         || (problem.field == "spec.listeners" && by_name())
 }
 
-/// Counts the routes attached to a listener. If it is not served, they are those whose `parentRefs` select it and were not
-/// rejected.
+/// Counts the routes attached to a listener. If it is not served, they are those whose `parentRefs` select it and were
+/// not rejected.
 fn attached_routes(
     view: &StatusInputs<'_>,
     ownership: &Ownership,
     gateway: &Object,
-    ListenerState { listener, problems }: ListenerState<'_>,
+    ListenerState { listener, problems }: &ListenerState<'_>,
 ) -> usize {
     let name = ResourceName::new(&*gateway.key.namespace, &*gateway.key.name);
     if let Some(served) =
@@ -226,6 +272,7 @@ fn attached_routes(
     {
         return served.attached_routes;
     }
+
     // A listener whose only problems are unresolved references still has attached routes.
     let only_unresolved =
         !problems.is_empty() && problems.iter().all(|problem| is_reference_problem(problem));

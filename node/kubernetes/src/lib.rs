@@ -1,5 +1,5 @@
-//! Kubernetes integration. One node in each Kubernetes cluster, its watcher, mirrors resources into the store and writes
-//! their status back to the API server.
+//! Kubernetes integration. One node in each Kubernetes cluster, its watcher, mirrors resources into the store and
+//! writes their status back to the API server.
 //!
 //! ```text
 //!  API server ─ watch (per kind) ──▶ Mirror ─ plan ─▶ Store, while it is the watcher ────▶ … every node …

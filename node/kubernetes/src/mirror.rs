@@ -133,12 +133,13 @@ impl Mirror {
             true
         };
         match (&event, &mut self.since_plan) {
+            _ if !affects_store => {}
             (Event::Applied(object) | Event::Deleted(object), Some(since)) if is_numerous(&object.key) => {
-                since.keys.extend(affects_store.then(|| object.key.clone()));
+                since.keys.insert(object.key.clone());
             }
-            _ if affects_store => self.since_plan = None,
-            _ => {}
+            _ => self.since_plan = None,
         }
+
         let Some(watched) = self.kinds.get_mut(kind) else { return false };
         match event {
             Event::Init => watched.staged.clear(),
@@ -217,8 +218,8 @@ impl Mirror {
             if let Some(keys) = keys {
                 return self.plan_keys(resources, known, keys, previous);
             }
-            Some(self.plan_with(resources, known, Scope::Referred(previous)))
-                .filter(|(_, referred)| previous.covers(referred))
+            let (plan, referred) = self.plan_with(resources, known, Scope::Referred(previous));
+            previous.covers(&referred).then_some((plan, referred))
         });
         let (plan, referred) = narrow.unwrap_or_else(|| self.plan_with(resources, known, Scope::All));
         self.referred = Some(referred);
@@ -266,17 +267,23 @@ impl Mirror {
         resources: &ResourceMap,
         known: CompileContext<'_>,
     ) -> Option<Plan> {
+        if !self.may_delete(resources) {
+            return None;
+        }
         let was_standby = std::mem::take(&mut self.is_standby);
-        let plan = self.may_delete(resources).then(|| self.plan_with(resources, known, Scope::All).0);
+        let (plan, _referred) = self.plan_with(resources, known, Scope::All);
         self.is_standby = was_standby;
-        plan
+        Some(plan)
     }
 
     /// The Service with this `namespace/name`.
     pub(super) fn service(&self, name: &str) -> Option<&Arc<Object>> {
-        let (namespace, name) =
-            name.split_once('/').map(|(namespace, name)| (namespace.into(), name.into()))?;
-        let key = ResourceKey { group: String::new(), kind: "Service".to_owned(), namespace, name };
+        let (namespace, name) = name.split_once('/')?;
+        let key = ResourceKey {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            ..ResourceKey::first_of("", "Service")
+        };
         self.object(&key)
     }
 
@@ -296,6 +303,7 @@ impl Mirror {
         revise(&all, known)
     }
 
+    /// Plans the changes for the objects in `scope`. Also returns the dependencies that the result refers to.
     fn plan_with(
         &self,
         resources: &ResourceMap,
@@ -307,6 +315,7 @@ impl Mirror {
         let bad = LazyCell::new(|| self.compile(resources, known).invalid);
         let mut plan = Plan::default();
         let mut after = resources.clone();
+
         let is_synced = self.may_delete(resources);
         if is_synced {
             scope.retain(&mut after, |key, stored| {
@@ -322,6 +331,7 @@ impl Mirror {
                 after.insert(key.clone(), next);
             }
         }
+
         let compiled = self.compile(&after, known);
         scope.retain(&mut after, |key, stored| {
             let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
@@ -331,6 +341,7 @@ impl Mirror {
                 || (!is_synced && resources.contains_key(key))
         });
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
+
         let removed = resource_map::differences(resources, &after).filter(|change| change.after.is_none());
         plan.changes.extend(changes(resources, &after, &compiled, is_from_kubernetes));
         plan.changes.retain(|change| self.manages(&change.key.kind));
@@ -377,6 +388,7 @@ impl Mirror {
         };
         let managed = self.kinds.iter().filter(|(kind, _)| self.manages(kind));
         let all = managed.flat_map(|(_, watched)| watched.objects.values());
+
         let lacks_guards = GUARD_KINDS
             .iter()
             .any(|kind| self.kinds.get(kind).is_some_and(|watched| watched.state == SyncState::Stalled));

@@ -54,17 +54,25 @@ impl ObjectParser<'_> {
         let status = fields.remove("status").unwrap_or_default();
         let Value::Object(metadata) = fields.remove("metadata")? else { return None };
         let text = |field: &str| metadata.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let name = text("name");
+        if name.is_empty() {
+            return None;
+        }
+
         let group = self.api_version.rsplit_once('/').map_or("", |(group, _)| group);
         let key = ResourceKey {
             group: group.to_owned(),
             kind: self.kind.to_owned(),
             namespace: text("namespace"),
-            name: Some(text("name")).filter(|name| !name.is_empty())?,
+            name,
         };
         let origin =
             Origin { uid: text("uid"), resource_version: text("resourceVersion").parse().unwrap_or(0) };
-        let spec = fields.get("spec").filter(|_| self.kind == "Service");
-        let addresses = spec.map(|spec| Addresses::from_service(spec, &status)).unwrap_or_default();
+        let addresses = match fields.get("spec") {
+            Some(spec) if self.kind == "Service" => Addresses::from_service(spec, &status),
+            Some(_) | None => Addresses::default(),
+        };
+
         drop_unused_fields(self.kind, fields);
         if self.kind == "Pod" {
             *fields = Map::from_iter([("status".to_owned(), pod_status(&metadata, &status))]);
@@ -73,6 +81,7 @@ impl ObjectParser<'_> {
         fields.insert("apiVersion".to_owned(), self.api_version.into());
         fields.insert("kind".to_owned(), self.kind.into());
         fields.insert("metadata".to_owned(), Value::Object(reduce_metadata(metadata)));
+
         let source = Source::Kubernetes(origin.clone());
         let (resource, problems) = parse_manifest(&value.to_string(), cached(&key), source, self.at_s);
         let api_version = self.api_version.to_owned();

@@ -27,6 +27,7 @@ pub(super) fn route_status(
     let controller = view.mirror.controller();
     let others = current.iter().filter(|entry| entry["controllerName"] != controller);
     let mut entries: Vec<Value> = others.cloned().collect();
+
     let is_reference = |problem: &&&Problem| problem.field.contains("backendRefs");
     let (references, rest): (Vec<&Problem>, Vec<&Problem>) =
         validation.rejected.iter().partition(is_reference);
@@ -86,7 +87,7 @@ pub(super) fn pool_status(
     validation: &Validation<'_>,
 ) -> Option<Value> {
     let current = current_parents(pool);
-    let reference = |(namespace, name): &(String, String)| json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
+
     let is_owned = |entry: &Value| {
         let text = |field: &str| entry["parentRef"][field].as_str();
         entry["controllerName"] == view.mirror.controller()
@@ -96,10 +97,12 @@ pub(super) fn pool_status(
             )
     };
     let mut entries: Vec<Value> = current.iter().filter(|entry| !is_owned(entry)).cloned().collect();
+
     let missing = missing_picker(view, pool);
     let unresolved = validation.rejected.iter().find(|problem| problem.field.contains("Ref")).copied();
     let invalid = validation.rejected.iter().find(|problem| !problem.field.contains("Ref")).copied();
-    for (gateway, route_problem) in gateways_using_pool(view, ownership, pool) {
+
+    for ((namespace, name), route_problem) in gateways_using_pool(view, ownership, pool) {
         let reason = if invalid.is_some() { "NotSupportedByParent" } else { "HTTPRouteNotAccepted" };
         let conditions = [
             condition("Accepted", invalid.or(route_problem), reason),
@@ -108,11 +111,12 @@ pub(super) fn pool_status(
                 _ => condition("ResolvedRefs", unresolved, "InvalidExtensionRef"),
             },
         ];
-        let parent = reference(&gateway);
+        let parent = json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
         let existing = current.iter().find(|entry| entry["parentRef"] == parent);
         let previous = existing.map_or(&Value::Null, |entry| &entry["conditions"]);
         let conditions = view.serialize_conditions(&conditions, pool.generation, previous);
-        entries.push(json!({"parentRef": parent, "controllerName": view.mirror.controller(), "conditions": conditions}));
+        let controller = view.mirror.controller();
+        entries.push(json!({"parentRef": parent, "controllerName": controller, "conditions": conditions}));
     }
     entries.truncate(MAX_PARENTS);
     (!entries.is_empty() || !current.is_empty()).then(|| json!({"parents": entries}))
@@ -132,7 +136,8 @@ fn missing_picker(view: &StatusInputs<'_>, pool: &Object) -> Option<Condition> {
     })
 }
 
-/// The namespace and name of each owned Gateway whose routes refer to the pool, with a problem if it accepts none of them.
+/// The namespace and name of each owned Gateway whose routes refer to the pool, with a problem if it accepts none of
+/// them.
 fn gateways_using_pool<'a>(
     view: &StatusInputs<'a>,
     ownership: &Ownership,
@@ -163,6 +168,7 @@ fn gateways_using_pool<'a>(
                 text("namespace").unwrap_or(namespace).to_owned(),
                 text("name").unwrap_or_default().to_owned(),
             );
+            // One accepted route clears the Gateway's problem.
             let known = gateways.entry(gateway).or_insert(problem);
             *known = known.and(problem);
         }

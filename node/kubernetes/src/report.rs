@@ -33,8 +33,16 @@ pub(super) type PendingUpdates = Arc<Vec<StatusUpdate>>;
 pub(super) struct StatusWriter {
     shared: Arc<Shared>,
     appointment: Appointment,
-    recent_writes: BTreeMap<(ResourceKey, String), (Value, Instant)>,
+    /// The last write to each object, by its key and UID.
+    recent_writes: BTreeMap<(ResourceKey, String), RecentWrite>,
+    /// When the write to each object last failed.
     recent_failures: BTreeMap<ResourceKey, Instant>,
+}
+
+struct RecentWrite {
+    /// The status without its timestamps.
+    status: Value,
+    at: Instant,
 }
 
 impl StatusWriter {
@@ -65,11 +73,12 @@ impl StatusWriter {
         updates: &[StatusUpdate],
         pending: &watch::Receiver<PendingUpdates>,
     ) -> bool {
-        self.recent_writes.retain(|_, (_, at)| at.elapsed() < REWRITE_DELAY);
+        self.recent_writes.retain(|_, write| write.at.elapsed() < REWRITE_DELAY);
         self.recent_failures.retain(|_, at| at.elapsed() < RETRY_DELAY);
         let to_write: Vec<StatusUpdate> =
             updates.iter().filter(|update| self.should_write(update)).cloned().collect();
         let mut incomplete = to_write.len() < updates.len();
+
         let shared = &self.shared;
         let appointment = self.appointment;
         let mut writes = stream::iter(to_write)
@@ -89,11 +98,13 @@ impl StatusWriter {
             }
         }
         drop(writes);
+
         for (update, outcome) in outcomes {
             match outcome {
                 Ok(()) => {
                     self.shared.metrics.status_written.increment(1);
-                    let last_write = (without_timestamps(&update.status), Instant::now());
+                    let last_write =
+                        RecentWrite { status: without_timestamps(&update.status), at: Instant::now() };
                     self.recent_writes.insert((update.key, update.uid), last_write);
                 }
                 Err(error) => {
@@ -109,7 +120,7 @@ impl StatusWriter {
 
     fn should_write(&self, update: &StatusUpdate) -> bool {
         let last_write = self.recent_writes.get(&(update.key.clone(), update.uid.clone()));
-        let is_written = last_write.is_some_and(|(status, _)| *status == without_timestamps(&update.status));
+        let is_written = last_write.is_some_and(|write| write.status == without_timestamps(&update.status));
         !is_written && !self.recent_failures.contains_key(&update.key)
     }
 }

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
+use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::clusters::Registry;
 use tollgate_config::entry::StoredResource;
 use tollgate_config::resource_map::of_kind;
@@ -88,6 +89,7 @@ pub(super) fn changes(
     let generated = mirror.objects("Service").filter(|service| is_generated(service));
     let mut existing: BTreeMap<&str, &Object> =
         generated.map(|service| (&*service.key.name, &**service)).collect();
+
     let mut changes = Vec::new();
     for (key, stored) in of_kind(&view.resources, "Gateway") {
         let gateway = format!("{}/{}", key.namespace, key.name);
@@ -97,40 +99,76 @@ pub(super) fn changes(
         };
         let name = name_of(&shared_name, &gateway).split_off(namespace.len() + 1);
         let infrastructure = &loaded.json()["spec"]["infrastructure"];
-        let mut labels = infrastructure["labels"].as_object().cloned().unwrap_or_default();
-        let label_name = key.name[..key.name.len().min(MAX_NAME_BYTES)].trim_end_matches(['.', '-']);
-        for (label, value) in [
-            (OWNER_LABEL, &*shared.key.name),
-            ("gateway.networking.k8s.io/gateway-name", label_name),
-            ("tollgate.dev/gateway-namespace", &key.namespace),
-        ] {
-            labels.insert(label.to_owned(), value.into());
-        }
-        let own = infrastructure["annotations"].as_object().cloned().unwrap_or_default();
-        let operators: Map<_, _> =
-            options.annotations.iter().map(|(name, text)| (name.clone(), json!(text))).collect();
-        let [first, last] = if view.settings.is_tenant_namespace(&key.namespace) {
-            [own, operators]
-        } else {
-            [operators, own]
-        };
-        let port = |(port, target)| json!({"name": format!("port-{port}"), "port": port, "targetPort": target, "protocol": "TCP"});
-        let mut manifest = json!({
-            "apiVersion": "v1", "kind": "Service",
-            "metadata": {
-                "name": name, "labels": labels, "annotations": first.into_iter().chain(last).collect::<Map<_, _>>(),
-                "ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": shared.key.name, "uid": shared.origin.uid}],
-            },
-            "spec": {"type": options.service_type, "selector": shared.addresses.selector, "ports": ports.iter().map(port).collect::<Value>()},
-        });
-        manifest["metadata"]["annotations"][HASH_ANNOTATION] = hash(&manifest.to_string()).into();
+        let is_tenant = view.settings.is_tenant_namespace(&key.namespace);
+        let manifest = GatewayService { name: &name, gateway: key, infrastructure, ports, is_tenant }
+            .manifest(options, shared);
         if !existing.remove(&*name).is_some_and(|service| is_applied(service, &manifest, ports)) {
             changes.push(ServiceChange { namespace: namespace.clone(), name, manifest: Some(manifest) });
         }
     }
+
     let delete =
         |name: &str| ServiceChange { namespace: namespace.clone(), name: name.to_owned(), manifest: None };
     existing.into_keys().map(delete).chain(changes).collect()
+}
+
+/// The Service of one Gateway.
+struct GatewayService<'a> {
+    name: &'a str,
+    gateway: &'a ResourceKey,
+    /// The Gateway's `spec.infrastructure`.
+    infrastructure: &'a Value,
+    /// The node port of each listener port.
+    ports: &'a BTreeMap<u16, u16>,
+    /// Whether the Gateway is in a tenant's namespace.
+    is_tenant: bool,
+}
+
+impl GatewayService<'_> {
+    /// `shared` is the `--gateway-service`, which owns this Service and selects the same pods.
+    fn manifest(&self, options: &ServiceOptions, shared: &Object) -> Value {
+        let mut ports = Vec::new();
+        for (port, target) in self.ports {
+            let name = format!("port-{port}");
+            ports.push(json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"}));
+        }
+        let owner =
+            json!({"apiVersion": "v1", "kind": "Service", "name": shared.key.name, "uid": shared.origin.uid});
+        let mut manifest = json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {
+                "name": self.name,
+                "labels": self.labels(shared),
+                "annotations": self.annotations(options),
+                "ownerReferences": [owner],
+            },
+            "spec": {"type": options.service_type, "selector": shared.addresses.selector, "ports": ports},
+        });
+        manifest["metadata"]["annotations"][HASH_ANNOTATION] = hash(&manifest.to_string()).into();
+        manifest
+    }
+
+    fn labels(&self, shared: &Object) -> Map<String, Value> {
+        let ResourceKey { namespace, name, .. } = self.gateway;
+        let short_name = name[..name.len().min(MAX_NAME_BYTES)].trim_end_matches(['.', '-']);
+        let mut labels = self.infrastructure["labels"].as_object().cloned().unwrap_or_default();
+        labels.insert(OWNER_LABEL.to_owned(), json!(shared.key.name));
+        labels.insert("gateway.networking.k8s.io/gateway-name".to_owned(), json!(short_name));
+        labels.insert("tollgate.dev/gateway-namespace".to_owned(), json!(namespace));
+        labels
+    }
+
+    /// A Gateway's annotations override the operator's, unless the Gateway is a tenant's.
+    fn annotations(&self, options: &ServiceOptions) -> Map<String, Value> {
+        let own = self.infrastructure["annotations"].as_object().cloned().unwrap_or_default();
+        let operators = options.annotations.iter().map(|(name, text)| (name.clone(), json!(text)));
+        if self.is_tenant {
+            own.into_iter().chain(operators).collect()
+        } else {
+            operators.chain(own).collect()
+        }
+    }
 }
 
 /// Whether `manifest` was applied, and nobody has changed what decides about the traffic.

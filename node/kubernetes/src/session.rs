@@ -43,14 +43,20 @@ const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before a failed store write is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// The arrival times of the events since the last diff.
+#[derive(Clone, Copy)]
+struct PendingEvents {
+    first_at: Instant,
+    last_at: Instant,
+}
+
 /// The controller's state during one appointment.
 struct Session<'s> {
     shared: &'s Arc<Shared>,
     appointment: Appointment,
     mirror: Mirror,
     started_at: Instant,
-    /// Arrival times of the first and last event since the last diff.
-    pending_events: Option<(Instant, Instant)>,
+    pending_events: Option<PendingEvents>,
     /// The earliest time to retry a failed write.
     retry_at: Option<Instant>,
     /// The store revision of the last diff.
@@ -80,6 +86,7 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
     {
         return tracing::info!("delaying the Kubernetes watch until the store catches up: {error}");
     }
+
     let (events, mut received) = mpsc::channel(MAX_QUEUED_EVENTS);
     let watchers = Watchers { shared: Arc::clone(shared), events };
     let (updates_tx, updates_rx) = watch::channel(Arc::default());
@@ -89,6 +96,7 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
     tasks.spawn(watchers.run());
     tasks.spawn(StatusWriter::new(Arc::clone(shared), appointment).run(updates_rx));
     tasks.spawn(service_writer::run(Arc::clone(shared), appointment, changes_rx));
+
     let mut session = Session {
         shared,
         appointment,
@@ -112,8 +120,12 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
     tracing::info!(term, "started watching Kubernetes");
     if appointment.is_standby() {
         let config_cluster = shared.store.view().registry.config_name().to_owned();
-        tracing::warn!(%config_cluster, "this Kubernetes cluster is a standby: it supplies only its endpoints; see `tollgate kubernetes --help`");
+        tracing::warn!(
+            %config_cluster,
+            "this Kubernetes cluster is a standby: it supplies only its endpoints; see `tollgate kubernetes --help`"
+        );
     }
+
     let mut ticker = interval(TICK_INTERVAL);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -144,8 +156,8 @@ impl Session<'_> {
         self.status_queue.add_event(&event);
         if self.mirror.handle_event(kind, event) {
             let now = Instant::now();
-            let first = self.pending_events.map_or(now, |(first, _)| first);
-            self.pending_events = Some((first, now));
+            let first_at = self.pending_events.map_or(now, |events| events.first_at);
+            self.pending_events = Some(PendingEvents { first_at, last_at: now });
         }
     }
 
@@ -163,14 +175,17 @@ impl Session<'_> {
         if self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
             return;
         }
+
         let max_delay = MAX_BATCH_DELAY.max(self.diff_duration * BACKOFF_FACTOR);
-        let is_quiet =
-            |(first, last): (Instant, Instant)| last.elapsed() >= DEBOUNCE || first.elapsed() >= max_delay;
         let stored = self.shared.store.view();
-        let is_due = self.pending_events.map_or(self.diffed_revision != Some(stored.revision), is_quiet);
+        let is_due = match self.pending_events {
+            Some(events) => events.last_at.elapsed() >= DEBOUNCE || events.first_at.elapsed() >= max_delay,
+            None => self.diffed_revision != Some(stored.revision),
+        };
         if !is_due {
             return;
         }
+
         let diff_started = Instant::now();
         let own = self.own_resources(&stored);
         let Some(plan) = self.shared.store.with_context(&stored, |known| self.mirror.plan(&own, known))
@@ -181,12 +196,14 @@ impl Session<'_> {
         self.pending_events = None;
         self.retry_at = None;
         self.diffed_revision = Some(stored.revision);
+
         for key in &plan.rolled_back {
             tracing::warn!(%key, "the resource version decreased, as after an etcd restore; using the older version");
         }
         for problem in plan.problems.iter().filter(|problem| !self.store_problems.contains(problem)) {
             tracing::error!("{problem}");
         }
+
         if let Err(error) = self.write(&stored, &plan).await {
             self.retry_at = Some(Instant::now() + RETRY_DELAY);
             self.diffed_revision = None;
@@ -226,8 +243,10 @@ impl Session<'_> {
     /// Fails unless the API server is still that of the registered cluster. The lists of a rebuilt one are empty.
     async fn check_cluster(&self, stored: &StoreView) -> Result<(), DifferenceError> {
         let Some(cluster) = stored.registry.clusters.get(&self.appointment.cluster()) else { return Ok(()) };
-        let is_same = self.shared.connection.cluster_id().await? == cluster.id;
-        is_same.then_some(()).ok_or_else(|| DifferenceError::OtherCluster { name: cluster.name.clone() })
+        if self.shared.connection.cluster_id().await? != cluster.id {
+            return Err(DifferenceError::OtherCluster { name: cluster.name.clone() });
+        }
+        Ok(())
     }
 
     /// Computes the status updates, or returns `None` if nothing has changed or it is too early.
@@ -271,7 +290,11 @@ impl Session<'_> {
         let shared = options.gateway_service.as_ref().and_then(|name| self.mirror.service(name));
         if let Some((options, shared)) = options.service_per_gateway.as_ref().zip(shared) {
             let changes = services::changes(options, shared, &self.mirror, view);
-            self.service_changes.send_if_modified(|pending| std::mem::replace(pending, changes) != *pending);
+            self.service_changes.send_if_modified(|pending| {
+                let is_new = *pending != changes;
+                *pending = changes;
+                is_new
+            });
         }
     }
 

@@ -97,7 +97,10 @@ impl Difference {
                 (_, None) => Action::Delete,
                 (None, Some(_)) => Action::Create,
                 (Some(served), Some(entry)) => {
-                    (!is_same(served, &StoredResource::parse(0, entry))).then_some(Action::Change)?
+                    if is_same(served, &StoredResource::parse(0, entry)) {
+                        return None;
+                    }
+                    Action::Change
                 }
             };
             Some(ResourceDifference { action, resource: name_of(&key) })
@@ -112,7 +115,10 @@ impl Difference {
 
 /// Returns a problem if a global resource in the mirror is not the same as the served one.
 pub(super) fn mismatch(object: &Object, served: &ResourceMap, config_cluster: &str) -> Option<Problem> {
-    let copy = object.resource.as_ref().filter(|_| !is_local_kind(&object.key.kind))?;
+    if is_local_kind(&object.key.kind) {
+        return None;
+    }
+    let copy = object.resource.as_ref()?;
     let expected = match served.get(&object.key) {
         Some(served) if is_same(served, copy) => return None,
         Some(_) => "the same content as",
@@ -135,6 +141,7 @@ pub(super) fn is_same(one: &StoredResource, other: &StoredResource) -> bool {
     })
 }
 
+/// The fields, labels and annotations that count when two objects are compared, in a fixed order.
 fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     fn sorted(object: &Value, is_kept: impl Fn(&str) -> bool) -> Vec<(&String, &Value)> {
         let mut fields: Vec<_> =

@@ -114,7 +114,8 @@ pub(super) struct Validation<'a> {
     copy_of: Option<&'a str>,
 }
 
-/// Returns the status updates for the owned objects, except for the kinds of the [`StatusQueue`], which it takes from there.
+/// Returns the status updates for the owned objects, except for the kinds of the [`StatusQueue`], which it takes from
+/// there.
 pub(crate) fn status_updates(view: &StatusInputs<'_>, queue: &mut StatusQueue) -> Vec<StatusUpdate> {
     let ownership = Ownership::compute(view.mirror, view.resources);
     let mut updates = Vec::new();
@@ -130,6 +131,7 @@ pub(crate) fn status_updates(view: &StatusInputs<'_>, queue: &mut StatusQueue) -
     updates
 }
 
+/// Builds an object's status. Returns `None` if there is nothing to write.
 fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object) -> Option<StatusUpdate> {
     let mismatch = view.standby_of.and_then(|name| standby::mismatch(object, view.resources, name));
     let validation = view.validation(object, mismatch.as_ref())?;
@@ -207,7 +209,8 @@ impl<'a> StatusInputs<'a> {
         if problems.iter().all(|problem| problem.severity != Severity::Rejected) {
             problems.extend(for_object(self.compile_problems));
         }
-        let standby_of = self.standby_of.filter(|_| !is_local_kind(&object.key.kind));
+
+        let standby_of = if is_local_kind(&object.key.kind) { None } else { self.standby_of };
         let is_stored = || {
             let versions = stored.zip(object.resource.as_ref());
             versions.is_some_and(|(stored, read)| match standby_of {
@@ -218,6 +221,7 @@ impl<'a> StatusInputs<'a> {
         if !has_store_problems && !is_stored() {
             return None;
         }
+
         let (rejected, ignored): (Vec<_>, Vec<_>) =
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
         let older = stored
@@ -226,7 +230,7 @@ impl<'a> StatusInputs<'a> {
             older && !rejected.is_empty() && !(has_store_problems && standby_of.is_some());
         Some(Validation {
             serves_older_version,
-            copy_of: standby_of.filter(|_| !has_store_problems),
+            copy_of: if has_store_problems { None } else { standby_of },
             rejected,
             ignored,
         })
@@ -234,7 +238,9 @@ impl<'a> StatusInputs<'a> {
 
     /// Builds a status that has only `conditions`.
     fn conditions_status(&self, object: &Object, conditions: &[Condition]) -> Value {
-        json!({"conditions": self.serialize_conditions(conditions,object.generation, &object.status["conditions"])})
+        let conditions =
+            self.serialize_conditions(conditions, object.generation, &object.status["conditions"]);
+        json!({"conditions": conditions})
     }
 
     /// Serializes conditions. A condition whose status is unchanged keeps its `lastTransitionTime`.
@@ -351,6 +357,7 @@ fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition
         "Accepted",
         ("Accepted", if find(&is_conflict).is_some() { "Conflicted" } else { "Invalid" }),
     );
+
     let mut reason = "RefNotFound";
     if policy.key.kind == "BackendTLSPolicy"
         && find(&|problem| problem.field.contains("caCertificateRefs")).is_some()

@@ -37,16 +37,17 @@ impl StatusQueue {
     /// Adds the objects whose stored version or problems have changed since the last call.
     pub(super) fn add_changes(&mut self, view: &StatusInputs<'_>) {
         let before = std::mem::replace(&mut self.resources, view.resources.clone());
-        differences(&before, view.resources).for_each(|change| self.add(change.key));
+        for change in differences(&before, view.resources) {
+            self.add(change.key);
+        }
+
         let problems: HashSet<Problem> =
             view.compile_problems.iter().chain(view.store_problems).cloned().collect();
-        let changed = problems.symmetric_difference(&self.problems).filter_map(|problem| {
-            let (kind, name) = problem.resource.split_once(' ')?;
-            let (namespace, name) =
-                name.split_once('/').map(|(namespace, name)| (namespace.into(), name.into()))?;
-            Some(ResourceKey { namespace, name, ..ResourceKey::first_of("tollgate.dev", kind) })
-        });
-        changed.collect::<Vec<_>>().iter().for_each(|key| self.add(key));
+        let changed: Vec<ResourceKey> =
+            problems.symmetric_difference(&self.problems).filter_map(key_of_problem).collect();
+        for key in &changed {
+            self.add(key);
+        }
         self.problems = problems;
     }
 
@@ -74,4 +75,15 @@ impl StatusQueue {
             self.keys.insert(key.clone());
         }
     }
+}
+
+/// The key of the resource that a problem names, assuming that its kind is one of Tollgate's own.
+fn key_of_problem(problem: &Problem) -> Option<ResourceKey> {
+    let (kind, full_name) = problem.resource.split_once(' ')?;
+    let (namespace, name) = full_name.split_once('/')?;
+    Some(ResourceKey {
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+        ..ResourceKey::first_of("tollgate.dev", kind)
+    })
 }

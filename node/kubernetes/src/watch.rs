@@ -38,7 +38,8 @@ const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Each watch request is renewed after this many seconds.
 const WATCH_TIMEOUT_S: u32 = 60;
 /// Field selector that excludes unrelated Secrets that can be large or numerous, such as Helm releases and tokens.
-const SECRET_SELECTOR: &str = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=kubernetes.io/dockerconfigjson,type!=bootstrap.kubernetes.io/token";
+const SECRET_SELECTOR: &str = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,\
+                               type!=kubernetes.io/dockerconfigjson,type!=bootstrap.kubernetes.io/token";
 
 /// The only kind that selects pods.
 const POOL_KIND: &str = "InferencePool";
@@ -75,7 +76,7 @@ impl Watchers {
                         if found == Discovery::Unknown {
                             discovery_timer.reset_after(DISCOVERY_RETRY_DELAY);
                         }
-                        self.update_watcher(kind.kind, found,&mut tasks, &mut running).await;
+                        self.update_watcher(kind.kind, found, &mut tasks, &mut running).await;
                     }
                 }
                 // A watcher ended and logged the reason. The next discovery restarts it.

@@ -12,7 +12,9 @@ use super::object::Object;
 pub(super) enum SyncState {
     #[default]
     Unknown,
+    /// The kind was not listed in time.
     Stalled,
+    /// The API server denies access to the kind.
     Forbidden,
     /// Discovery missed the kind this many times in a row.
     Missing(u32),
@@ -32,10 +34,9 @@ impl WatchedKind {
     pub(super) fn apply(&mut self, object: Object) -> bool {
         let existing =
             self.objects.get(&object.key).filter(|existing| existing.origin.uid == object.origin.uid);
-        let versions =
-            existing.map(|existing| (existing.origin.resource_version, object.origin.resource_version));
-        // Ignore duplicate and out-of-date events.
-        if versions.is_some_and(|(existing, new)| new != 0 && new <= existing) {
+        // Ignore duplicate and out-of-date events. Version 0 stands for one that is not a number.
+        let version = object.origin.resource_version;
+        if version != 0 && existing.is_some_and(|existing| version <= existing.origin.resource_version) {
             return false;
         }
         let written = |object: &Object| object.resource.as_ref().map(|stored| stored.entry.written.clone());
@@ -45,6 +46,7 @@ impl WatchedKind {
         !is_same
     }
 
+    /// Records that discovery did not find the kind. Its objects are dropped once it counts as absent.
     pub(super) fn record_miss(&mut self) {
         let misses = if let SyncState::Missing(misses) = self.state { misses } else { 0 };
         self.state = SyncState::Missing(misses.saturating_add(1));
