@@ -9,10 +9,15 @@ use super::providers::BARE_NAMES;
 
 /// The model names that the configuration defines.
 pub(super) struct Models {
-    /// The name and the access groups of each deployment.
-    pub(super) groups: Vec<(String, Vec<String>)>,
+    pub(super) deployments: Vec<DeployedModel>,
     /// The target of each alias.
     pub(super) aliases: BTreeMap<String, String>,
+}
+
+/// The name under which clients request a deployment, and its access groups.
+pub(super) struct DeployedModel {
+    pub(super) name: String,
+    pub(super) access_groups: Vec<String>,
 }
 
 /// The patterns of the allowed models.
@@ -29,37 +34,57 @@ impl Models {
         } else if list.is_empty() || has("*") || has("all-proxy-models") || has("all-team-models") {
             return Allowed::all();
         }
-        let is_group = |name: &&String| self.groups.iter().any(|(_, groups)| groups.contains(name));
+
+        // An item is an access group, or else a model pattern.
+        let is_group = |name: &String| self.deployments.iter().any(|one| one.access_groups.contains(name));
         let mut patterns: Vec<String> =
             list.iter().filter(|name| !is_group(name) && !name.is_empty()).cloned().collect();
-        patterns
-            .extend(patterns.iter().flat_map(|pattern| self.without_provider(pattern)).collect::<Vec<_>>());
-        let members = self.groups.iter().filter(|(_, groups)| groups.iter().any(|group| has(group)));
-        let members: Vec<&String> = members.map(|(name, _)| name).collect();
+        let bare: Vec<String> = patterns.iter().flat_map(|pattern| self.without_provider(pattern)).collect();
+        patterns.extend(bare);
+
+        // A wildcard in an access group does not cover a more specific name outside it. A pattern cannot express that,
+        // so such a member is left out.
+        let members: Vec<&String> = self.members_of(list).collect();
         let is_allowed =
             |name: &String| members.contains(&name) || patterns.iter().any(|pattern| matches(pattern, name));
-        // A wildcard in an access group does not cover a more specific name outside it. A pattern cannot express that.
-        let names = || self.groups.iter().map(|(name, _)| name).chain(self.aliases.keys());
-        let is_exact = |member: &&&String| names().all(|name| !matches(member, name) || is_allowed(name));
-        let members: Vec<String> = members.iter().filter(is_exact).map(|name| (*name).clone()).collect();
-        patterns.extend(members);
+        let mut exact_members = Vec::new();
+        for &member in &members {
+            if self.names().all(|name| !matches(member, name) || is_allowed(name)) {
+                exact_members.push(member.clone());
+            }
+        }
+        patterns.extend(exact_members);
         Allowed(self.with_aliases(patterns))
+    }
+
+    /// The names of all deployments and aliases.
+    fn names(&self) -> impl Iterator<Item = &String> {
+        self.deployments.iter().map(|one| &one.name).chain(self.aliases.keys())
+    }
+
+    /// The names of the deployments that are in one of these access groups.
+    fn members_of(&self, groups: &[String]) -> impl Iterator<Item = &String> {
+        let is_member =
+            move |one: &&DeployedModel| one.access_groups.iter().any(|group| groups.contains(group));
+        self.deployments.iter().filter(is_member).map(|one| &one.name)
     }
 
     /// `openai/*` also allows `gpt-4.1`, but no name that LiteLLM does not know as one of that provider's
     /// (`_model_custom_llm_provider_matches_wildcard_pattern`).
     fn without_provider(&self, pattern: &str) -> Vec<String> {
-        let Some((prefix, rest)) = pattern.split_once('/').filter(|(_, rest)| rest.contains('*')) else {
+        let Some((prefix, rest)) = pattern.split_once('/') else { return Vec::new() };
+        if !rest.contains('*') {
             return Vec::new();
-        };
+        }
+
         let families =
             BARE_NAMES.iter().filter(|(provider, _)| *provider == prefix).flat_map(|(_, families)| *families);
         let common = families.filter_map(|family| {
             if matches(rest, family) { Some(*family) } else { matches(family, rest).then_some(rest) }
         });
         let narrowed = |bare: &str| {
-            let names = self.groups.iter().map(|(name, _)| name).chain(self.aliases.keys());
-            let (known, invented): (Vec<_>, Vec<_>) = names
+            let (known, invented): (Vec<_>, Vec<_>) = self
+                .names()
                 .filter(|name| matches(bare, name) && *name != bare)
                 .cloned()
                 .partition(|name| prices::is_built_in(name));
@@ -82,9 +107,7 @@ impl Models {
 
     /// Whether `allowed` lacks a member of one of the access groups in `list`.
     pub(super) fn is_narrowed(&self, list: &[String], allowed: &Allowed) -> bool {
-        let mut members =
-            self.groups.iter().filter(|(_, groups)| groups.iter().any(|group| list.contains(group)));
-        members.any(|(name, _)| !allowed.covers(name))
+        self.members_of(list).any(|name| !allowed.covers(name))
     }
 }
 
@@ -100,7 +123,7 @@ impl Allowed {
 
     /// The patterns that every list covers. Patterns that only overlap are dropped.
     pub(super) fn intersect(lists: &[&Self]) -> Self {
-        let all = lists.iter().flat_map(|list| &list.0);
+        let all = lists.iter().flat_map(|Self(patterns)| patterns);
         let mut common: Vec<String> =
             all.filter(|pattern| lists.iter().all(|list| list.covers(pattern))).cloned().collect();
         common.sort();

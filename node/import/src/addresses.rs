@@ -12,7 +12,8 @@ const MAX_ADDRESSES: usize = 256;
 /// Importing without the list would admit addresses that LiteLLM refuses.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "allowed_ips: expected at most {MAX_ADDRESSES} IP addresses or ranges. --ignore-allowed-ips imports without the list"
+    "allowed_ips: expected at most {MAX_ADDRESSES} IP addresses or ranges. --ignore-allowed-ips imports \
+     without the list"
 )]
 pub struct InvalidAddresses;
 
@@ -30,6 +31,9 @@ pub(super) fn take(
         import.report.add(Kind::Unenforced, fields.path_of("allowed_ips"), "--ignore-allowed-ips was passed");
         return Ok(None);
     }
-    let networks = networks.filter(|all| all.len() <= MAX_ADDRESSES).ok_or(InvalidAddresses)?;
+    let networks = networks.ok_or(InvalidAddresses)?;
+    if networks.len() > MAX_ADDRESSES {
+        return Err(InvalidAddresses);
+    }
     Ok(Some(networks.iter().map(Network::to_string).collect()))
 }

@@ -33,20 +33,10 @@ pub(super) struct Aliases {
 
 impl Aliases {
     pub(super) fn new(team: &Value, key: &Value) -> Self {
-        let is_name = |name: &str| {
-            (1..=MAX_NAME_BYTES).contains(&name.len())
-                && !name.contains(|letter: char| letter == '*' || letter.is_control())
-        };
-        let mut is_incomplete = false;
-        let [team, key] = [team, key].map(|written| {
-            let all = written.as_object().into_iter().flatten();
-            let valid = all.filter_map(|(alias, model)| Some((alias.clone(), model.as_str()?.to_owned())));
-            let valid = valid.filter(|(alias, model)| is_name(alias) && is_name(model));
-            let valid: BTreeMap<_, _> = valid.take(MAX_ALIASES / 2).collect();
-            is_incomplete |= written.as_object().map_or(!written.is_null(), |all| all.len() > valid.len());
-            valid
-        });
-        Self { team, key, is_incomplete }
+        let valid_of_team = valid_aliases(team);
+        let valid_of_key = valid_aliases(key);
+        let is_incomplete = has_more(team, valid_of_team.len()) || has_more(key, valid_of_key.len());
+        Self { team: valid_of_team, key: valid_of_key, is_incomplete }
     }
 
     /// Makes the grants allow exactly the aliases that LiteLLM allows, and returns those with their models.
@@ -62,6 +52,7 @@ impl Aliases {
         allowed.into_iter().map(|alias| (alias.clone(), self.by_key(self.by_team(alias)).clone())).collect()
     }
 
+    /// Whether LiteLLM's check of a holder's `list` passes for an alias.
     fn allows(&self, holder: Holder, list: &Allowed, alias: &String) -> bool {
         let is_allowed = |name: &String| list.covers(name) || self.team.contains_key(name);
         let after_team = self.by_team(alias);
@@ -73,12 +64,34 @@ impl Aliases {
         }
     }
 
+    /// Applies the team's aliases to a name.
     fn by_team<'a>(&'a self, name: &'a String) -> &'a String {
         self.team.get(name).unwrap_or(name)
     }
 
+    /// Applies the key's aliases to a name, twice as LiteLLM does.
     fn by_key<'a>(&'a self, name: &'a String) -> &'a String {
         let once = |name| self.key.get(name).unwrap_or(name);
         once(once(name))
     }
+}
+
+/// The aliases in a column that a Consumer can have. The team and the key each get half of the limit.
+fn valid_aliases(column: &Value) -> BTreeMap<String, String> {
+    let all = column.as_object().into_iter().flatten();
+    let texts = all.filter_map(|(alias, model)| Some((alias.clone(), model.as_str()?.to_owned())));
+    texts.filter(|(alias, model)| is_name(alias) && is_name(model)).take(MAX_ALIASES / 2).collect()
+}
+
+/// Whether a column has anything besides its `valid` aliases.
+fn has_more(column: &Value, valid: usize) -> bool {
+    match column.as_object() {
+        Some(all) => all.len() > valid,
+        None => !column.is_null(),
+    }
+}
+
+fn is_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&name.len())
+        && !name.contains(|letter: char| letter == '*' || letter.is_control())
 }

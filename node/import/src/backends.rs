@@ -39,6 +39,7 @@ pub(super) struct Use<'a> {
     pub(super) has_limits: bool,
 }
 
+/// An AIServiceBackend, and the models that deployments use at it.
 pub(super) struct Backend {
     pub(super) name: String,
     pub(super) provider: &'static str,
@@ -104,6 +105,7 @@ impl Backends {
             self.0.push(Backend { name, provider, connection, models: Vec::new(), has_limits });
             self.0.len() - 1
         });
+
         let backend = &mut self.0[index];
         if !backend.models.iter().any(|(other, _)| other == model) {
             backend.models.push((model.to_owned(), price));
@@ -111,7 +113,7 @@ impl Backends {
         backend.name.clone()
     }
 
-    /// Call it after all budgets are written, because cost budgets need prices.
+    /// Writes the backends and their prices. Call it after all budgets are written, because cost budgets need prices.
     pub(super) fn write(self, import: &mut Import<'_>) {
         for Backend { name, connection, .. } in &self.0 {
             write_connection(import, name, connection.clone());
@@ -142,7 +144,9 @@ pub(super) fn write_connection(
         let credentials =
             ["/awsCredentials/credentialsFile/secretRef", "/gcpCredentials/credentialsFile/secretRef"];
         for pointer in credentials.into_iter().chain(["/azureCredentials/clientSecretRef"]) {
-            policy.pointer_mut(pointer).into_iter().for_each(|reference| *reference = json!({"name": name}));
+            if let Some(reference) = policy.pointer_mut(pointer) {
+                *reference = json!({"name": name});
+            }
         }
         import.manifests.add("BackendSecurityPolicy", name, policy);
     }
@@ -170,6 +174,7 @@ pub(super) fn connect(
     } else if provider.name() == "fireworks_ai" {
         model.insert_str(0, fireworks_prefix(model));
     }
+
     let has_own_url = params.peek("api_base").is_some() || params.peek("base_url").is_some();
     let base = base_url(import, provider, params)?;
     let mut spec = address(import, &base, provider.suffix, schema)?;
@@ -190,8 +195,10 @@ pub(super) fn base_url(
     let names = &provider.url_variables;
     let own = params.template("api_base").or_else(|| params.template("base_url"));
     // Prompts for a private server must not go to the provider whose API it has.
-    let default =
-        provider.default_url.filter(|_| own.is_none() || provider.api == Api::Local).unwrap_or(UNSET_URL);
+    let default = match provider.default_url {
+        Some(url) if own.is_none() || provider.api == Api::Local => url,
+        Some(_) | None => UNSET_URL,
+    };
     let implied = || provider.default_url.map(|default| variables.first_or(names, default));
     let url = own.or_else(implied).or_else(|| variables.first_set(names));
     let url =
@@ -258,8 +265,8 @@ pub(super) fn address(
     let path = if path.ends_with(suffix) { path.to_owned() } else { format!("{path}{suffix}") };
     // LiteLLM appends the endpoint to the URL as it is, but a backend's prefix defaults to /v1.
     let is_certain = !base.contains(UNSET_URL);
-    let prefix =
-        (path.is_empty() && is_certain).then_some(if schema == "GCPVertexAI" { "/v1beta" } else { "/" });
+    let root = if schema == "GCPVertexAI" { "/v1beta" } else { "/" };
+    let prefix = if path.is_empty() && is_certain { Some(root) } else { None };
     let url = with_path(import, base, &uri, &path);
     // With `prefix`, a variable must not get a path later.
     let url = if prefix.is_some() { import.variables.fix(&url).unwrap_or(url) } else { url };

@@ -33,6 +33,7 @@ pub(super) fn azure(
     } else if !path.is_empty() && !path.starts_with("/openai") {
         return Err(DeploymentError::AzureUrlWithPath);
     }
+
     let in_url =
         uri.query().and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("api-version=")));
     let version = params.template("api_version").or(in_url.map(escape));
@@ -50,7 +51,10 @@ pub(super) fn azure(
         spec["apiKey"] = api_key(import, provider, params).into();
         return Ok(Connection { spec, ..Connection::default() });
     }
-    let [tenant, client, secret] = names.map(|name| required(import, params, name));
+
+    let tenant = required(import, params, "tenant_id");
+    let client = required(import, params, "client_id");
+    let secret = required(import, params, "client_secret");
     let credentials = json!({"tenantID": tenant, "clientID": client, "clientSecretRef": {}});
     let policy = json!({"type": "AzureCredentials", "azureCredentials": credentials});
     Ok(Connection {
@@ -94,17 +98,21 @@ pub(super) fn bedrock(
     let mut in_name = None;
     if let Some(id) = params.text("model_id") {
         *model = id;
-    } else if let Some((region, name)) = model.split_once('/').filter(|(first, _)| is_aws_region(first)) {
+    } else if let Some((region, name)) = model.split_once('/')
+        && is_aws_region(region)
+    {
         // `bedrock/eu-central-1/MODEL` (`llms/bedrock/chat/converse_handler.py`).
         in_name = Some(region.to_owned());
         *model = name.to_owned();
     }
     let variables = import.variables;
+
     let in_arn = model.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(2)).map(str::to_owned);
     let region =
         params.template("aws_region_name").or(in_name).or(in_arn).filter(|region| !region.is_empty());
     let region = region.unwrap_or_else(|| variables.first_or(&["AWS_REGION_NAME", "AWS_REGION"], AWS_REGION));
     let region = variables.or_default(&region, AWS_REGION, &mut import.report);
+
     let standard = format!("https://bedrock-runtime.{region}.amazonaws.com");
     let own = params.template("aws_bedrock_runtime_endpoint").or_else(|| params.template("api_base"));
     let own = own.or_else(|| variables.first_set(&provider.url_variables));
@@ -114,6 +122,7 @@ pub(super) fn bedrock(
     if uri.path() != "/" || uri.query().is_some() {
         return Err(DeploymentError::BedrockUrlWithPath);
     }
+
     let mut spec = json!({"url": url, "schema": {"name": "AWSBedrock"}});
     if params.peek("api_key").is_some() || variables.first_set(&provider.key_variables).is_some() {
         spec["apiKey"] = api_key(import, provider, params).into();
@@ -126,35 +135,55 @@ pub(super) fn bedrock(
     Ok(Connection { address: None, spec, policy: Some(policy), secret, is_self_hosted: false })
 }
 
-/// Such as `eu-central-1` or `us-gov-west-1`.
+/// Whether a name looks like a region, such as `eu-central-1` or `us-gov-west-1`.
 fn is_aws_region(name: &str) -> bool {
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
-    matches!(&name.split('-').collect::<Vec<_>>()[..], [area, words @ .., number]
-        if area.len() == 2 && is_word(area) && !words.is_empty() && words.iter().all(|word| is_word(word)) && number.parse::<u8>().is_ok())
+    let parts: Vec<&str> = name.split('-').collect();
+    let [area, words @ .., number] = &parts[..] else { return false };
+    area.len() == 2
+        && is_word(area)
+        && !words.is_empty()
+        && words.iter().all(|word| is_word(word))
+        && number.parse::<u8>().is_ok()
 }
 
 /// Returns a credentials file, or `None` if the node's default credential chain finds the same keys.
 fn aws_keys(import: &mut Import<'_>, params: &mut Fields<'_>) -> Option<String> {
-    let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
-    let keys = names.map(|name| {
-        let variable = name.to_ascii_uppercase();
-        let standard = format!("${{{variable}}}");
-        let key = params.template(name).unwrap_or_else(|| import.variables.reference(&variable));
-        (name, key == standard || key.is_empty(), key)
-    });
-    if keys[..2].iter().all(|(_, is_standard, _)| *is_standard) {
+    let id = AwsKey::read(import, params, "aws_access_key_id");
+    let secret = AwsKey::read(import, params, "aws_secret_access_key");
+    let token = AwsKey::read(import, params, "aws_session_token");
+    if id.is_standard && secret.is_standard {
         return None;
     }
-    let mut file = vec!["[default]".to_owned()];
-    for (name, is_standard, key) in keys {
-        let is_token = name == "aws_session_token";
-        if !(is_token && is_standard) {
-            let key =
-                import.variables.or_default(&key, if is_token { "" } else { UNSET }, &mut import.report);
-            file.push(format!("{name} = {key}"));
-        }
+
+    let mut file = vec!["[default]".to_owned(), id.line(import, UNSET), secret.line(import, UNSET)];
+    if !token.is_standard {
+        file.push(token.line(import, ""));
     }
     Some(file.join("\n"))
+}
+
+/// One part of a deployment's AWS credentials.
+struct AwsKey {
+    name: &'static str,
+    template: String,
+    /// Whether the value is empty, or is the environment variable that AWS's SDKs read anyway.
+    is_standard: bool,
+}
+
+impl AwsKey {
+    fn read(import: &Import<'_>, params: &mut Fields<'_>, name: &'static str) -> Self {
+        let variable = name.to_ascii_uppercase();
+        let template = params.template(name).unwrap_or_else(|| import.variables.reference(&variable));
+        let is_standard = template == format!("${{{variable}}}") || template.is_empty();
+        Self { name, template, is_standard }
+    }
+
+    /// The line in a credentials file. `default` stands in for an unset variable.
+    fn line(&self, import: &mut Import<'_>, default: &str) -> String {
+        let value = import.variables.or_default(&self.template, default, &mut import.report);
+        format!("{} = {value}", self.name)
+    }
 }
 
 /// Gemini and Claude on Vertex AI (`llms/vertex_ai/vertex_llm_base.py`).
@@ -186,6 +215,7 @@ pub(super) fn vertex(
         }
         file
     });
+
     let in_file = key_file.as_ref().and_then(|file| {
         let file: Value = serde_json::from_str(&variables.evaluate(file)?).ok()?;
         file["project_id"].as_str().map(escape)
@@ -197,6 +227,7 @@ pub(super) fn vertex(
         variables.or_default(region.as_deref().unwrap_or(VERTEX_REGION), VERTEX_REGION, &mut import.report);
     // The host depends on the region, so a later change of the variable must not affect only one of them.
     let region = variables.fix(&region).unwrap_or(region);
+
     // `get_vertex_base_url` in `llms/vertex_ai/common_utils.py`. `us` and `eu` are multi-regions.
     let standard = match region.as_str() {
         "global" => "https://aiplatform.googleapis.com".to_owned(),
@@ -207,6 +238,7 @@ pub(super) fn vertex(
         params.template("api_base").map(|url| variables.or_default(&url, &standard, &mut import.report));
     let url = url.unwrap_or(standard);
     let url = with_path(import, &url, &parse_url(import, &url)?, "");
+
     let schema = if model.starts_with("claude") { "GCPAnthropic" } else { "GCPVertexAI" };
     let file = key_file.as_ref().map(|_| json!({"secretRef": {}}));
     let credentials = json!({"projectName": project, "region": region, "credentialsFile": file});
@@ -230,6 +262,7 @@ fn key_file(import: &Import<'_>, credentials: &str) -> Option<String> {
     tollgate_crds::google_account(&file).is_ok().then(|| escape(&file))
 }
 
+/// The template of a parameter that must have a value. A missing one gets a placeholder.
 fn required(import: &mut Import<'_>, params: &mut Fields<'_>, name: &str) -> String {
     let template = params.template(name).unwrap_or_else(|| UNSET.to_owned());
     import.variables.or_default(&template, UNSET, &mut import.report)

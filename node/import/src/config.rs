@@ -29,6 +29,14 @@ pub enum ConfigError {
     TooManyFiles { root: PathBuf },
 }
 
+/// A file to read.
+struct Include {
+    /// Its name, relative to the file that includes it.
+    path: PathBuf,
+    /// Its name relative to the root file, which is tried if `path` cannot be read.
+    fallback: PathBuf,
+}
+
 /// Returns the top-level mapping. An included list extends the list of the same name, and any other value replaces it.
 pub(super) fn load(
     root: &Path,
@@ -37,13 +45,13 @@ pub(super) fn load(
 ) -> Result<Map<String, Value>, ConfigError> {
     let mut config = Map::new();
     let mut seen = BTreeSet::new();
-    // An include is relative to the file that names it, or else to the root file.
-    let mut pending = VecDeque::from([[root.to_owned(), root.to_owned()]]);
-    while let Some([near, far]) = pending.pop_front() {
-        let (path, text) = match read_file(&near) {
-            Ok(text) => (near, text),
+    let mut pending = VecDeque::from([Include { path: root.to_owned(), fallback: root.to_owned() }]);
+    while let Some(Include { path, fallback }) = pending.pop_front() {
+        let (path, text) = match read_file(&path) {
+            Ok(text) => (path, text),
             Err(source) => {
-                (far.clone(), read_file(&far).map_err(|_| ConfigError::Read { path: near, source })?)
+                let text = read_file(&fallback).map_err(|_| ConfigError::Read { path, source })?;
+                (fallback, text)
             }
         };
         if !seen.insert(normalized(&path)) {
@@ -52,12 +60,18 @@ pub(super) fn load(
         if seen.len() > MAX_FILES {
             return Err(ConfigError::TooManyFiles { root: root.to_owned() });
         }
+
         let mut fields = parse(&path, &text, report)?;
-        if let Some(include) = fields.remove("include").filter(|include| !include.is_null()) {
+        if let Some(include) = fields.remove("include")
+            && !include.is_null()
+        {
             let names = texts(&include).ok_or_else(|| ConfigError::InvalidInclude { path: path.clone() })?;
-            pending.extend(
-                names.iter().map(|name| [&*path, root].map(|base| base.with_file_name("").join(name))),
-            );
+            for name in names {
+                pending.push_back(Include {
+                    path: path.with_file_name("").join(&name),
+                    fallback: root.with_file_name("").join(&name),
+                });
+            }
         }
         for (name, value) in fields {
             match (config.get_mut(&name), value) {
@@ -87,6 +101,7 @@ fn parse(path: &Path, text: &str, report: &mut Report) -> Result<Map<String, Val
     Ok(fields)
 }
 
+/// Resolves `.` and `..` without consulting the file system.
 fn normalized(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for component in path.components().filter(|component| *component != Component::CurDir) {

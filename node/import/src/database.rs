@@ -70,7 +70,7 @@ pub enum TableError {
 }
 
 impl Database {
-    /// Every table that can restrict a key is required.
+    /// Parses the export. Every table that can restrict a key is required.
     pub(super) fn parse(text: &str) -> Result<Self, DatabaseError> {
         let export: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         let Value::Object(mut export) = map_strings(export, &escape) else {
@@ -83,6 +83,7 @@ impl Database {
         let aliases =
             |mut row: Row| Some((row.get("id")?.to_string(), row.remove("aliases").unwrap_or_default()));
         let team_aliases = rows.filter_map(aliases).collect();
+
         let mut table = |name: &'static str, id: &[&str], alias: &str| {
             let rows = export.remove(name).ok_or(TableError::Missing);
             rows.and_then(|rows| Table::parse(rows, id, alias))
@@ -117,6 +118,7 @@ impl Table {
                 return Err(TableError::DuplicateId);
             }
         }
+
         let mut taken = std::collections::BTreeSet::new();
         for (id, alias) in aliases {
             // A key without an alias is named by the start of its hash.
@@ -142,7 +144,7 @@ impl Table {
     }
 }
 
-/// A name that is not a pattern.
+/// Shortens a text to a name that a Budget does not read as a pattern.
 fn label(text: &str) -> String {
     let letters = text.chars().take(MAX_LABEL_CHARS);
     let label: String =
@@ -150,6 +152,7 @@ fn label(text: &str) -> String {
     if label.is_empty() { "_".to_owned() } else { label }
 }
 
+/// Normalizes a row: parses nested JSON, moves limits out of `metadata`, and drops empty and historical columns.
 fn without_empty_columns(mut row: Row) -> Row {
     let empty = [Value::Null, false.into(), "".into(), json!([]), json!({})];
     for column in [
@@ -168,6 +171,7 @@ fn without_empty_columns(mut row: Row) -> Row {
             row.insert(column.to_owned(), parsed);
         }
     }
+
     let mut hoisted = Row::new();
     if let Some(Value::Object(metadata)) = row.get_mut("metadata") {
         hoisted.extend(IN_METADATA.iter().filter_map(|name| metadata.remove_entry(*name)));

@@ -14,6 +14,7 @@ use super::{Import, prices, tls};
 /// The longest model name that budgets and price lists accept.
 const MAX_NAME_BYTES: usize = 256;
 
+/// One entry of `model_list`, converted.
 pub(super) struct Deployment {
     /// The name or pattern that clients request.
     pub(super) name: String,
@@ -21,8 +22,7 @@ pub(super) struct Deployment {
     pub(super) other_names: Vec<String>,
     /// The `backendRef`, without weight and priority.
     pub(super) reference: Value,
-    /// `weight`, `rpm` and `tpm`.
-    pub(super) shares: [Option<f64>; 3],
+    pub(super) shares: Shares,
     pub(super) order: Option<f64>,
     pub(super) timeout_s: Option<f64>,
     pub(super) stream_timeout_s: Option<f64>,
@@ -30,6 +30,14 @@ pub(super) struct Deployment {
     pub(super) access_groups: Vec<String>,
     /// Whether a budget of its own or of its provider can refuse it.
     pub(super) is_limited: bool,
+}
+
+/// The settings from which a deployment's share of the traffic may be derived.
+#[derive(Clone, Copy)]
+pub(super) struct Shares {
+    pub(super) weight: Option<f64>,
+    pub(super) rpm: Option<f64>,
+    pub(super) tpm: Option<f64>,
 }
 
 #[derive(Default)]
@@ -47,6 +55,7 @@ struct Shared<'a> {
     enforces_rates: bool,
 }
 
+/// Reads all deployments. One that cannot be imported is reported and left out.
 pub(super) fn read<'a>(
     import: &mut Import<'a>,
     config: &mut Fields<'a>,
@@ -69,8 +78,11 @@ pub(super) fn read<'a>(
     }
     // These module settings are the defaults of every call (`main.py`).
     for name in ["api_base", "api_key", "api_version", "headers", "organization", "ssl_verify"] {
-        sections.library.take(name).into_iter().for_each(|value| shared.defaults.set_default(name, &value));
+        if let Some(value) = sections.library.take(name) {
+            shared.defaults.set_default(name, &value);
+        }
     }
+
     let mut deployments = Deployments::default();
     let mut unused: Vec<String> = shared.credentials.iter().map(|(name, _)| name.clone()).collect();
     for entry in config.children("model_list", &mut import.report) {
@@ -86,6 +98,7 @@ pub(super) fn read<'a>(
             }
         }
     }
+
     for name in unused {
         import.report.dropped(format!("credential_list ({name})"), "No model uses these credentials");
     }
@@ -129,7 +142,8 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
     {
         return vec![entry];
     }
-    let reason = "`*` covers OpenAI, Anthropic, Gemini, and other providers whose key or address was set during the import";
+    let reason = "`*` covers OpenAI, Anthropic, Gemini, and other providers whose key or address was set \
+                  during the import";
     import.report.changed(&entry.path, reason);
     let is_wanted = |provider: &&Provider| {
         let is_set = |names: &[&str]| import.variables.first_set(names).is_some();
@@ -156,6 +170,7 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
     pairs.into_iter().map(with).collect()
 }
 
+/// Converts one entry, adds its backend, and writes the Budgets for its own limits.
 fn read_one<'a>(
     import: &mut Import<'a>,
     mut entry: Fields<'a>,
@@ -170,6 +185,7 @@ fn read_one<'a>(
     } else if info.peek("team_id").is_some() || info.flag("blocked") {
         return Err(DeploymentError::Restricted);
     }
+
     let name = entry.text("model_name").filter(|name| is_name(name)).ok_or(DeploymentError::InvalidName)?;
     let written = params.text("model").ok_or(DeploymentError::NoModel)?;
     let (provider, mut model) = find_provider(import, &written, &mut params)?;
@@ -180,15 +196,24 @@ fn read_one<'a>(
     } else if !connection.spec["apiKey"].as_str().is_none_or(|key| is_header_value(import.variables, key)) {
         return Err(DeploymentError::InvalidKey);
     }
-    let [rpm, tpm] = read_rates(import, &mut params, &mut entry, shared);
-    let rates = [("requests", rpm), ("totalTokens", tpm)]
-        .map(|(unit, rate)| Some((unit, rate.filter(|rate| *rate > 0.0)?)));
-    let rates: Vec<_> = rates.into_iter().flatten().filter(|_| shared.enforces_rates).collect();
+
+    let rpm = read_rate(import, "rpm", &mut params, &mut entry, shared);
+    let tpm = read_rate(import, "tpm", &mut params, &mut entry, shared);
+    let mut rates = Vec::new();
+    for (unit, rate) in [("requests", rpm), ("totalTokens", tpm)] {
+        if shared.enforces_rates
+            && let Some(rate) = rate
+            && rate > 0.0
+        {
+            rates.push((unit, rate));
+        }
+    }
     let max_budget = params.number("max_budget").filter(|usd| *usd > 0.0);
     let price = prices::read(&model, &mut params, &mut info);
     let has_limits = max_budget.is_some() || !rates.is_empty();
     let backend =
         backends.add(import, connection, Use { provider: provider.name(), model: &model, price, has_limits });
+
     let scope = Scope::of_backends(&backend, &[&backend]);
     for (unit, rate) in rates {
         limits::write_rate(import, &scope, unit, rate);
@@ -196,6 +221,7 @@ fn read_one<'a>(
     if let Some(usd) = max_budget {
         limits::write_cost(import, &scope, usd, &mut params);
     }
+
     let mut reference = mutations::read(import, provider, &mut params);
     reference["name"] = backend.into();
     reference["model"] = (model != name).then_some(model).into();
@@ -204,7 +230,7 @@ fn read_one<'a>(
         other_names: [Some(written), info.text("id")].into_iter().flatten().collect(),
         name,
         reference,
-        shares: [params.number("weight"), rpm, tpm],
+        shares: Shares { weight: params.number("weight"), rpm, tpm },
         order: params.number("order").or_else(|| info.number("order")), // utils.py, get_deployment_order
         timeout_s: params.number("timeout").or_else(|| params.number("request_timeout")),
         stream_timeout_s: params.number("stream_timeout"),
@@ -219,21 +245,24 @@ fn read_one<'a>(
     Ok(deployment)
 }
 
-/// Reads `rpm` and `tpm`, which may also be next to `litellm_params`.
-fn read_rates(
+/// Reads `rpm` or `tpm`, which may also be next to `litellm_params`.
+fn read_rate(
     import: &mut Import<'_>,
+    name: &str,
     params: &mut Fields<'_>,
     entry: &mut Fields<'_>,
     shared: &Shared<'_>,
-) -> [Option<f64>; 2] {
-    ["rpm", "tpm"].map(|name| {
-        let own = params.number(name).map(|rate| (rate, params.path_of(name)));
-        let (rate, path) = own.or_else(|| Some((entry.number(name)?, entry.path_of(name))))?;
-        if !shared.enforces_rates {
-            import.report.changed(path, "This is a weight, not a limit, as in LiteLLM without pre-call checks. A Budget can enforce it");
-        }
-        Some(rate)
-    })
+) -> Option<f64> {
+    let (rate, path) = match params.number(name) {
+        Some(rate) => (rate, params.path_of(name)),
+        None => (entry.number(name)?, entry.path_of(name)),
+    };
+    if !shared.enforces_rates {
+        let reason =
+            "This is a weight, not a limit, as in LiteLLM without pre-call checks. A Budget can enforce it";
+        import.report.changed(path, reason);
+    }
+    Some(rate)
 }
 
 fn is_name(name: &str) -> bool {
@@ -242,14 +271,17 @@ fn is_name(name: &str) -> bool {
 
 /// Adds the values of the named credentials and of `default_litellm_params`.
 fn add_shared(params: &mut Fields<'_>, shared: &Shared<'_>) -> Result<(), DeploymentError> {
-    let find = |wanted: String| {
-        shared.credentials.iter().find(|(name, _)| *name == wanted).map(|(_, values)| values)
-    };
-    let credentials = params.text("litellm_credential_name").map(find);
-    let credentials = credentials.map(|found| found.ok_or(DeploymentError::UnknownCredential)).transpose()?;
+    let mut credentials = None;
+    if let Some(wanted) = params.text("litellm_credential_name") {
+        let found = shared.credentials.iter().find(|(name, _)| *name == wanted);
+        let (_, values) = found.ok_or(DeploymentError::UnknownCredential)?;
+        credentials = Some(values);
+    }
     for source in credentials.into_iter().chain([&shared.defaults]) {
         for name in source.names() {
-            source.peek(&name).into_iter().for_each(|value| params.set_default(&name, value));
+            if let Some(value) = source.peek(&name) {
+                params.set_default(&name, value);
+            }
         }
     }
     Ok(())
@@ -276,7 +308,8 @@ fn find_provider(
         (Some((provider, name)), _) => Ok((provider, name.to_owned())),
         (None, None) if has_url || model == "*" => Ok((named("openai")?, model)),
         (None, Some((prefix, name))) if has_url && !providers::is_unsupported(prefix) => {
-            let reason = "The provider is unknown, so api_base is called with OpenAI's API and the name after the first slash";
+            let reason = "The provider is unknown, so api_base is called with OpenAI's API and the name \
+                          after the first slash";
             import.report.changed(params.path_of("model"), reason);
             Ok((named("openai_like")?, name.to_owned()))
         }
@@ -285,10 +318,10 @@ fn find_provider(
 }
 
 /// `provider_budget_config` limits the spending at all deployments of a provider (`router_strategy/budget_limiter.py`).
-fn write_provider_budgets(import: &mut Import<'_>, budgets: &mut Fields<'_>, backends: &Backends) {
+fn write_provider_budgets(import: &mut Import<'_>, budgets: &mut Fields<'_>, Backends(backends): &Backends) {
     for name in budgets.names() {
         let provider = providers::named(&name).map(Provider::name);
-        let own = backends.0.iter().filter(|backend| Some(backend.provider) == provider);
+        let own = backends.iter().filter(|backend| Some(backend.provider) == provider);
         let own: Vec<&str> = own.map(|backend| backend.name.as_str()).collect();
         if !own.is_empty() {
             let mut budget = budgets.child(&name);

@@ -13,8 +13,16 @@ const MAX_DEPTH: usize = 5;
 /// One setting, such as `fallbacks`.
 #[derive(Default)]
 pub(super) struct Fallbacks {
-    /// Each model name with its fallbacks and their path. The name `*` has the default.
-    pub(super) lists: Vec<(String, Vec<String>, String)>,
+    pub(super) lists: Vec<FallbackList>,
+}
+
+/// The fallbacks of one model.
+pub(super) struct FallbackList {
+    /// The model's name or pattern. `*` has the default list.
+    pub(super) model: String,
+    pub(super) targets: Vec<String>,
+    /// Where the list is in the configuration, for the report.
+    pub(super) path: String,
 }
 
 impl Fallbacks {
@@ -42,17 +50,22 @@ impl Fallbacks {
                 for target in targets {
                     report_parameters(target, &path, report);
                 }
-                if self.lists.iter().any(|(known, ..)| *known == model) {
+                if self.has_list(&model) {
                     report.dropped(&path, "An earlier list of fallbacks for this model takes precedence");
                     continue;
                 }
                 let names = targets.iter().filter_map(|target| scalar(target.get("model").unwrap_or(target)));
-                self.lists.push((model, names.collect(), path.clone()));
+                self.lists.push(FallbackList { model, targets: names.collect(), path: path.clone() });
             }
         }
         if !defaults.is_empty() {
-            self.lists.push(("*".to_owned(), defaults, path));
+            self.lists.push(FallbackList { model: "*".to_owned(), targets: defaults, path });
         }
+    }
+
+    /// Whether there is a list for exactly this name.
+    pub(super) fn has_list(&self, model: &str) -> bool {
+        self.lists.iter().any(|list| list.model == model)
     }
 
     /// The fallbacks of a model in order, each followed by its own.
@@ -63,7 +76,10 @@ impl Fallbacks {
     }
 
     fn extend(&self, chain: &mut Vec<String>, model: &str, depth: usize) {
-        for target in self.direct(model).iter().filter(|_| depth > 0) {
+        if depth == 0 {
+            return;
+        }
+        for target in self.direct(model) {
             if !chain.contains(target) {
                 chain.push(target.clone());
                 self.extend(chain, target, depth - 1);
@@ -80,7 +96,7 @@ impl Fallbacks {
             _ if !model.contains('*') && (bare(name) == model || name == bare(model)) => Some(1),
             _ => matches(name, model).then_some(2),
         };
-        let ranked = self.lists.iter().filter_map(|(name, targets, _)| Some((rank(name.as_str())?, targets)));
+        let ranked = self.lists.iter().filter_map(|list| Some((rank(list.model.as_str())?, &list.targets)));
         ranked.min_by_key(|(rank, _)| *rank).map_or(&[], |(_, targets)| targets)
     }
 }

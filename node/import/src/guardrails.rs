@@ -26,7 +26,8 @@ pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
             import.report.add(Kind::Unenforced, entry.path, reason);
             continue;
         };
-        let label = (!params.flag("default_on")).then(|| format!("guardrail-{name}"));
+
+        let label = if params.flag("default_on") { None } else { Some(format!("guardrail-{name}")) };
         if let Some(label) = &label {
             let reason =
                 format!("A request cannot ask for it. It covers the Consumers that have the label {label}");
@@ -44,9 +45,10 @@ pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
 /// The labels for the guardrails that a key's or team's metadata names. Unless all were imported, the list is reported.
 pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<String> {
     let names = metadata.peek("guardrails").and_then(texts).unwrap_or_default();
-    metadata.take_if("guardrails", |list| {
-        texts(list)?.iter().all(|name| import.guardrails.contains_key(name)).then_some(())
-    });
+    let is_readable = metadata.peek("guardrails").and_then(texts).is_some();
+    if is_readable && names.iter().all(|name| import.guardrails.contains_key(name)) {
+        metadata.take("guardrails");
+    }
     names.iter().filter_map(|name| import.guardrails.get(name)?.clone()).collect()
 }
 
@@ -56,8 +58,8 @@ fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option
     if modes != ["logging_only"] {
         return enforcing_rules(import, name, params, &modes);
     }
-    let mut rules =
-        enforcing_rules(import, name, params, &[REQUEST_MODES[0], RESPONSE_MODES[0]].map(String::from))?;
+    let both = ["pre_call".to_owned(), "post_call".to_owned()];
+    let mut rules = enforcing_rules(import, name, params, &both)?;
     for rule in &mut rules {
         rule["action"] = "Monitor".into();
         rule["restore"] = Value::Null;
@@ -65,6 +67,7 @@ fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option
     Some(rules)
 }
 
+/// The rules of a guardrail that blocks or masks in these LiteLLM `modes`.
 fn enforcing_rules(
     import: &mut Import<'_>,
     name: &str,
@@ -88,35 +91,11 @@ fn enforcing_rules(
             return Some(vec![rule]);
         }
         "generic_guardrail_api" => generic(import, name, params)?,
-        "presidio" => {
-            let url = address(import, params, "presidio_analyzer_api_base", "PRESIDIO_ANALYZER_API_BASE")?;
-            params.take("presidio_anonymizer_api_base"); // The gateway masks by itself.
-            let url =
-                if import.variables.evaluate(&url)?.contains("://") { url } else { format!("http://{url}") };
-            let threshold = |all: &Value| {
-                all["ALL"].as_f64().filter(|_| all.as_object().is_some_and(|all| all.len() == 1))
-            };
-            let percent =
-                params.take_if("presidio_score_thresholds", threshold).map_or(0.0, |score| score * 100.0);
-            let percent = format!("{:.0}", percent.clamp(0.0, 100.0)).parse::<u8>().ok();
-            json!({"type": "Presidio", "url": url, "language": params.text("presidio_language"), "scoreThresholdPercent": percent})
-        }
-        "bedrock" => {
-            let identifier = params.template("guardrailIdentifier")?;
-            let version = params.text("guardrailVersion")?;
-            let connection =
-                clouds::bedrock(import, providers::named("bedrock")?, params, &mut identifier.clone())
-                    .ok()?;
-            let backend = import.manifests.name("AIServiceBackend", &format!("guardrail-{name}"));
-            backends::write_connection(import, &backend, connection);
-            json!({"type": "Bedrock", "backend": backend, "guardrailIdentifier": identifier, "guardrailVersion": version})
-        }
+        "presidio" => presidio(import, params)?,
+        "bedrock" => bedrock(import, name, params)?,
         "openai_moderation" => {
-            let url = params.template("api_base").unwrap_or_else(|| "https://api.openai.com/v1".to_owned());
-            let key =
-                params.template("api_key").unwrap_or_else(|| import.variables.reference("OPENAI_API_KEY"));
             rule["action"] = "Block".into();
-            json!({"type": "OpenAIModeration", "url": url, "apiKeyRef": secret(import, name, &key), "model": params.text("model")})
+            openai_moderation(import, name, params)
         }
         _ => return None,
     };
@@ -125,6 +104,45 @@ fn enforcing_rules(
     Some(if kind == "presidio" { presidio_rules(rule, params) } else { vec![rule] })
 }
 
+/// The `service` of a rule that calls Presidio.
+fn presidio(import: &Import<'_>, params: &mut Fields<'_>) -> Option<Value> {
+    let url = address(import, params, "presidio_analyzer_api_base", "PRESIDIO_ANALYZER_API_BASE")?;
+    params.take("presidio_anonymizer_api_base"); // The gateway masks by itself.
+    let url = if import.variables.evaluate(&url)?.contains("://") { url } else { format!("http://{url}") };
+
+    // A rule has one threshold, so thresholds for single entities stay unread and are reported.
+    let threshold = |all: &Value| if all.as_object()?.len() == 1 { all["ALL"].as_f64() } else { None };
+    let percent = params.take_if("presidio_score_thresholds", threshold).map_or(0.0, |score| score * 100.0);
+    let percent = format!("{:.0}", percent.clamp(0.0, 100.0)).parse::<u8>().ok();
+    let language = params.text("presidio_language");
+    Some(json!({"type": "Presidio", "url": url, "language": language, "scoreThresholdPercent": percent}))
+}
+
+/// The `service` of a rule that calls a Bedrock guardrail. Also writes the backend for it.
+fn bedrock(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Value> {
+    let identifier = params.template("guardrailIdentifier")?;
+    let version = params.text("guardrailVersion")?;
+    let connection =
+        clouds::bedrock(import, providers::named("bedrock")?, params, &mut identifier.clone()).ok()?;
+    let backend = import.manifests.name("AIServiceBackend", &format!("guardrail-{name}"));
+    backends::write_connection(import, &backend, connection);
+    Some(json!({
+        "type": "Bedrock",
+        "backend": backend,
+        "guardrailIdentifier": identifier,
+        "guardrailVersion": version,
+    }))
+}
+
+/// The `service` of a rule that calls OpenAI's moderation API.
+fn openai_moderation(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Value {
+    let url = params.template("api_base").unwrap_or_else(|| "https://api.openai.com/v1".to_owned());
+    let key = params.template("api_key").unwrap_or_else(|| import.variables.reference("OPENAI_API_KEY"));
+    let key = secret(import, name, &key);
+    json!({"type": "OpenAIModeration", "url": url, "apiKeyRef": key, "model": params.text("model")})
+}
+
+/// The `service` of a rule that calls the generic guardrail API.
 fn generic(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Value> {
     let url = address(import, params, "api_base", "GENERIC_GUARDRAIL_API_BASE")?;
     let key = params.template("api_key").map(|key| secret(import, name, &key));
@@ -133,9 +151,13 @@ fn generic(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Opti
         params.text("unreachable_fallback").is_some_and(|fallback| fallback == "fail_open") || is_lenient;
     let parameters =
         params.take_if("additional_provider_specific_params", |all| all.is_object().then(|| all.clone()));
-    Some(
-        json!({"type": "Generic", "url": url, "apiKeyRef": key, "failOpen": fails_open.then_some(true), "parameters": parameters}),
-    )
+    Some(json!({
+        "type": "Generic",
+        "url": url,
+        "apiKeyRef": key,
+        "failOpen": fails_open.then_some(true),
+        "parameters": parameters,
+    }))
 }
 
 /// One rule for the entities that are masked, and one for those that are blocked.
@@ -174,6 +196,8 @@ fn address(import: &Import<'_>, params: &mut Fields<'_>, field: &str, variable: 
     url.filter(|url| import.variables.evaluate(url).is_some())
 }
 
+/// Writes a Secret with a guardrail's API key, and returns the reference to it.
 fn secret(import: &mut Import<'_>, name: &str, key: &str) -> Value {
-    json!({"name": import.manifests.add("Secret", &format!("guardrail-{name}"), json!({"apiKey": key})), "key": "apiKey"})
+    let secret = import.manifests.add("Secret", &format!("guardrail-{name}"), json!({"apiKey": key}));
+    json!({"name": secret, "key": "apiKey"})
 }

@@ -17,12 +17,22 @@ use super::restrictions::{Grant, KeyLimits, check_key, limited_to};
 use super::settings::KeyPolicy;
 
 /// The label of keys without a team. Only they count toward their user's spending limit.
-const PERSONAL: (&str, &str) = ("litellm-key", "personal");
+const PERSONAL_LABEL: &str = "litellm-key";
+const PERSONAL_VALUE: &str = "personal";
 
 /// A key's own value replaces that of its linked budget (`LiteLLM_VerificationTokenView` in
 /// `types/proxy/auth/user_api_key_auth.py`).
 const REPLACED_BY_KEYS: [&str; 5] = ["max_budget", "rpm_limit", "tpm_limit", "tpd_limit", "model_max_budget"];
 
+/// The IDs of the rows that a key belongs to.
+struct Owners<'a> {
+    team: Option<&'a str>,
+    user: Option<&'a str>,
+    own_organization: Option<&'a str>,
+    team_organization: Option<&'a str>,
+}
+
+/// Converts the rows of one export.
 struct Converter<'i, 'a> {
     import: &'i mut Import<'a>,
     database: &'i Database,
@@ -60,6 +70,7 @@ impl<'a> Converter<'_, 'a> {
         Fields::new(format!("{table}[{label}]"), row.clone().into(), self.import.variables)
     }
 
+    /// Writes the Budgets of all organizations, teams and users, and remembers their grants.
     fn write_owners(&mut self, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { teams, users, organizations, .. } = self.database;
         for (table, rows, dimension) in [
@@ -77,15 +88,16 @@ impl<'a> Converter<'_, 'a> {
                 if table == "users" && !policy.applies_user_budget_to_teams {
                     let mut personal =
                         Scope { spent: fields.number("spend").unwrap_or(0.0), ..scope.clone() };
-                    personal.spec["match"]["labels"] = json!({PERSONAL.0: PERSONAL.1});
-                    fields
-                        .number("max_budget")
-                        .into_iter()
-                        .for_each(|usd| limits::write_cost(self.import, &personal, usd, &mut fields));
+                    personal.spec["match"]["labels"] = json!({PERSONAL_LABEL: PERSONAL_VALUE});
+                    if let Some(usd) = fields.number("max_budget") {
+                        limits::write_cost(self.import, &personal, usd, &mut fields);
+                    }
                 }
                 // This role can read the admin API, but cannot call models (`proxy/auth/route_checks.py`).
                 let is_viewer = fields.peek("user_role").is_some_and(|role| role == "proxy_admin_viewer");
-                fields.take_if("user_role", |role| (role == "internal_user").then_some(()));
+                if fields.peek("user_role").is_some_and(|role| role == "internal_user") {
+                    fields.take("user_role");
+                }
                 let mut grant = self.write_row(fields, scope, &[])?;
                 grant.is_blocked |= is_viewer;
                 self.grants.insert((table, id.clone()), grant);
@@ -94,8 +106,8 @@ impl<'a> Converter<'_, 'a> {
         Ok(())
     }
 
-    /// The limits of a user within a team: those of the membership, or else the team's default for members. The default's
-    /// spending limit also applies if the membership has only other limits, and 0 means none there
+    /// The limits of a user within a team: those of the membership, or else the team's default for members. The
+    /// default's spending limit also applies if the membership has only other limits, and 0 means none there
     /// (`resolve_effective_team_member_budget`).
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let Database { teams, users, memberships, .. } = self.database;
@@ -113,20 +125,22 @@ impl<'a> Converter<'_, 'a> {
             let default = budget(id).filter(is_limit);
             if !row.contains_key("budget_id") {
                 row.insert("budget_id".to_owned(), id.clone());
-                ignored.extend(default.is_none().then_some("max_budget"));
-            } else if let Some((own, default)) =
-                own.filter(|own| !own.contains_key("max_budget")).zip(default)
+                if default.is_none() {
+                    ignored.push("max_budget");
+                }
+            } else if let Some(own) = own
+                && let Some(default) = default
+                && !own.contains_key("max_budget")
             {
                 // The member's own budget resets their spend, if it has a duration.
                 for column in ["max_budget", "budget_duration"] {
-                    row.extend(
-                        own.get(column)
-                            .or(default.get(column))
-                            .map(|value| (column.to_owned(), value.clone())),
-                    );
+                    if let Some(value) = own.get(column).or(default.get(column)) {
+                        row.insert(column.to_owned(), value.clone());
+                    }
                 }
             }
         }
+
         let team = teams.label(team);
         let user = users.label(user);
         let fields = self.fields("memberships", &format!("{team}/{user}"), &row);
@@ -174,14 +188,15 @@ impl<'a> Converter<'_, 'a> {
         ignored: &[&str],
     ) -> Result<Grant, DatabaseError> {
         scope.spent = row.number("spend").unwrap_or(0.0);
-        let linked = row.text("budget_id").map(|id| {
-            let budget = self.database.budgets.rows.get(&id);
-            let mut budget =
-                budget.ok_or_else(|| DatabaseError::UnknownBudget { row: row.path.clone() })?.clone();
+        let mut linked = None;
+        if let Some(id) = row.text("budget_id") {
+            let Some(mut budget) = self.database.budgets.rows.get(&id).cloned() else {
+                return Err(DatabaseError::UnknownBudget { row: row.path.clone() });
+            };
             budget.retain(|column, _| !ignored.contains(&column.as_str()));
-            Ok::<_, DatabaseError>(Fields::new(row.path_of("budget"), budget.into(), self.import.variables))
-        });
-        let linked = linked.transpose()?;
+            linked = Some(Fields::new(row.path_of("budget"), budget.into(), self.import.variables));
+        }
+
         // Only true and values that are not booleans are left in a row.
         let mut grant = Grant {
             is_blocked: row.take("blocked").is_some(),
@@ -194,11 +209,12 @@ impl<'a> Converter<'_, 'a> {
             fields.take("budget_duration"); // It has no effect without `max_budget`.
             for column in ["models", "allowed_models"] {
                 let Some(list) = fields.take(column) else { continue };
-                let list = list.is_array().then(|| texts(&list)).flatten();
+                let list = if list.is_array() { texts(&list) } else { None };
                 let list = list.ok_or_else(|| DatabaseError::NotAList { column: fields.path_of(column) })?;
                 let allowed = self.models.allowed(&list);
                 if self.models.is_narrowed(&list, &allowed) {
-                    let reason = "A wildcard in an access group is not allowed, because it covers models outside the group";
+                    let reason = "A wildcard in an access group is not allowed, because it covers models \
+                                  outside the group";
                     self.import.report.changed(fields.path_of(column), reason);
                 }
                 grant.models = Allowed::intersect(&[&grant.models, &allowed]);
@@ -222,20 +238,25 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
-    /// The grants of a key's owners, given by table and ID with the team first. `None` if one is not in the export.
-    fn grants_of(&self, owners: [(&'static str, &Option<String>); 4]) -> Option<Vec<(Holder, Grant)>> {
+    /// The grants of a key's owners. `None` if a team or an organization is not in the export.
+    fn grants_of(&self, owners: &Owners<'_>) -> Option<Vec<(Holder, Grant)>> {
+        let find = |table: &'static str, id: &str| self.grants.get(&(table, id.to_owned())).cloned();
         let mut grants = Vec::new();
-        let has_team = owners[0].1.is_some();
-        for (table, id) in owners.into_iter().filter_map(|(table, id)| Some((table, id.clone()?))) {
-            // A user's model list applies only to keys without a team. A key may name a user that has no row.
-            match (self.grants.get(&(table, id)).cloned(), table) {
-                (Some(grant), "users") if has_team => {
-                    grants.push((Holder::Other, Grant { models: Allowed::all(), ..grant }));
-                }
-                (None, "users") => {}
-                (grant, "organizations") => grants.push((Holder::Organization, grant?)),
-                (grant, _) => grants.push((Holder::Other, grant?)),
+        if let Some(team) = owners.team {
+            grants.push((Holder::Other, find("teams", team)?));
+        }
+        // A key may name a user that has no row.
+        if let Some(user) = owners.user
+            && let Some(mut grant) = find("users", user)
+        {
+            // A user's model list applies only to keys without a team.
+            if owners.team.is_some() {
+                grant.models = Allowed::all();
             }
+            grants.push((Holder::Other, grant));
+        }
+        for organization in [owners.own_organization, owners.team_organization].into_iter().flatten() {
+            grants.push((Holder::Organization, find("organizations", organization)?));
         }
         Some(grants)
     }
@@ -258,6 +279,7 @@ impl<'a> Converter<'_, 'a> {
         aliases
     }
 
+    /// Writes a key's Consumer and Budgets, or reports why the key is left out.
     fn write_key(&mut self, hash: &str, row: &Row, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { keys, teams, users, organizations, .. } = self.database;
         let mut fields = self.fields("keys", &keys.label(hash), row);
@@ -268,19 +290,22 @@ impl<'a> Converter<'_, 'a> {
             .as_ref()
             .and_then(|team| teams.rows.get(team)?.get("organization_id")?.as_str().map(str::to_owned));
         let own_organization = fields.text("organization_id");
-        let checked = check_key(self.import, hash, &mut fields, team.as_deref());
-        let Ok(KeyLimits { not_after, addresses }) =
-            checked.inspect_err(|reason| self.import.report.add(Kind::LeftOut, &path, &reason.to_string()))
-        else {
-            return Ok(());
+
+        let KeyLimits { not_after, addresses } =
+            match check_key(self.import, hash, &mut fields, team.as_deref()) {
+                Ok(limits) => limits,
+                Err(reason) => {
+                    self.import.report.add(Kind::LeftOut, path, &reason.to_string());
+                    return Ok(());
+                }
+            };
+        let owners = Owners {
+            team: team.as_deref(),
+            user: user.as_deref(),
+            own_organization: own_organization.as_deref(),
+            team_organization: of_team.as_deref(),
         };
-        let owners = [
-            ("teams", &team),
-            ("users", &user),
-            ("organizations", &own_organization),
-            ("organizations", &of_team),
-        ];
-        let Some(mut grants) = self.grants_of(owners) else {
+        let Some(mut grants) = self.grants_of(&owners) else {
             self.import.report.add(Kind::LeftOut, path, "Its team or organization is not in the export");
             return Ok(());
         };
@@ -288,6 +313,7 @@ impl<'a> Converter<'_, 'a> {
         if let (Some(team), Some(user)) = (&team, &user) {
             grants.push((Holder::Member, self.member_grant(team, user)?));
         }
+
         let name = self.import.manifests.name("Consumer", &keys.label(hash));
         let replaced: Vec<_> =
             REPLACED_BY_KEYS.into_iter().filter(|column| row.contains_key(*column)).collect();
@@ -302,16 +328,22 @@ impl<'a> Converter<'_, 'a> {
                 return Ok(());
             }
         };
+
         let label = |table: &Table, id: Option<&String>| id.map(|id| table.label(id));
         let mut spec = json!({
             "organization": label(organizations, own_organization.as_ref().or(of_team.as_ref())),
             "team": label(teams, team.as_ref()),
             "user": label(users, user.as_ref()),
-            "labels": {PERSONAL.0: (team.is_none() && user.is_some()).then_some(PERSONAL.1)},
+            "labels": {PERSONAL_LABEL: (team.is_none() && user.is_some()).then_some(PERSONAL_VALUE)},
             "trustedForEndUsers": self.has_end_user_limits.then_some(true),
             "modelAliases": aliases,
             "limitedTo": limited_to,
-            "apiKeys": [{"name": "litellm", "hash": format!("sha256:{hash}"), "notAfter": not_after, "limitedTo": {"addresses": addresses}}],
+            "apiKeys": [{
+                "name": "litellm",
+                "hash": format!("sha256:{hash}"),
+                "notAfter": not_after,
+                "limitedTo": {"addresses": addresses},
+            }],
         });
         for label in grants.iter().flat_map(|grant| &grant.labels) {
             spec["labels"][label] = "enabled".into();

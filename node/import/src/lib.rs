@@ -6,8 +6,8 @@
 //! export.json ─ database ─▶ keys ─▶ Consumers, Budgets ──────────────┘
 //! ```
 //!
-//! Two invariants hold. Settings are read by removing them from [`fields::Fields`], and whatever remains is reported, so
-//! nothing is dropped silently. A key whose access restrictions cannot be expressed is left out.
+//! Two invariants hold. Settings are read by removing them from [`fields::Fields`], and whatever remains is reported,
+//! so nothing is dropped silently. A key whose access restrictions cannot be expressed is left out.
 //!
 //! Sources are paths in the Python package `litellm` 1.115.1.
 

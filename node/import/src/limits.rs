@@ -50,6 +50,7 @@ pub(super) fn write_all(import: &mut Import<'_>, scope: &Scope, row: &mut Fields
         write_entry(import, &Scope { spent: 0.0, ..scope.clone() }, &mut window);
         window.finish(&mut import.report);
     }
+
     let mut budgets = row.child("model_max_budget");
     for model in budgets.names() {
         let scope = scope.for_model(&model, models);
@@ -62,13 +63,13 @@ pub(super) fn write_all(import: &mut Import<'_>, scope: &Scope, row: &mut Fields
         entry.finish(&mut import.report);
     }
     budgets.finish(&mut import.report);
+
     for (field, unit) in [("model_rpm_limit", "requests"), ("model_tpm_limit", "totalTokens")] {
         let mut rates = row.child(field);
         for model in rates.names() {
-            rates
-                .number(&model)
-                .into_iter()
-                .for_each(|rate| write_rate(import, &scope.for_model(&model, models), unit, rate));
+            if let Some(rate) = rates.number(&model) {
+                write_rate(import, &scope.for_model(&model, models), unit, rate);
+            }
         }
         rates.finish(&mut import.report);
     }
@@ -80,7 +81,9 @@ pub(super) fn write_entry(import: &mut Import<'_>, scope: &Scope, entry: &mut Fi
         write_cost(import, scope, usd, entry);
     }
     for (field, unit) in [("rpm_limit", "requests"), ("tpm_limit", "totalTokens")] {
-        entry.number(field).into_iter().for_each(|rate| write_rate(import, scope, unit, rate));
+        if let Some(rate) = entry.number(field) {
+            write_rate(import, scope, unit, rate);
+        }
     }
     if let Some(tokens) = entry.number("tpd_limit") {
         write(
@@ -103,16 +106,20 @@ pub(super) fn write_rate(import: &mut Import<'_>, scope: &Scope, unit: &str, rat
 /// Writes a spending limit, whose duration is read from `entry`.
 pub(super) fn write_cost(import: &mut Import<'_>, scope: &Scope, usd: f64, entry: &mut Fields<'_>) {
     let duration = entry.text("budget_duration").or_else(|| entry.text("time_period"));
-    let mut window = duration.filter(|_| decimal(usd) != "0").map(|duration| {
-        let (window, difference) = window(&duration);
+    let mut window = None;
+    if let Some(duration) = duration
+        && decimal(usd) != "0"
+    {
+        let (mut spec, difference) = self::window(&duration);
         if let Some(reason) = difference {
             import.report.changed(entry.path_of("budget_duration"), reason);
         }
-        window
-    });
-    if let Some(window) = window.as_mut().filter(|window| window.get("every").is_some()) {
-        window["timeZone"] = import.time_zone.clone().into();
+        if spec.get("every").is_some() {
+            spec["timeZone"] = import.time_zone.clone().into();
+        }
+        window = Some(spec);
     }
+
     if scope.spent > 0.0 {
         let reason = match window {
             Some(_) => "The budget's current window starts without the spending in LiteLLM",
@@ -130,6 +137,7 @@ pub(super) fn write_cost(import: &mut Import<'_>, scope: &Scope, usd: f64, entry
     );
 }
 
+/// Writes one Budget: `spec` plus the scope's fields, named after the scope and `suffix`.
 pub(super) fn write(import: &mut Import<'_>, scope: &Scope, suffix: &str, mut spec: Value) {
     for (name, value) in scope.spec.as_object().into_iter().flatten() {
         spec[name] = value.clone();
@@ -152,6 +160,7 @@ fn window(duration: &str) -> (Value, Option<&'static str>) {
         _ => None,
     };
     let seconds = unit_s.zip(digits.parse::<u64>().ok()).map(|(unit_s, count)| unit_s.saturating_mul(count));
+
     let period = match (seconds, &*duration) {
         (Some(1), _) => "second",
         (Some(60), _) => "minute",

@@ -67,13 +67,12 @@ impl Manifests {
 
     /// Removes the Budgets that match no Consumer, which a node would report as errors. Returns their names.
     pub(super) fn remove_unmatched_budgets(&mut self) -> Vec<String> {
-        let attributes = |name: &Value, fields: &Value| {
-            let values = [name, &fields["organization"], &fields["team"], &fields["user"], &fields["labels"]];
-            values
-                .map(|value| (!value.is_null()).then(|| value.to_string()))
-                .into_iter()
-                .enumerate()
-                .filter_map(|(at, value)| Some((at, value?)))
+        // The attributes that a Consumer has or a Budget requires, each with its name and its value as JSON.
+        let attributes = |consumer: &Value, fields: &Value| {
+            let others =
+                ["organization", "team", "user", "labels"].into_iter().map(|name| (name, &fields[name]));
+            let present = others.chain([("consumer", consumer)]).filter(|(_, value)| !value.is_null());
+            present.map(|(name, value)| (name, value.to_string())).collect::<Vec<_>>()
         };
         let known: BTreeSet<_> = self
             .of_kind("Consumer")
@@ -82,7 +81,9 @@ impl Manifests {
         let is_unmatched = |object: &mut Value| {
             let conditions = &object["spec"]["match"];
             object["kind"] == "Budget"
-                && attributes(&conditions["consumer"], conditions).any(|wanted| !known.contains(&wanted))
+                && attributes(&conditions["consumer"], conditions)
+                    .iter()
+                    .any(|wanted| !known.contains(wanted))
         };
         let removed = self.objects.extract_if(.., is_unmatched);
         removed.filter_map(|budget| budget["metadata"]["name"].as_str().map(str::to_owned)).collect()

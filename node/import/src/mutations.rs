@@ -27,14 +27,13 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
             let is_new = headers.len() < MAX_MUTATIONS && !headers.iter().any(|(known, _)| *known == lower);
             let is_valid =
                 |text: &String| name.parse::<HeaderName>().is_ok() && is_header_value(variables, text);
-            headers.extend(
-                given
-                    .take_if(&name, |value| scalar(value).filter(|text| is_new && is_valid(text)))
-                    .map(|text| (lower, text)),
-            );
+            if is_new && let Some(text) = given.take_if(&name, |value| scalar(value).filter(is_valid)) {
+                headers.push((lower, text));
+            }
         }
         given.finish(&mut import.report);
     }
+
     // A placeholder would make the provider refuse every request.
     headers.retain(|(name, value)| {
         let is_set = variables.evaluate(value).is_some();
@@ -50,6 +49,7 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
     });
     let header = |(name, value): (String, String)| json!({"name": name, "value": value});
     let headers: Vec<Value> = headers.into_iter().map(header).collect();
+
     let mut set = Vec::new();
     let mut remove = Vec::new();
     // Mutations apply to the translated body, so names from OpenAI's API are right only for backends with that API.

@@ -31,33 +31,37 @@ const CACHE_PRICES: [&str; 3] = ["cachedInput", "cacheCreationInput", "hourCache
 const MAX_ENTRIES: usize = 1_024;
 const MAX_BACKENDS: usize = 64;
 const MAX_PRICE_USD: f64 = 1e6;
-/// USD per million input and output tokens for unlisted models. It is that of a large model, so budgets err on the safe side.
-const FALLBACK_USD: (&str, &str) = ("5", "25");
+/// USD per million input and output tokens for unlisted models. It is that of a large model, so budgets err on the safe
+/// side.
+const FALLBACK_INPUT_USD: &str = "5";
+const FALLBACK_OUTPUT_USD: &str = "25";
 
 /// Returns a deployment's entry for a PriceList, without its model and backend.
 pub(super) fn read(model: &str, params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Value> {
-    let mut number = |name: &str| [params.number(name), info.number(name)].into_iter().flatten().next();
-    let mut tokens: Map<String, Value> = PRICES
-        .iter()
-        .filter_map(|(from, to)| {
-            Some(((*to).to_owned(), decimal((number(from)? * 1e6).min(MAX_PRICE_USD)).into()))
-        })
-        .collect();
+    // Both places are always read, so that neither is reported as unknown.
+    let mut number = |name: &str| params.number(name).or(info.number(name));
+    let mut tokens = Map::new();
+    for (from, to) in PRICES {
+        if let Some(per_token) = number(from) {
+            tokens.insert(to.to_owned(), decimal((per_token * 1e6).min(MAX_PRICE_USD)).into());
+        }
+    }
     let mut entry = Map::new();
     let is_custom = !tokens.is_empty();
 
     for (from, to) in [("max_input_tokens", "contextWindow"), ("max_output_tokens", "maxOutputTokens")] {
-        let count = number(from)
-            .and_then(|count| format!("{count:.0}").parse::<u32>().ok())
-            .filter(|count| *count > 0);
-        entry.extend(count.map(|count| (to.to_owned(), count.into())));
+        if let Some(count) = number(from)
+            && let Ok(count @ 1..) = format!("{count:.0}").parse::<u32>()
+        {
+            entry.insert(to.to_owned(), count.into());
+        }
     }
+
     let prices = |name: &Value| built_in(name.as_str()?);
-    let base = [params.take_if("base_model", prices), info.take_if("base_model", prices)];
-    let base = base.into_iter().flatten().next();
+    let base = params.take_if("base_model", prices).or(info.take_if("base_model", prices));
     if is_custom {
         // `_inherited_cache_pricing` in `router_rust/surface/registry.py`.
-        let inherited = base.or_else(|| built_in(model)).filter(|_| tokens.contains_key("input"));
+        let inherited = if tokens.contains_key("input") { base.or_else(|| built_in(model)) } else { None };
         for name in CACHE_PRICES {
             if let Some(price) = inherited.as_ref().and_then(|base| base.get("perMillionTokens")?.get(name)) {
                 tokens.entry(name).or_insert_with(|| price.clone());
@@ -97,14 +101,16 @@ fn built_in(model: &str) -> Option<Map<String, Value>> {
     Some(fields.filter_map(|field| Some((field.to_owned(), found.get(field)?.clone()))).collect())
 }
 
+/// Writes the custom prices, and fallback prices if any Budget limits cost.
 pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     let mut entries = Vec::new();
     for Backend { name, models, .. } in backends {
         for (model, mut entry) in models.iter().filter_map(|(model, entry)| Some((model, entry.clone()?))) {
             entry["models"] = json!([model]);
             entry["backends"] = json!([name]);
-            let prices = entry.get_mut("perMillionTokens");
-            if let Some(prices) = prices.filter(|prices| prices["output"].is_null() && prices["input"] != "0")
+            if let Some(prices) = entry.get_mut("perMillionTokens")
+                && prices["output"].is_null()
+                && prices["input"] != "0"
             {
                 prices["output"] = "0".into();
                 import.report.changed(
@@ -118,12 +124,14 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     for entries in entries.chunks(MAX_ENTRIES) {
         import.manifests.add("PriceList", "litellm", json!({"prices": entries}));
     }
+
     report_unpriced(import, backends);
     if !import.manifests.of_kind("Budget").any(limits_cost) {
         return;
     }
     // A cost budget refuses a model without a price. LiteLLM serves it for free.
-    let (input, output) = FALLBACK_USD;
+    let input = FALLBACK_INPUT_USD;
+    let output = FALLBACK_OUTPUT_USD;
     let own = backends.iter().filter(|backend| backend.connection.is_self_hosted);
     let own: Vec<&String> = own.map(|backend| &backend.name).collect();
     let free =
@@ -132,8 +140,8 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     let entries: Vec<Value> = own.chunks(MAX_BACKENDS).map(free).chain([others]).collect();
     import.manifests.add("PriceList", "fallback", json!({"layer": "Fallback", "prices": entries}));
     let reason = format!(
-        "Cost budgets need prices. Models without one are free if self-hosted, and otherwise cost {input} USD per million \
-         input tokens and {output} USD per million output tokens"
+        "Cost budgets need prices. Models without one are free if self-hosted, and otherwise cost \
+         {input} USD per million input tokens and {output} USD per million output tokens"
     );
     import.report.changed("PriceList fallback", &reason);
 }

@@ -2,7 +2,8 @@
 
 pub(super) use tollgate_crds::providers::{Api, PROVIDERS, Provider, named};
 
-/// The models that need no prefix. LiteLLM looks them up in its price list, and these patterns cover that list's families.
+/// The models that need no prefix. LiteLLM looks them up in its price list, and these patterns cover that list's
+/// families.
 #[rustfmt::skip]
 pub(super) const BARE_NAMES: [(&str, &[&str]); 5] = [
     ("openai",    &["gpt-*", "o1*", "o3*", "o4*", "chatgpt-*", "codex-*", "text-embedding-3-*", "text-embedding-ada-*", "dall-e-*",

@@ -69,6 +69,7 @@ pub(super) fn check_key(
     } else if key.peek("project_id").is_some() {
         return Err(KeyError::InProject);
     }
+
     let addresses = addresses::take(import, key)?;
     // `LiteLLMRoutes` and `LiteLLMKeyType` in `proxy/_types.py`.
     let is_all_models = |route: &String| ["llm_api_routes", "/*"].contains(&route.as_str());
@@ -78,6 +79,7 @@ pub(super) fn check_key(
     if !may_call || key.take("key_type").is_some_and(|kind| kind != "default" && kind != "llm_api") {
         return Err(KeyError::RestrictedRoutes);
     }
+
     // Prisma stores times in UTC, without a zone.
     let parse = |time: &str| time.parse::<Timestamp>().or_else(|_| format!("{time}Z").parse()).ok();
     let expiry = key.take("expires").map(|time| time.as_str().and_then(parse).ok_or(KeyError::InvalidExpiry));
@@ -98,6 +100,7 @@ pub(super) fn limited_to(
     if grants.iter().any(|grant| grant.is_blocked) || at_once == Some(0) {
         return Err(KeyError::Blocked);
     }
+
     let Allowed(mut models) =
         Allowed::intersect(&grants.iter().map(|grant| &grant.models).collect::<Vec<_>>());
     let before = models.len();
@@ -110,7 +113,6 @@ pub(super) fn limited_to(
         import.report.changed(path, "Only the first 256 of its models are allowed");
     }
     let models = (!models.iter().any(|model| model == "*")).then_some(models);
-    Ok(
-        json!({"models": models, "addresses": policy.addresses, "requestsAtOnce": at_once.map(|limit| limit.min(MAX_AT_ONCE))}),
-    )
+    let at_once = at_once.map(|limit| limit.min(MAX_AT_ONCE));
+    Ok(json!({"models": models, "addresses": policy.addresses, "requestsAtOnce": at_once}))
 }

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use tollgate_ratelimit::selector::matches;
 
 use super::Import;
-use super::access::Models;
-use super::deployments::Deployment;
-use super::fallbacks::Fallbacks;
+use super::access::{DeployedModel, Models};
+use super::deployments::{Deployment, Shares};
+use super::fallbacks::{FallbackList, Fallbacks};
 use super::limits::{count, format_duration};
 use super::providers::BARE_NAMES;
 use super::settings::Sections;
@@ -20,10 +20,17 @@ const MAX_WEIGHT: f64 = 1e6;
 /// The retries of a rule without a BackendTrafficPolicy.
 const DEFAULT_RETRIES: u64 = 3;
 
+/// Another name for a model group.
+struct Alias {
+    target: String,
+    /// Whether the model list leaves it out.
+    is_hidden: bool,
+}
+
+/// The deployments, and the router settings that connect them.
 struct Router<'a> {
     deployments: &'a [Deployment],
-    /// The target of each alias, and whether it is hidden from the model list.
-    aliases: BTreeMap<String, (String, bool)>,
+    aliases: BTreeMap<String, Alias>,
     fallbacks: Fallbacks,
     context_fallbacks: Fallbacks,
     timeout_s: Option<f64>,
@@ -62,10 +69,12 @@ pub(super) fn write(
             }
         }
     }
-    let groups = deployments.iter().map(|one| (one.name.clone(), one.access_groups.clone())).collect();
+
+    let deployed =
+        |one: &Deployment| DeployedModel { name: one.name.clone(), access_groups: one.access_groups.clone() };
     Models {
-        groups,
-        aliases: router.aliases.into_iter().map(|(alias, (target, _))| (alias, target)).collect(),
+        deployments: deployments.iter().map(deployed).collect(),
+        aliases: router.aliases.into_iter().map(|(name, alias)| (name, alias.target)).collect(),
     }
 }
 
@@ -82,13 +91,14 @@ impl<'a> Router<'a> {
                 for alias in given.names().into_iter().filter(|alias| !alias.is_empty()) {
                     let mut details = given.child(&alias);
                     if let Some(target) = given.text(&alias).or_else(|| details.text("model")) {
-                        aliases.entry(alias).or_insert((target, details.flag("hidden")));
+                        aliases.entry(alias).or_insert(Alias { target, is_hidden: details.flag("hidden") });
                     }
                     details.finish(&mut import.report);
                 }
                 given.finish(&mut import.report);
             }
         }
+
         let retries = sections.number(&["num_retries"], &mut import.report);
         if retries.is_some_and(|retries| retries > 0.0) {
             import
@@ -100,19 +110,24 @@ impl<'a> Router<'a> {
         Self { deployments, aliases, fallbacks, context_fallbacks, timeout_s, stream_timeout_s, retries }
     }
 
-    fn fallback_lists(&self) -> impl Iterator<Item = &(String, Vec<String>, String)> {
+    fn fallback_lists(&self) -> impl Iterator<Item = &FallbackList> {
         self.fallbacks.lists.iter().chain(&self.context_fallbacks.lists)
     }
 
     fn report_unknown_names(&self, import: &mut Import<'_>) {
         const REASON: &str = "No imported model has this name";
-        for (model, targets, path) in self.fallback_lists() {
-            let names = targets.iter().chain(Some(model).filter(|model| !model.contains('*')));
-            for name in names.filter(|name| self.group(name).is_empty()) {
+        for FallbackList { model, targets, path } in self.fallback_lists() {
+            let mut names: Vec<&String> = targets.iter().collect();
+            if !model.contains('*') {
+                names.push(model);
+            }
+            for name in names.into_iter().filter(|name| self.group(name).is_empty()) {
                 import.report.dropped(format!("{path} ({name})"), REASON);
             }
         }
-        for (alias, (target, _)) in self.aliases.iter().filter(|(alias, _)| self.group(alias).is_empty()) {
+        for (alias, Alias { target, .. }) in
+            self.aliases.iter().filter(|(alias, _)| self.group(alias).is_empty())
+        {
             import.report.dropped(format!("model_group_alias.{alias} ({target})"), REASON);
         }
     }
@@ -128,7 +143,7 @@ impl<'a> Router<'a> {
                 names.extend(bare);
             }
         }
-        let with_fallbacks = self.fallback_lists().map(|(name, ..)| name);
+        let with_fallbacks = self.fallback_lists().map(|list| &list.model);
         let covered: Vec<String> =
             with_fallbacks.filter(|name| names.iter().any(|known| matches(known, name))).cloned().collect();
         names.extend(covered);
@@ -140,7 +155,7 @@ impl<'a> Router<'a> {
     /// The deployments that serve a name, each with the model that it receives. The most specific pattern wins, and a
     /// name without a prefix is tried with its provider's (`litellm_core_utils/pattern_match_deployments.py`).
     fn group(&self, name: &str) -> Vec<(&'a Deployment, String)> {
-        let name = self.aliases.get(name).map_or(name, |(target, _)| target);
+        let name = self.aliases.get(name).map_or(name, |alias| &alias.target);
         let serving = |name: &str| {
             let patterns =
                 self.deployments.iter().map(|one| &one.name).filter(|pattern| matches(pattern, name));
@@ -165,12 +180,15 @@ impl<'a> Router<'a> {
     fn rule(&self, import: &mut Import<'_>, name: &str) -> Option<(Option<u64>, Value)> {
         let mut candidates = Vec::new();
         add_group(&mut candidates, &self.group(name), name);
-        let own = candidates.len();
-        let (target, is_hidden) =
-            self.aliases.get(name).map_or((name, false), |(target, hidden)| (target, *hidden));
+        if candidates.is_empty() {
+            return None;
+        }
+
+        let alias = self.aliases.get(name);
+        let target = alias.map_or(name, |alias| &alias.target);
+        let is_hidden = alias.is_some_and(|alias| alias.is_hidden);
         // An alias has its own fallbacks, or else those of its target.
-        let key =
-            |lists: &Fallbacks| if lists.lists.iter().any(|(key, ..)| key == name) { name } else { target };
+        let key = |fallbacks: &Fallbacks| if fallbacks.has_list(name) { name } else { target };
         for fallback in self.fallbacks.chain(key(&self.fallbacks)) {
             add_group(&mut candidates, &self.group(&fallback), name);
         }
@@ -181,7 +199,8 @@ impl<'a> Router<'a> {
         for one in &mut larger {
             one.reference["contextWindowFallback"] = true.into();
         }
-        let first = candidates.first().filter(|_| own > 0)?;
+
+        let first = &candidates[0];
         let has_one_priority = candidates.iter().all(|one| one.reference["priority"].is_null());
         // A Budget can pass a request on only if the rule has a second priority.
         if has_one_priority && candidates.iter().chain(&larger).any(|one| one.deployment.is_limited) {
@@ -196,12 +215,18 @@ impl<'a> Router<'a> {
                 .changed(name, "Only the first 128 deployments and fallbacks of this model are used");
             candidates.truncate(MAX_BACKENDS);
         }
+
         let (timeout, idle) = self.timeouts(import, name, &candidates);
         // Tollgate counts each fallback as a retry.
         let needed = candidates.len() as u64 - 1;
         let given =
             candidates[0].deployment.retries.or(self.retries).map(|retries| count(retries.min(MAX_WEIGHT)));
-        let retries = given.map(|given| given.max(needed)).or((needed > DEFAULT_RETRIES).then_some(needed));
+        let retries = match given {
+            Some(given) => Some(given.max(needed)),
+            None if needed > DEFAULT_RETRIES => Some(needed),
+            None => None,
+        };
+
         let references: Vec<Value> = candidates.into_iter().map(|one| one.reference).collect();
         let rule = json!({
             "models": [name], "backendRefs": references, "timeouts": {"backendRequest": timeout},
@@ -274,9 +299,10 @@ fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, 
 }
 
 /// The first of `weight`, `rpm` and `tpm` that any deployment has decides (`router_strategy/simple_shuffle.py`).
-fn weights(shares: &[[Option<f64>; 3]]) -> Vec<u64> {
-    for metric in 0..3 {
-        let values: Vec<f64> = shares.iter().map(|share| share[metric].unwrap_or(0.0)).collect();
+fn weights(shares: &[Shares]) -> Vec<u64> {
+    let metrics: [fn(&Shares) -> Option<f64>; 3] = [|one| one.weight, |one| one.rpm, |one| one.tpm];
+    for metric in metrics {
+        let values: Vec<f64> = shares.iter().map(|share| metric(share).unwrap_or(0.0)).collect();
         let largest = values.iter().copied().fold(0.0, f64::max);
         if largest > 0.0 {
             let fits = largest <= MAX_WEIGHT && values.iter().all(|value| value.fract() == 0.0);

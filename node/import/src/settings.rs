@@ -29,9 +29,11 @@ pub(super) struct KeyPolicy {
 
 impl<'a> Sections<'a> {
     pub(super) fn take(config: &mut Fields<'a>) -> Self {
-        let [router, library, general] =
-            ["router_settings", "litellm_settings", "general_settings"].map(|name| config.child(name));
-        Self { router, library, general }
+        Self {
+            router: config.child("router_settings"),
+            library: config.child("litellm_settings"),
+            general: config.child("general_settings"),
+        }
     }
 
     /// Reads a setting that has several names and places. The router's takes precedence.
@@ -58,6 +60,7 @@ impl<'a> Sections<'a> {
     }
 }
 
+/// Writes the global Budgets and the master key's Consumer, and returns the settings that affect keys.
 pub(super) fn write(
     import: &mut Import<'_>,
     sections: &mut Sections<'_>,
@@ -66,7 +69,9 @@ pub(super) fn write(
     let Sections { library, general, .. } = sections;
     let addresses = addresses::take(import, general)?;
     // 0 is the default, and means no limit (`__init__.py`).
-    if let Some(usd) = library.number("max_budget").filter(|usd| *usd > 0.0) {
+    if let Some(usd) = library.number("max_budget")
+        && usd > 0.0
+    {
         limits::write_cost(import, &Scope::new("all", &Value::Null), usd, library);
     }
     let mut per_model = Fields::new(
@@ -76,12 +81,14 @@ pub(super) fn write(
     );
     limits::write_all(import, &Scope::new("all", &Value::Null), &mut per_model, models);
     per_model.finish(&mut import.report);
+
     let logins =
         ["custom_auth", "enable_jwt_auth", "enable_oauth2_auth", "enable_oauth2_proxy_auth", "master_key"];
     let has_login = logins.iter().any(|name| general.peek(name).is_some_and(|value| *value != false));
     let master_hash = write_master_key(import, general, addresses.as_deref());
     if addresses.is_some() {
-        let reason = "It is set on each imported Consumer, and clients need a key. Behind a proxy, pass --trusted-proxy to the nodes";
+        let reason = "It is set on each imported Consumer, and clients need a key. Behind a proxy, pass \
+                      --trusted-proxy to the nodes";
         import.report.changed(general.path_of("allowed_ips"), reason);
     }
     Ok(KeyPolicy {
@@ -108,6 +115,7 @@ fn write_master_key(
         }
         Some(_) | None => json!({"name": "master", "key": key}),
     };
+
     if value.is_none() {
         // It gets no default, which would be a key that everybody knows.
         let name = key.trim_start_matches("${").trim_end_matches('}');
@@ -140,7 +148,8 @@ pub(super) fn require_authentication(import: &mut Import<'_>, policy: &KeyPolicy
             .report
             .changed("Consumer nobody", "No key was imported. This Consumer keeps authentication on");
     } else {
-        let reason = "There is no master key, so clients need no key. If LiteLLM has LITELLM_MASTER_KEY, set it and import again";
+        let reason = "There is no master key, so clients need no key. If LiteLLM has LITELLM_MASTER_KEY, \
+                      set it and import again";
         import.report.changed("general_settings.master_key", reason);
     }
 }

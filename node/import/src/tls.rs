@@ -23,7 +23,8 @@ pub(super) fn apply(
     let setting = setting.filter(|setting| !setting.eq_ignore_ascii_case("true"));
     let (Some(setting), Some(url)) = (setting, connection.spec["url"].as_str()) else { return Ok(()) };
     let uri = parse_url(import, url)?;
-    let Some(host) = uri.host().filter(|_| uri.scheme_str() == Some("https")) else { return Ok(()) };
+    let (Some("https"), Some(host)) = (uri.scheme_str(), uri.host()) else { return Ok(()) };
+
     let is_public = |url: &str| url.split('/').nth(2) == Some(host);
     let tls = if !setting.eq_ignore_ascii_case("false") {
         json!({"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": bundle(import, &setting)?}]})
@@ -36,6 +37,7 @@ pub(super) fn apply(
             .changed(path, "The certificate is not verified. The address is that at the time of the import");
         json!({"insecureSkipVerify": true})
     };
+
     let host = host.trim_matches(['[', ']']);
     let port = uri.port_u16().unwrap_or(443);
     let endpoint = if host.parse::<IpAddr>().is_ok() {

@@ -66,9 +66,13 @@ impl<'a> Variables<'a> {
         if !valid.starts_with(|letter: char| letter.is_ascii_alphabetic() || letter == '_') {
             valid.insert(0, '_');
         }
-        // Manifests cannot name this variable, so its value is copied.
-        let value = (self.process)(name).filter(|_| valid != name);
-        value.map_or_else(|| format!("${{{valid}}}"), |value| escape(&value))
+        // Manifests cannot refer to a variable with an invalid name, so its value is copied.
+        if valid != name
+            && let Some(value) = (self.process)(name)
+        {
+            return escape(&value);
+        }
+        format!("${{{valid}}}")
     }
 
     /// The template for the first of these variables that is set.
