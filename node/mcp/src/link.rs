@@ -12,7 +12,7 @@ use http::Response;
 use tollgate_api::mcp::{Kind, Message, Naming, Relay};
 use tollgate_crds::{McpServer, McpTransport};
 
-use super::connection::{self, Action, Client, Event, Events, Operation, Placement, Spec};
+use super::broker::{self, Action, Client, Event, Events, Operation, Placement, Spec};
 use super::context::McpContext;
 use super::response_stream::generate;
 use super::session::{BackendSession, random_id};
@@ -23,6 +23,7 @@ use super::transport::{
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::refusal::Refusal;
 
+/// One server of the route, as the client of one request uses it.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(super) context: Arc<McpContext>,
@@ -67,12 +68,16 @@ impl Link {
 
     /// The client's own session with the server, unless it is lost or another principal opened it.
     pub(super) fn own_session(&self) -> Option<&BackendSession> {
-        let is_owner =
-            |leg: &&BackendSession| leg.principal.as_ref().is_none_or(|owner| *owner == self.principal);
-        let leg = self.leg().filter(|leg| leg.id.is_some()).filter(is_owner)?;
-        self.context.gateway.mcp.lost_sessions.get(&self.lost_key()?).is_none().then_some(leg)
+        let leg = self.leg()?;
+        let is_owner = leg.principal.as_ref().is_none_or(|owner| *owner == self.principal);
+        if leg.id.is_none() || !is_owner {
+            return None;
+        }
+        let is_lost = self.context.gateway.mcp.lost_sessions.get(&self.lost_key()?).is_some();
+        if is_lost { None } else { Some(leg) }
     }
 
+    /// The key in `lost_sessions`: the client's session and the server's name.
     fn lost_key(&self) -> Option<(String, String)> {
         Some((self.context.client.session.as_ref()?.id.clone(), self.server().name.clone()))
     }
@@ -88,10 +93,10 @@ impl Link {
         } else if !client.is_stateless {
             return Ok(Some(BackendSession::default())); // The client has skipped `initialize`.
         }
-        let is_stateless = if let Some(cached) = gateway.mcp.protocols.get(&self.server_key()) {
+        let is_stateless = if let Some(cached) = gateway.mcp.servers.is_stateless.get(&self.server_key()) {
             cached
         } else {
-            let discover = |target| async move { negotiate::discover(gateway, &target).await };
+            let discover = |target| async move { negotiate::discover(gateway.http(), &target).await };
             Box::pin(self.with_target(discover)).await?.is_some()
         };
         Ok(is_stateless.then(BackendSession::stateless))
@@ -105,12 +110,14 @@ impl Link {
         let mut is_retry = false;
         loop {
             let result = request(self.context.target(self.index).await?).await;
-            let is_rejected = matches!(result, Err(Failure::CredentialRejected));
-            if !(is_rejected && self.context.forget_token(self.index))
-                || std::mem::replace(&mut is_retry, true)
-            {
+            if !matches!(result, Err(Failure::CredentialRejected)) {
                 return result;
             }
+            let had_token = self.context.forget_token(self.index);
+            if !had_token || is_retry {
+                return result;
+            }
+            is_retry = true;
         }
     }
 
@@ -138,7 +145,9 @@ impl Link {
     ) -> Result<Response<PermitBody>, Failure> {
         let gateway = &*self.context.gateway;
         let response = self
-            .with_target(|target| async move { target.send_in(gateway, session, outgoing, timeout).await })
+            .with_target(
+                |target| async move { target.send_in(gateway.http(), session, outgoing, timeout).await },
+            )
             .await;
         if let (Err(Failure::SessionLost), Some(key)) = (&response, self.lost_key()) {
             gateway.mcp.lost_sessions.insert(key, ());
@@ -156,7 +165,7 @@ impl Link {
             let action = &action;
             let relay = |target| async move {
                 let operation = Operation::Use(Box::new(link.spec(target)), action.clone());
-                let mut events = connection::dispatch(&link.context.gateway, operation, placement).await;
+                let mut events = broker::dispatch(&link.context.gateway.broker(), operation, placement).await;
                 while let Some(event) = events.next().await {
                     match event {
                         Event::Failed(failure) => return Err(failure),
@@ -180,7 +189,7 @@ impl Link {
         if self.context.client.session.is_none() {
             let is_local = self.server().transport == McpTransport::Stdio
                 || gateway.mcp.sessionless.get(&self.server_key()).is_some();
-            return if is_local { None } else { connection::node_of_principal(gateway, &self.principal) };
+            return if is_local { None } else { broker::node_of_principal(gateway, &self.principal) };
         }
         let needs_state =
             !matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
@@ -196,6 +205,7 @@ impl Link {
         self.leg().filter(|leg| is_http && leg.id.is_none() && leg.version.is_some())
     }
 
+    /// Describes to the broker the connection that this client needs.
     fn spec(&self, target: Target) -> Spec {
         let client = &self.context.client;
         let negotiated = self.sessionless_leg().cloned();
@@ -208,7 +218,7 @@ impl Link {
             capabilities: client.capabilities.clone(),
         };
         let is_per_session = target.transport != McpTransport::Stdio && negotiated.is_none();
-        Spec { target, client, session: session.filter(|_| is_per_session), negotiated }
+        Spec { target, client, session: if is_per_session { session } else { None }, negotiated }
     }
 
     /// Sends a request that the server should answer at once, and returns the response.

@@ -10,7 +10,8 @@ use serde_json::value::RawValue;
 use tokio::time::timeout;
 use tollgate_api::mcp::{JsonRpcError, Message, Naming, rewrite_related_task};
 
-use super::connection::{self, Action, Event, Operation, Placement, QuestionId};
+use super::broker::{self, Action, Event, Operation, Placement, QuestionId};
+use super::connection::apply_notice;
 use super::context::McpContext;
 use super::link::Link;
 use super::response::empty_response;
@@ -38,7 +39,7 @@ impl McpContext {
                     links.clear();
                 }
             }
-            // It belongs to a request of one server.
+            // Progress belongs to a request of one server, which the token names.
             ("notifications/progress", _) if !self.is_passthrough() => {
                 let origin = params.get("progressToken").and_then(Naming::server_id);
                 links.retain(|link| origin.as_ref().is_some_and(|(index, _)| *index == link.index));
@@ -52,14 +53,14 @@ impl McpContext {
 
     /// Cancels one of the session's requests if it runs on a connection. Returns whether that is on this node.
     pub(super) fn cancel(&self, request: &RawValue) -> bool {
-        let Some(session) = self.client.session.as_ref().filter(|_| request.get().len() <= MAX_ID_BYTES)
-        else {
+        let Some(session) = &self.client.session else { return false };
+        if request.get().len() > MAX_ID_BYTES {
             return false;
-        };
+        }
         let notice = McpNotice::Cancelled { session: session.id.clone(), request: request.get().to_owned() };
-        let is_local = connection::apply_notice(&self.gateway, notice.clone());
+        let is_local = apply_notice(&self.gateway, notice.clone());
         if !is_local {
-            connection::broadcast(&self.gateway, &PeerRequest::McpNotice(notice));
+            broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
         }
         is_local
     }
@@ -84,6 +85,7 @@ impl McpContext {
         {
             return Ok(empty_response(StatusCode::ACCEPTED));
         }
+
         let id = response.id_or_null();
         let origin = if self.is_passthrough() { Some((0, id.to_owned())) } else { Naming::server_id(id) };
         let direct = origin.and_then(|(index, id)| {
@@ -101,13 +103,13 @@ impl McpContext {
     async fn answer(&self, question: QuestionId, links: &[Link], response: &Message) -> bool {
         let Some(node) = question.node else {
             let Ok(response) = serde_json::value::to_raw_value(response) else { return false };
-            return connection::broadcast(&self.gateway, &PeerRequest::McpResponse(response))
+            return broker::broadcast(&self.gateway.broker(), &PeerRequest::McpResponse(response))
                 .await
                 .unwrap_or(false);
         };
         let principals = links.iter().map(|link| link.principal.clone()).collect();
         let operation = Operation::Respond { principals, response: response.clone() };
-        let mut events = connection::dispatch(&self.gateway, operation, Placement::Require(node)).await;
+        let mut events = broker::dispatch(&self.gateway.broker(), operation, Placement::Require(node)).await;
         matches!(events.next().await, Some(Event::Ready(_)))
     }
 
@@ -119,16 +121,18 @@ impl McpContext {
             Some(tokio::spawn(async move { link.delete(&session).await }))
         };
         let deleted = join_all(links.into_iter().filter_map(end).collect::<Vec<_>>());
+
         let notice = McpNotice::SessionEnded(
             self.client.session.as_ref().map(|session| session.id.clone()).unwrap_or_default(),
         );
-        connection::apply_notice(&self.gateway, notice.clone());
-        let told = connection::broadcast(&self.gateway, &PeerRequest::McpNotice(notice));
+        apply_notice(&self.gateway, notice.clone());
+        let told = broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
         let _done_or_slow = timeout(DELIVERY_WAIT, async { tokio::join!(deleted, told) }).await;
         empty_response(StatusCode::NO_CONTENT)
     }
 }
 
+/// Sends a message to each server in a task of its own, and waits for them up to `DELIVERY_WAIT`.
 async fn deliver(links: Vec<Link>, message: &Message) {
     let send = |link: Link| {
         let message = message.clone();
@@ -154,7 +158,7 @@ impl Link {
         let gateway = &*self.context.gateway;
         let outgoing = &Outgoing::delete(session);
         let delete = |target: Target| async move {
-            target.send(gateway, &session.address, outgoing, SHORT_TIMEOUT).await.map(drop)
+            target.send(gateway.http(), &session.address, outgoing, SHORT_TIMEOUT).await.map(drop)
         };
         if let Err(failure) = self.with_target(delete).await {
             tracing::debug!(?failure, "cannot end the session on an MCP server");

@@ -7,9 +7,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri, header};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tollgate_crds::McpTransport;
 
-use super::{Failure, Outgoing, header_str, negotiate};
+use super::{Failure, HttpClient, Outgoing, header_str, negotiate};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
 
@@ -17,7 +16,8 @@ use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
 const MAX_ATTEMPTS: usize = 5;
 const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
 
-/// It is serializable, because another node may hold the principal's connection.
+/// A server's address and one principal's credentials for it. It is serializable, because another node may hold the
+/// principal's connection.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Target {
     /// Identifies the server in a node's caches, independent of the route.
@@ -40,18 +40,18 @@ impl Target {
     /// Sends a request in a session, and fails with `SessionLost` if the session cannot be used any more.
     pub(crate) async fn send_in(
         &self,
-        gateway: &McpGateway,
+        client: HttpClient<'_>,
         session: &BackendSession,
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<Response<PermitBody>, Failure> {
-        match self.send(gateway, &session.address, outgoing, timeout).await {
+        match self.send(client, &session.address, outgoing, timeout).await {
             Ok((response, _))
-                if Box::pin(negotiate::is_lost(gateway, self, session, response.status())).await =>
+                if Box::pin(negotiate::is_lost(client, self, session, response.status())).await =>
             {
                 Err(Failure::SessionLost)
             }
-            Err(Failure::NotSent(_)) if self.backend.has_other_replica(gateway, &session.address) => {
+            Err(Failure::NotSent(_)) if self.backend.has_other_replica(client.pipeline, &session.address) => {
                 Err(Failure::SessionLost)
             }
             result => result.map(|(response, _)| response),
@@ -65,20 +65,22 @@ impl Target {
     /// because early releases added that scheme to the values of `mcpServers` files.
     pub(crate) async fn send(
         &self,
-        gateway: &McpGateway,
+        client: HttpClient<'_>,
         address: &str,
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
-        let send = |token| self.send_with(gateway, (address, token), outgoing, timeout);
+        let send = |token| self.send_with(client, address, token, outgoing, timeout);
         let bearer = self.bare_token_as_bearer();
-        let known = &gateway.mcp.needs_bearer;
+        let known = &client.servers.needs_bearer;
         let starts_with_bearer = bearer.is_some() && known.get(&self.key).is_some();
-        let result = send(bearer.as_ref().filter(|_| starts_with_bearer)).await;
+        let result = send(if starts_with_bearer { bearer.as_ref() } else { None }).await;
         if bearer.is_none() || !matches!(result, Err(Failure::CredentialRejected)) {
             return result;
         }
-        let response = Box::pin(send(bearer.as_ref().filter(|_| !starts_with_bearer))).await?;
+
+        // Try the other form, and remember it if it works.
+        let response = Box::pin(send(if starts_with_bearer { None } else { bearer.as_ref() })).await?;
         if starts_with_bearer {
             known.remove(&self.key);
         } else {
@@ -89,7 +91,10 @@ impl Target {
 
     /// `None` unless the gateway's own `Authorization` value has no scheme.
     fn bare_token_as_bearer(&self) -> Option<HeaderValue> {
-        let token = self.headers.get(header::AUTHORIZATION).filter(|_| !self.uses_client_token)?.as_bytes();
+        if self.uses_client_token {
+            return None;
+        }
+        let token = self.headers.get(header::AUTHORIZATION)?.as_bytes();
         if token.contains(&b' ') {
             return None;
         }
@@ -101,8 +106,9 @@ impl Target {
     /// Sends a request, with another `Authorization` value if one is given, and follows redirects.
     async fn send_with(
         &self,
-        gateway: &McpGateway,
-        (address, authorization): (&str, Option<&HeaderValue>),
+        client: HttpClient<'_>,
+        address: &str,
+        authorization: Option<&HeaderValue>,
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
@@ -113,31 +119,36 @@ impl Target {
             headers.insert(header::AUTHORIZATION, value.clone());
         }
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
-        let path = outgoing.path.clone().or_else(|| gateway.mcp.redirects.get(&self.key));
+
+        let path = outgoing.path.clone().or_else(|| client.servers.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
-            let full_path = match self.query.as_ref().filter(|query| !path.contains(*query)) {
-                Some(query) => format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }),
-                None => path,
+            let full_path = match &self.query {
+                Some(query) if !path.contains(query) => {
+                    let separator = if path.contains('?') { '&' } else { '?' };
+                    format!("{path}{separator}{query}")
+                }
+                Some(_) | None => path,
             };
             let method = &outgoing.method;
             let body = &outgoing.body;
             let request =
                 ToolRequest { address: &address, method, path: &full_path, headers: &headers, body, timeout };
             let response;
-            (response, address) = self.backend.send(gateway, request).await?;
+            (response, address) = self.backend.send(client.pipeline, request).await?;
             if let Some(rejection) = self.rejection(&response) {
                 return Err(rejection);
             } else if !response.status().is_redirection() {
                 return Ok((response, address));
             }
+
             let location = header_str(response.headers(), header::LOCATION).unwrap_or_default();
             path = same_origin_path(location, &address).ok_or_else(|| {
                 Failure::NotSent("it redirects to another host or port; configure that address".to_owned())
             })?;
             // Only this redirect is remembered: it is common, and a server that changes its mind redirects back.
             if path.trim_end_matches('/') == self.path.trim_end_matches('/') {
-                gateway.mcp.redirects.insert(self.key.clone(), path.clone());
+                client.servers.redirects.insert(self.key.clone(), path.clone());
             }
         }
         Err(Failure::NotSent("too many redirects".to_owned()))
@@ -173,10 +184,13 @@ impl From<ToolError> for Failure {
 /// The path of a redirect, unless it leaves `address` and so would send the credentials elsewhere. The scheme is
 /// ignored, because a server behind a TLS proxy often gets it wrong.
 fn same_origin_path(location: &str, address: &str) -> Option<String> {
-    let uri: Uri = location.parse().ok().filter(|_| !location.starts_with("//"))?;
+    if location.starts_with("//") {
+        return None;
+    }
+    let uri: Uri = location.parse().ok()?;
     let bare = |address: &str| address.trim_end_matches(":80").trim_end_matches(":443").to_ascii_lowercase();
     let is_same = uri.authority().is_none_or(|other| bare(other.as_str()) == bare(address));
-    uri.path_and_query().map(PathAndQuery::to_string).filter(|_| is_same)
+    if is_same { uri.path_and_query().map(PathAndQuery::to_string) } else { None }
 }
 
 fn write_headers<S: Serializer>(headers: &HeaderMap, serializer: S) -> Result<S::Ok, S::Error> {

@@ -1,5 +1,5 @@
-//! The connections to MCP servers that the gateway owns: child processes, legacy SSE streams, and Streamable HTTP
-//! sessions for clients that have none of their own with the server.
+//! The broker runs clients' requests on connections that the gateway owns: child processes, legacy SSE streams, and
+//! Streamable HTTP sessions for clients that have none of their own with the server.
 //!
 //! ```text
 //! Operation ─ peers ─▶ operation ─ pool ─▶ Connection ┬ process      stdio
@@ -22,6 +22,7 @@ mod process;
 mod programs;
 mod questions;
 mod roots;
+mod state;
 mod streamable;
 mod subscriptions;
 mod waiters;
@@ -35,15 +36,16 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tollgate_api::mcp::{Fields, Kind, Message, ParamHeaders};
 
 use super::session::BackendSession;
-use super::state::{McpGateway, lock};
+use super::sync::lock;
 use super::transport::{Failure, SHORT_TIMEOUT, Target, within};
 use mux::Mux;
 pub(crate) use operation::{Action, Client, Event, Events, Operation, Spec};
-pub(crate) use peers::{Placement, broadcast, dispatch, node_of_principal};
-pub use peers::{apply_notice, deliver_response, relay_handler};
-pub(crate) use pool::Pool;
-pub use pool::maintain;
+pub(crate) use peers::{
+    Placement, broadcast, can_serve, deliver_response, dispatch, node_of_principal, serve_peer,
+};
+pub(crate) use pool::{MAINTENANCE_INTERVAL, Pool};
 use programs::Installed;
+pub(crate) use state::{Broker, BrokerState};
 use subscriptions::Subscriptions;
 pub(crate) use subscriptions::selects_list_change;
 pub(crate) use waiters::{QuestionId, Waiters};
@@ -53,7 +55,7 @@ const MAX_QUESTIONS: usize = 64;
 
 /// One connection to a server.
 struct Connection {
-    gateway: Arc<McpGateway>,
+    broker: Broker,
     transport: Transport,
     /// The address and the credentials of the latest request.
     target: Mutex<Arc<Target>>,
@@ -61,6 +63,7 @@ struct Connection {
     negotiated: OnceLock<Handshake>,
     mux: Mutex<Mux>,
     subscriptions: Subscriptions,
+    /// Limits the server's requests that wait for a client.
     questions: Arc<Semaphore>,
     roots: watch::Sender<roots::RootsState>,
     /// The `Mcp-Param-*` headers of each tool that has any.
@@ -96,14 +99,9 @@ struct Handshake {
 }
 
 impl Connection {
-    fn new(
-        gateway: &Arc<McpGateway>,
-        transport: Transport,
-        target: Target,
-        subscriptions: Subscriptions,
-    ) -> Arc<Self> {
+    fn new(broker: &Broker, transport: Transport, target: Target, subscriptions: Subscriptions) -> Arc<Self> {
         Arc::new(Self {
-            gateway: Arc::clone(gateway),
+            broker: broker.clone(),
             mux: Mutex::new(Mux::new(&transport)),
             transport,
             target: Mutex::new(Arc::new(target)),
@@ -127,6 +125,7 @@ impl Connection {
         self.negotiated.get().is_some_and(|handshake| handshake.is_stateless)
     }
 
+    /// The stdio server's configuration. `None` for other transports.
     fn program(&self) -> Option<&Arc<Installed>> {
         match &self.transport {
             Transport::Stdio(_, installed) => Some(installed),
@@ -168,7 +167,7 @@ impl Connection {
             Kind::Request { .. } => questions::route(self, message, origin),
             Kind::Notification { method } => {
                 if method.ends_with("/list_changed") {
-                    self.gateway.mcp.list_cache.invalidate(&self.target().key);
+                    self.broker.state.list_cache.invalidate(&self.target().key);
                 }
                 lock(&self.mux).notify(message, origin, &self.subscriptions);
             }
@@ -189,12 +188,19 @@ impl Connection {
 
     /// Closes the connection. Its transport's task then ends the session or stops the process.
     fn close(&self, reason: Closed) {
-        self.closed.send_if_modified(|closed| closed.is_none() && closed.replace(reason).is_none());
+        self.closed.send_if_modified(|closed| {
+            if closed.is_some() {
+                return false; // The first reason stays.
+            }
+            *closed = Some(reason);
+            true
+        });
     }
 
+    /// Waits until the connection is closed, and returns why.
     async fn closed(&self) -> Closed {
         let mut receiver = self.closed.subscribe();
         let closed = receiver.wait_for(Option::is_some).await;
-        closed.ok().and_then(|closed| closed.clone()).unwrap_or(Closed::Unused)
+        closed.ok().and_then(|reason| reason.clone()).unwrap_or(Closed::Unused)
     }
 }

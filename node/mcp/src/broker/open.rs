@@ -8,35 +8,37 @@ use tollgate_crds::McpTransport;
 
 use super::operation::start_receiving;
 use super::pool::Slot;
-use super::{Closed, Connection, Handshake, Transport, legacy_sse, process, streamable, subscriptions};
+use super::{
+    Broker, Closed, Connection, Handshake, Transport, legacy_sse, process, streamable, subscriptions,
+};
 use crate::session::BackendSession;
-use crate::state::McpGateway;
 use crate::transport::negotiate::{self, Negotiated};
 use crate::transport::{Failure, SHORT_TIMEOUT, Target, within};
 
 /// The timeout for a process's first response. It is long because the first start may download a package.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// `negotiated` replaces the handshake with a Streamable HTTP server.
+/// Opens the connection of a slot. If `negotiated` is set, it replaces the handshake with a Streamable HTTP server.
 pub(super) async fn open(
-    gateway: &Arc<McpGateway>,
+    broker: &Broker,
     slot: &Slot,
     target: Target,
     negotiated: Option<BackendSession>,
 ) -> Result<Arc<Connection>, Failure> {
-    let pool = &gateway.mcp.pool;
+    let pool = &broker.state.pool;
     pool.reserve_connection()?;
     let create = |transport| {
-        let connection = Connection::new(gateway, transport, target.clone(), slot.subscriptions.clone());
+        let connection = Connection::new(broker, transport, target.clone(), slot.subscriptions.clone());
         pool.add(&slot.key, &connection);
         connection
     };
     let open_sse = || async {
-        let (endpoint, events) = within(SHORT_TIMEOUT, legacy_sse::connect(gateway, &target)).await?;
+        let (endpoint, events) = within(SHORT_TIMEOUT, legacy_sse::connect(broker, &target)).await?;
         let connection = create(Transport::Sse(endpoint));
         tokio::spawn(legacy_sse::receive(Arc::clone(&connection), events));
         handshake(connection, slot, SHORT_TIMEOUT).await
     };
+
     let connection = match (target.transport, negotiated) {
         (McpTransport::Stdio, _) => {
             let installed = pool.programs.require(&target.server)?;
@@ -55,7 +57,7 @@ pub(super) async fn open(
         }
         (McpTransport::Http, None) => {
             let request = negotiate::initialize_request(&slot.key.capabilities);
-            match negotiate::initialize(gateway, &target, &request).await {
+            match negotiate::initialize(broker.http(), &target, &request).await {
                 Ok(Negotiated { session, info }) => {
                     let handshake = Handshake { info, is_stateless: session.is_stateless() };
                     finish_http(create(Transport::Http(session)), handshake).await?
@@ -66,16 +68,18 @@ pub(super) async fn open(
             }
         }
     };
+
     if !connection.is_stateless() {
         subscriptions::subscribe(&connection, slot.subscriptions.uris()).await;
     }
     Ok(connection)
 }
 
+/// Completes the handshake of a Streamable HTTP connection, and starts its background tasks.
 async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Result<Arc<Connection>, Failure> {
     let has_session = matches!(&connection.transport, Transport::Http(session) if session.id.is_some());
     if has_session {
-        let transports = Arc::clone(&connection.gateway.mcp.pool.transports);
+        let transports = Arc::clone(&connection.broker.state.pool.transports);
         tokio::spawn(streamable::end_when_closed(Arc::clone(&connection), transports));
     }
     if !handshake.is_stateless {
