@@ -8,9 +8,9 @@ mod new_bucket;
 use std::fmt::Display;
 
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tollgate_admin_types::adjustments::{AdjustmentLog, AdjustmentRecord, AdjustmentRequest, BucketChange};
+use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
@@ -25,7 +25,7 @@ use tollgate_ratelimit::{Command, QuotaState};
 
 use super::nodes::{catch_up, write_idempotent};
 use super::principal::Principal;
-use super::reply::{ApiError, JSON, Json, JsonResult};
+use super::reply::{JSON, Json, JsonResult};
 use super::route::Call;
 use super::selection::Selection;
 
@@ -34,52 +34,6 @@ pub(super) const GIVE_PATH: &str = "/v1/budgets/give";
 const MAX_LISTED_KEYS: usize = 20;
 /// The operator name used if the request has none.
 const DEFAULT_OPERATOR: &str = "admin API";
-
-/// A request to top up or reset a budget.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct AdjustmentRequest {
-    /// The budget's name. The namespace is optional if the name is unique.
-    budget: String,
-    /// The bucket to adjust, if the budget has `per`.
-    #[serde(rename = "for")]
-    whom: Option<String>,
-    /// The amount to add, in the same format as in manifests. Omit it for a reset.
-    #[schemars(extend("type" = ["string", "number", "null"]))]
-    amount: Option<Value>,
-    reason: String,
-    /// The operator's name, for the log. A verified name replaces it.
-    by: Option<String>,
-    /// An idempotency key: repeating a request with the same ID has no further effect. The default is random.
-    id: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct AdjustmentLog {
-    entries: Vec<AdjustmentRecord>,
-}
-
-/// A manual adjustment of a budget.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct AdjustmentRecord {
-    id: String,
-    at_ms: u64,
-    by: String,
-    reason: String,
-    changes: Vec<BucketChange>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BucketChange {
-    budget: Option<String>,
-    /// The name of the budget's unit.
-    counts: Option<String>,
-    key: String,
-    r#for: Option<String>,
-    /// The start of the adjusted window, in Unix milliseconds.
-    from_ms: Option<u64>,
-    amount: i64,
-}
 
 /// The quota state, and who changes it.
 #[derive(Clone, Copy)]

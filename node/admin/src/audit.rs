@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::audit::{AuditLog, AuditRecord, OPERATOR_HEADER};
+use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::QuotaState;
@@ -20,11 +20,9 @@ use tollgate_ratelimit::unit::Unit;
 use super::Admin;
 use super::params::{self, ParamError, decoded, pairs, parse_time_ms};
 use super::principal::Principal;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
-/// The header that carries the operator's name, percent-encoded.
-pub const OPERATOR_HEADER: &str = "x-tollgate-operator";
 const MAX_NAME_BYTES: usize = 100;
 const DEFAULT_LIMIT: usize = 100;
 
@@ -36,22 +34,6 @@ pub(super) const PARAMETERS: [Parameter; 6] = [
     params::TIME_ZONE,
     Parameter::new("limit", Values::PositiveInteger, "The maximum number of changes. The default is 100."),
 ];
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct AuditLog {
-    changes: Vec<AuditRecord>,
-    /// Whether older changes were left out because of `limit`.
-    more: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct AuditRecord {
-    at_ms: u64,
-    by: String,
-    action: String,
-    resource: String,
-    detail: String,
-}
 
 /// The caller's name and address.
 pub(super) fn operator(principal: &Principal, headers: &HeaderMap, client: IpAddr) -> String {

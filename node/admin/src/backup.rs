@@ -4,28 +4,18 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Deserialize;
+use tollgate_admin_types::backup::BackupRequest;
+use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::backup::{self, BackupKey};
 use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 
-use super::reply::{ApiError, Content, Reply, response};
+use super::reply::{Content, Reply, response};
 use super::route::Call;
 
-/// The path of the state. The paths of segments start with it.
-pub const PATH: &str = "/v1/backup";
 const OCTET_STREAM: &str = "application/octet-stream";
-
-/// A request for a copy of the state.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct BackupRequest {
-    /// The 256-bit key to encrypt the copy with, in hexadecimal.
-    key: String,
-}
 
 /// A binary response.
 pub(super) struct Binary(Bytes);

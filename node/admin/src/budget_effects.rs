@@ -2,8 +2,7 @@
 
 use std::cmp::Reverse;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::resources::{BucketEffect, BudgetEffect};
 use tollgate_config::edit::Edits;
 use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -13,32 +12,6 @@ use super::Admin;
 /// A larger change is an import, for which this would be slow and of no use.
 const MAX_BUDGETS: usize = 10;
 const MAX_LISTED_BUCKETS: usize = 10;
-
-/// Amounts are in the budget's unit, and costs in nano-USD.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct BudgetEffect {
-    budget: String,
-    /// The name of its unit.
-    counts: String,
-    /// Null for a new budget.
-    limit_before: Option<u64>,
-    limit: u64,
-    /// The number of its buckets that are in use.
-    buckets: usize,
-    /// How many of them would have nothing left.
-    exhausted: usize,
-    /// The ten that would have the least left.
-    fullest: Vec<BucketEffect>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BucketEffect {
-    r#for: String,
-    spent: u64,
-    /// With grants and overrides.
-    allowed_before: u64,
-    allowed: u64,
-}
 
 /// Blocks.
 pub(super) fn of(admin: &Admin, edits: &Edits) -> Vec<BudgetEffect> {

@@ -2,23 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::survey;
-use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, OnExhausted};
+use tollgate_ratelimit::budget::{BucketName, Budget};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
 use super::listing::Listing;
-use super::missing_regions::{self, MissingRegion};
+use super::missing_regions;
 use super::reply::{Json, JsonResult};
 use super::route::Call;
-use super::schemas;
 use super::selection::Selection;
 
 /// The maximum number of buckets listed per budget.
@@ -27,75 +24,6 @@ const MAX_BUCKETS: usize = 1_000;
 /// Buckets visited per read of the replicated state. A read blocks writes, and this limit keeps each read under a
 /// millisecond.
 const BUCKETS_PER_READ: u32 = 2_000;
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct BudgetList {
-    budgets: Vec<BudgetStatus>,
-    /// The number of budgets on all pages.
-    total: usize,
-    /// The regions whose recent usage is not included. Omitted if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing_regions: Vec<MissingRegion>,
-}
-
-/// A budget in its current window. Costs are in nano-USD.
-#[derive(Serialize, JsonSchema)]
-struct BudgetStatus {
-    name: String,
-    #[serde(with = "schemas::Unit")]
-    unit: Unit,
-    limit: u64,
-    #[serde(with = "schemas::Enforcement")]
-    enforcement: Enforcement,
-    #[serde(with = "schemas::OnExhausted")]
-    on_exhausted: OnExhausted,
-    /// The unit's name.
-    counts: String,
-    /// The budget's `per` attributes. Each combination of their values has its own bucket.
-    divided_by: Vec<String>,
-    spent: u64,
-    /// Leased to nodes and not yet spent.
-    held: u64,
-    /// The lowest amount that any bucket can still lease.
-    left: i64,
-    /// The lowest amount that any bucket can still spend, including what is leased to nodes.
-    remaining: i64,
-    /// The sum of manual adjustments.
-    adjusted: i64,
-    /// The bucket with the lowest balance, if the budget has `per`.
-    left_for: Option<String>,
-    /// When that bucket is full again, in Unix milliseconds, or null if never.
-    whole_ms: Option<u64>,
-    /// The amount reserved for each region.
-    reserved: BTreeMap<String, u64>,
-    /// At most 1,000 buckets of the current window.
-    buckets: Vec<BucketStatus>,
-}
-
-/// One bucket of a budget. Times are in Unix milliseconds.
-#[derive(Serialize, JsonSchema)]
-struct BucketStatus {
-    key: String,
-    /// The bucket's `per` values in readable form.
-    r#for: String,
-    from_ms: u64,
-    until_ms: u64,
-    /// When the bucket is full again, or null if never.
-    whole_ms: Option<u64>,
-    /// The bucket's override, or else the budget's limit.
-    limit: u64,
-    /// The limit plus adjustments. For a rolling window, the total refilled so far replaces the limit.
-    allowed: i64,
-    spent: u64,
-    leased: u64,
-    /// The amount that can still be leased. Negative if the bucket is in debt.
-    left: i64,
-    /// The amount that can still be spent: `left` plus `leased`.
-    remaining: i64,
-    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
-    forfeited: u64,
-    adjusted: i64,
-}
 
 /// A budget, and the capacity of its buckets.
 #[derive(Clone, Copy)]
@@ -168,18 +96,20 @@ fn budget_status(
     };
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     let spent = buckets.iter().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
+    let held = buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add);
+
     BudgetStatus {
         reserved,
         name: budget.name.clone(),
-        unit: budget.unit.clone(),
+        unit: budget.unit.clone().into(),
         limit: budget.limit,
-        enforcement: budget.enforcement,
-        on_exhausted: budget.on_exhausted,
+        enforcement: budget.enforcement.into(),
+        on_exhausted: budget.on_exhausted.into(),
         counts: budget.unit.name().to_owned(),
-        spent: spent.fold(0, u64::saturating_add),
-        held: buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
-        left: i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX),
-        remaining: lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining),
+        spent: Some(spent.fold(0, u64::saturating_add)),
+        held: Some(held),
+        left: Some(i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX)),
+        remaining: Some(lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining)),
         adjusted: buckets.iter().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
         left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
         divided_by: per,
@@ -195,12 +125,12 @@ fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
         from_ms: bucket.window.start.0,
         until_ms: bucket.window.end.0,
         whole_ms: finite_ms(bucket.full_at),
-        limit: bucket.limit.limit,
+        limit: Some(bucket.limit.limit),
         allowed: i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
         spent: bucket.spent,
         leased: bucket.outstanding,
         left: i64::try_from(bucket.free).unwrap_or(i64::MAX),
-        remaining: remaining(bucket),
+        remaining: Some(remaining(bucket)),
         forfeited: bucket.forfeited,
         adjusted: bucket.adjusted,
     }

@@ -3,41 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::capacities::{Queue, QueueList};
+use tollgate_admin_types::incidents::UnansweredNode;
 use tollgate_pipeline::capacity::overview::{self, QueueState};
 use tollgate_pipeline::peer::PeerRequest;
 use tollgate_ratelimit::capacity::Meter;
 
-use super::incidents::UnansweredNode;
 use super::reply::Json;
 use super::route::Call;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct QueueList {
-    /// A Capacity without recent requests has one empty queue.
-    queues: Vec<Queue>,
-    unanswered: Vec<UnansweredNode>,
-}
-
-#[derive(Default, Serialize, JsonSchema)]
-struct Queue {
-    capacity: String,
-    /// Empty unless each backend has its own queue.
-    backend: String,
-    /// Empty unless each model has its own queue.
-    model: String,
-    /// The declared or learned limits, by their names in a Capacity.
-    limits: BTreeMap<String, u64>,
-    /// The requests that wait on any node.
-    waiting: usize,
-    /// The time in which they would be served.
-    clears_in_ms: u64,
-    /// What they wait for.
-    waits_for: Option<String>,
-}
 
 /// Handles `/v1/capacities`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<QueueList> {

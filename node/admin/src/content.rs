@@ -1,10 +1,10 @@
 //! Reads the prompts and responses that ContentLogs have stored. That needs a permission of its own, and is audited before
 //! anything is returned.
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::content::{Content, Entry, Message, Part};
+use tollgate_admin_types::error::ApiError;
 use tollgate_api::endpoint::Endpoint;
-use tollgate_api::transcript::{self, Message};
+use tollgate_api::transcript;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
@@ -12,7 +12,7 @@ use tollgate_ledger::content::{self, Direction, Header};
 use tollgate_pipeline::history::{CONTENT_CHUNK_BYTES, History};
 
 use super::params;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
 pub(super) const PARAMETERS: [Parameter; 1] =
@@ -21,27 +21,6 @@ pub(super) const PARAMETERS: [Parameter; 1] =
 const MAX_FETCHED_BYTES: usize = 96 << 20;
 /// A page ends after this many entries, or after the one that makes it this large.
 const PAGE: (usize, usize) = (100, 16 << 20);
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Content {
-    /// Oldest first. A batch or a Realtime session has many.
-    entries: Vec<Entry>,
-    /// The value of `skip` for the next page. Null on the last.
-    next: Option<usize>,
-    /// Whether the request has more content than can be read here.
-    is_incomplete: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Entry {
-    #[serde(flatten)]
-    header: Header,
-    /// As it was sent, after masking.
-    body: String,
-    /// The same as OpenTelemetry's GenAI messages.
-    #[schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")]
-    messages: Vec<Message>,
-}
 
 /// Handles `/v1/requests/{id}/content`.
 pub(super) async fn read(Call { admin, principal, operator, uri, path, .. }: Call) -> JsonResult<Content> {
@@ -88,7 +67,7 @@ pub(super) async fn read(Call { admin, principal, operator, uri, path, .. }: Cal
     for (header, entry) in all.into_iter().skip(skip).take(PAGE.0) {
         let body =
             cipher.body(entry).ok_or_else(|| ApiError::unavailable("the stored content is damaged"))?;
-        entries.push(Entry::new(header, &body));
+        entries.push(readable_entry(header, &body));
         bytes += body.len();
         if bytes >= PAGE.1 {
             break;
@@ -135,14 +114,56 @@ fn gather(chunk_at: impl Fn(usize) -> Result<Vec<u8>, ApiError>) -> Result<Vec<u
     }
 }
 
-impl Entry {
-    fn new(header: Header, body: &[u8]) -> Self {
-        let endpoint = Endpoint::ALL.into_iter().find(|endpoint| endpoint.path() == header.endpoint);
-        let mut messages = match header.direction {
-            Direction::Request => transcript::of_request(endpoint, body),
-            Direction::Response => vec![transcript::of_response(endpoint, body)],
-        };
-        messages.retain(|message| !message.parts.is_empty());
-        Self { header, body: String::from_utf8_lossy(body).into_owned(), messages }
+fn readable_entry(header: Header, body: &[u8]) -> Entry {
+    let endpoint = Endpoint::ALL.into_iter().find(|endpoint| endpoint.path() == header.endpoint);
+    let messages = match header.direction {
+        Direction::Request => transcript::of_request(endpoint, body),
+        Direction::Response => vec![transcript::of_response(endpoint, body)],
+    };
+    let messages = messages.into_iter().filter(|message| !message.parts.is_empty()).map(message).collect();
+    Entry { header, body: String::from_utf8_lossy(body).into_owned(), messages }
+}
+
+fn message(transcript::Message { role, parts, finish_reason }: transcript::Message) -> Message {
+    Message {
+        role: role.to_owned(),
+        parts: parts.into_iter().map(part).collect(),
+        finish_reason: finish_reason.map(str::to_owned),
+    }
+}
+
+fn part(part: transcript::Part) -> Part {
+    let empty = |kind: &str| Part { kind: kind.to_owned(), ..Part::default() };
+    match part {
+        transcript::Part::Text { content } => Part { content: Some(content), ..empty("text") },
+        transcript::Part::Reasoning { content } => Part { content: Some(content), ..empty("reasoning") },
+        transcript::Part::ToolCall { id, name, arguments } => {
+            Part { id: Some(id), name: Some(name), arguments: Some(arguments), ..empty("tool_call") }
+        }
+        transcript::Part::ToolCallResponse { id, response } => {
+            Part { id: Some(id), response: Some(response), ..empty("tool_call_response") }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_message_has_the_json_of_its_transcript() {
+        let text = str::to_owned;
+        let parts = vec![
+            transcript::Part::Text { content: text("a") },
+            transcript::Part::Reasoning { content: text("b") },
+            transcript::Part::ToolCall { id: text("c"), name: text("d"), arguments: text("e") },
+            transcript::Part::ToolCallResponse { id: text("f"), response: text("g") },
+        ];
+        for finish_reason in [None, Some("stop")] {
+            let original = transcript::Message { role: "assistant", parts: parts.clone(), finish_reason };
+            assert_eq!(json!(message(original.clone())), json!(original));
+        }
     }
 }

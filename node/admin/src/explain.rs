@@ -1,13 +1,14 @@
 //! Explains how a request would be handled: its consumer, its route, and each backend's budgets and balances. The
 //! verdict comes from a dry run of the request pipeline.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Method, Uri, header};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::explain::{
+    BackendVerdict, Caller, CapacityVerdict, ExplainRequest, Explanation, MatchedRoute,
+};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule, Snapshot};
@@ -18,116 +19,17 @@ use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::refusal::budget::BudgetRefusal;
 use tollgate_pipeline::{CapacityPreview, call, quota};
-use tollgate_ratelimit::budget::{BucketName, Key, OnExhausted};
-use tollgate_ratelimit::capacity::{Meter, Obstacle};
+use tollgate_ratelimit::budget::{BucketName, Key};
+use tollgate_ratelimit::capacity::Meter;
 use tollgate_ratelimit::unit::Unit;
 
-use super::forecast::{self, BucketForecast};
-use super::reply::{ApiError, Json, JsonResult};
+use super::forecast;
+use super::reply::{Json, JsonResult};
 use super::route::Call;
 
-/// The model request to explain. Sent with POST to keep API keys out of URLs.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct ExplainRequest {
-    model: String,
-    /// The API key or token, which is sent as a bearer token, or the name of a key as `consumer/name`.
-    key: Option<String>,
-    consumer: Option<String>,
-    host: Option<String>,
-    /// The client's IP address. Defaults to 127.0.0.1.
-    #[schemars(with = "Option<String>")]
-    source: Option<IpAddr>,
-    #[serde(default)]
-    headers: BTreeMap<String, String>,
-}
-
-/// How a request would be handled. The fields of steps that it would not reach are absent.
-#[derive(Default, Serialize, JsonSchema)]
-pub(super) struct Explanation {
-    model: String,
-    #[serde(flatten)]
-    route: Option<MatchedRoute>,
-    #[serde(flatten)]
-    caller: Option<Caller>,
-    backends: Vec<BackendVerdict>,
-    /// Why the request would be refused. Null if it would be admitted.
-    refused: Option<String>,
-    /// The HTTP status that the client would get. Null if the request would be admitted.
-    status: Option<u16>,
-    /// The reason code of the refusal, as in the access log.
-    reason: Option<&'static str>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct MatchedRoute {
-    route: String,
-    gateway: String,
-    tags: String,
-    note: Option<&'static str>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Caller {
-    pub consumer: String,
-    team: Option<String>,
-    key: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BackendVerdict {
-    backend: String,
-    served_model: String,
-    priority: u32,
-    weight: u32,
-    priced: bool,
-    context_window_fallback: bool,
-    budgets: Vec<BucketForecast>,
-    /// The Capacities that cover the backend.
-    capacities: Vec<CapacityVerdict>,
-    /// Why a budget would refuse a request to this backend. Null if the budgets would admit it.
-    unpaid: Option<String>,
-    /// The `onExhausted` action of that budget.
-    #[schemars(with = "Option<super::schemas::OnExhausted>")]
-    then: Option<OnExhausted>,
-}
-
-/// A request's place in a Capacity, and the state of its queue as this node sees it.
-#[derive(Serialize, JsonSchema)]
-struct CapacityVerdict {
-    capacity: String,
-    class: String,
-    priority: i32,
-    /// Whether the request would go to the next backend instead of waiting.
-    spills: bool,
-    /// The declared or learned limits per minute, by their names in a Capacity.
-    limits: BTreeMap<&'static str, u64>,
-    /// The requests with at least this priority that wait on any node.
-    waiting: usize,
-    /// The time in which those requests would be served.
-    clears_in_ms: u64,
-    /// What the queue waits for. Null if it does not.
-    waits_for: Option<&'static str>,
-}
-
-impl From<&CapacityPreview> for CapacityVerdict {
-    fn from(CapacityPreview { capacity, class, priority, spills, status }: &CapacityPreview) -> Self {
-        let limits = Meter::ALL
-            .into_iter()
-            .zip(status.per_minute)
-            .filter_map(|(meter, limit)| Some((meter.name(), limit?)));
-        Self {
-            capacity: capacity.to_string(),
-            class: class.to_string(),
-            priority: *priority,
-            spills: *spills,
-            limits: limits.collect(),
-            waiting: status.ahead,
-            clears_in_ms: status.clears_in_ms,
-            waits_for: status.obstacle.map(Obstacle::name),
-        }
-    }
-}
+/// Tells the operator which checks a dry run skips for a caller that is given by name.
+const NAMED_CALLER_NOTE: &str = "a SecurityPolicy protects this route; to check tokens and external authorization, \
+                                 give the secret instead of a name";
 
 /// Why a request does not name exactly one caller.
 #[derive(Debug, thiserror::Error)]
@@ -161,7 +63,7 @@ pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explan
     if let Some(refusal) = run.refusal() {
         explanation.refused = Some(describe(refusal));
         explanation.status = Some(refusal.status().as_u16());
-        explanation.reason = Some(refusal.name());
+        explanation.reason = Some(refusal.name().to_owned());
     }
     Ok(Json(explanation))
 }
@@ -217,9 +119,7 @@ fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRou
         route: rule.route.to_string(),
         gateway: rule.gateway.to_string(),
         tags: rule.tags.to_json(&run.headers),
-        note: (checks_more && named.is_some()).then_some(
-            "a SecurityPolicy protects this route; to check tokens and external authorization, give the secret instead of a name",
-        ),
+        note: (checks_more && named.is_some()).then(|| NAMED_CALLER_NOTE.to_owned()),
     }
 }
 
@@ -268,7 +168,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
                 }
             });
             let (unpaid, then) =
-                verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), *then)).unzip();
+                verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), (*then).into())).unzip();
             BackendVerdict {
                 backend: candidate.backend.name.to_string(),
                 served_model: facts.upstream_model().into_owned(),
@@ -277,7 +177,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
                 priced: price.is_some(),
                 context_window_fallback: candidate.is_context_fallback,
                 budgets,
-                capacities: capacities.iter().map(CapacityVerdict::from).collect(),
+                capacities: capacities.iter().map(capacity_verdict).collect(),
                 unpaid,
                 then,
             }
@@ -300,4 +200,22 @@ fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> O
         let allowed = budget_status.limit;
         Some(BucketUsage { budget, bucket: (window.end, name), window, spent, allowed })
     })
+}
+
+fn capacity_verdict(preview: &CapacityPreview) -> CapacityVerdict {
+    let CapacityPreview { capacity, class, priority, spills, status } = preview;
+    let limits = Meter::ALL
+        .into_iter()
+        .zip(status.per_minute)
+        .filter_map(|(meter, limit)| Some((meter.name().to_owned(), limit?)));
+    CapacityVerdict {
+        capacity: capacity.to_string(),
+        class: class.to_string(),
+        priority: *priority,
+        spills: *spills,
+        limits: limits.collect(),
+        waiting: status.ahead,
+        clears_in_ms: status.clears_in_ms,
+        waits_for: status.obstacle.map(|obstacle| obstacle.name().to_owned()),
+    }
 }

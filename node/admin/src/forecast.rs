@@ -4,13 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::forecast::{BucketForecast, Forecast, Refill};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::survey::{self, BucketUsage};
-use tollgate_ratelimit::budget::{BucketName, Enforcement};
+use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
@@ -18,50 +17,9 @@ use super::listing::{self, Listing};
 use super::params::pairs;
 use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
-use super::schemas;
 use super::selection::Selection;
 
 const DEFAULT_LIMIT: usize = 200;
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Forecast {
-    now_ms: u64,
-    /// The number of buckets on all pages.
-    total: usize,
-    buckets: Vec<BucketForecast>,
-}
-
-/// A bucket's spending so far and its projection. Costs are in nano-USD.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct BucketForecast {
-    budget: String,
-    r#for: String,
-    /// The name of the budget's unit.
-    counts: String,
-    #[serde(with = "schemas::Enforcement")]
-    enforcement: Enforcement,
-    /// Whether the window is rolling or shorter than an hour. Rate limits have no forecast.
-    is_rate: bool,
-    /// The refill rate, if the window is rolling.
-    refill: Option<Refill>,
-    from_ms: u64,
-    until_ms: Option<u64>,
-    allowed: u64,
-    spent: u64,
-    left: u64,
-    /// Pairs of a time in milliseconds and the amount spent by then.
-    points: Vec<[u64; 2]>,
-    /// The projected spending at the end of the window.
-    forecast: Option<u64>,
-    /// When the bucket is projected to be exhausted, in Unix milliseconds.
-    runs_out_ms: Option<u64>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Refill {
-    amount: u64,
-    every_ms: u64,
-}
 
 pub(super) fn parameters() -> Vec<Parameter> {
     let unused =
@@ -138,7 +96,7 @@ pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> Bucket
         budget: budget.name.clone(),
         r#for: bucket.key.describe(&budget.per),
         counts: budget.unit.name().to_owned(),
-        enforcement: budget.enforcement,
+        enforcement: budget.enforcement.into(),
         is_rate: status.is_rate_limit(),
         refill,
         from_ms: window.start.0,

@@ -2,63 +2,16 @@
 
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::guardrails::{Found, GuardrailReport, TestReport, TestRequest};
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Guardrail, Snapshot};
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
 use tollgate_ratelimit::selector::matches;
 
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::Call;
-
-/// The path of the test.
-pub const PATH: &str = "/v1/guardrails/test";
-
-/// A text to test.
-#[derive(Deserialize, Serialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TestRequest {
-    /// The text.
-    pub text: String,
-    /// The Guardrails, as `name` or `namespace/name`. `*` is a wildcard. Defaults to all.
-    #[serde(default)]
-    pub guardrail: Option<String>,
-    /// Applies the rules for responses instead of those for requests.
-    #[serde(default)]
-    pub response: bool,
-}
-
-/// What each Guardrail does with the text.
-#[derive(Serialize, JsonSchema)]
-pub struct TestReport {
-    guardrails: Vec<GuardrailReport>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct GuardrailReport {
-    name: String,
-    findings: Vec<Found>,
-    /// The rules whose service has objected to the whole text, has failed, or was not asked.
-    notes: Vec<String>,
-    /// The error that a client would get.
-    refused: Option<String>,
-    /// The text as it would be passed on, if it changes. A caller's placeholders have other digits.
-    masked: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Found {
-    rule: String,
-    /// `Block`, `Mask` or `Monitor`.
-    action: String,
-    /// The word in its placeholder.
-    label: String,
-    /// Counted from 1.
-    line: usize,
-    text: String,
-}
 
 /// No Guardrail has the name.
 #[derive(Debug, thiserror::Error)]

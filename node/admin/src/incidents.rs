@@ -3,17 +3,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::incidents::{IncidentList, NodeIncident, SearchResult, UnansweredNode};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
-use tollgate_ledger::incidents::{Incident, MAX_RESULTS, Search, SearchResults};
+use tollgate_ledger::incidents::{MAX_RESULTS, Search, SearchResults};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
 use super::params::{self, ParamError, pairs, parse_time_ms};
 use super::principal::Principal;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 use super::selection::Selection;
 use super::{Admin, spending};
@@ -22,45 +22,6 @@ pub(super) const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "
 /// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
 const USER: &str = "user";
 const MAX_CONSUMERS: usize = 16;
-
-/// An incident and the node that recorded it.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NodeIncident {
-    #[serde(flatten)]
-    pub(super) incident: Incident,
-    #[serde(skip)]
-    pub(super) node: u64,
-    pub(super) node_name: String,
-}
-
-/// A node whose records are partly or completely missing from the result.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct UnansweredNode {
-    pub(super) node: u64,
-    pub(super) name: String,
-    pub(super) why: String,
-}
-
-/// The result of a search on all nodes.
-#[derive(Default, Serialize, JsonSchema)]
-pub(super) struct SearchResult {
-    /// Newest first.
-    pub(super) incidents: Vec<NodeIncident>,
-    /// The nodes whose incidents are partly or completely missing.
-    pub(super) unanswered: Vec<UnansweredNode>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct IncidentList {
-    #[serde(flatten)]
-    result: SearchResult,
-    /// Whether the limit of 100 incidents was reached.
-    more: bool,
-    since_ms: u64,
-    until_ms: Option<u64>,
-    /// A message for each filter that matches no known name.
-    unmatched: Vec<String>,
-}
 
 pub(super) fn parameters() -> Vec<Parameter> {
     let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").chain([USER]).map(params::filter);
@@ -121,7 +82,7 @@ pub(super) fn search_scope(
     }
     all.unanswered.sort_by_key(|one| one.node);
     all.unanswered.dedup_by_key(|one| one.node);
-    Ok(all.best_for(&search))
+    Ok(best_matches(all, &search))
 }
 
 /// Searches the incidents of every node. Blocks.
@@ -144,17 +105,15 @@ fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Ap
         let with_node = |incident| NodeIncident { incident, node, node_name: name.clone() };
         result.incidents.extend(incidents.into_iter().map(with_node));
     }
-    Ok(result.best_for(search))
+    Ok(best_matches(result, search))
 }
 
-impl SearchResult {
-    /// Keeps the best matches, newest first.
-    fn best_for(mut self, search: &Search) -> Self {
-        self.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
-        self.incidents.truncate(MAX_RESULTS);
-        self.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
-        self
-    }
+/// Keeps the best matches, newest first.
+fn best_matches(mut result: SearchResult, search: &Search) -> SearchResult {
+    result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
+    result.incidents.truncate(MAX_RESULTS);
+    result.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+    result
 }
 
 fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {

@@ -3,47 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::kubernetes::{ClusterSummary, Difference, Promotion};
 use tollgate_config::clusters::{ClusterNumber, KubernetesCluster, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
-use tollgate_kubernetes::{Difference, DifferenceError};
+use tollgate_kubernetes::DifferenceError;
 use tollgate_pipeline::peer::PeerRequest;
 
 use super::Admin;
 use super::nodes::{ClusterError, on_cluster_runtime};
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::Call;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the watcher's own timeout.
 const DIFFERENCE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// One Kubernetes cluster.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ClusterSummary {
-    name: String,
-    /// `config` or `standby`.
-    role: &'static str,
-    region: String,
-    /// The number of nodes that use its API server.
-    nodes: usize,
-    /// The name of the node that watches it.
-    watcher: Option<String>,
-    /// Why changes in this cluster are not being applied.
-    problem: Option<&'static str>,
-}
-
-/// The effect of promoting a cluster.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Promotion {
-    /// The config cluster before the promotion.
-    config_cluster: String,
-    /// The platform namespaces before the promotion.
-    platform_namespaces: Vec<String>,
-    difference: Difference,
-    promoted: bool,
-}
 
 pub(super) async fn list(Call { admin, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
     Ok(Json(summaries(&admin, &admin.store.view().registry)))
@@ -91,11 +65,11 @@ fn summaries(admin: &Admin, registry: &Registry) -> Vec<ClusterSummary> {
         };
         ClusterSummary {
             name: cluster.name.clone(),
-            role: if *number == registry.config { "config" } else { "standby" },
+            role: if *number == registry.config { "config" } else { "standby" }.to_owned(),
             region: cluster.region.clone(),
             nodes: cluster.nodes.len(),
             watcher: cluster.watcher.and_then(name_of),
-            problem,
+            problem: problem.map(str::to_owned),
         }
     };
     registry.clusters.iter().map(summary).collect()
@@ -144,7 +118,9 @@ async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Diffe
     if watcher == member.node.id() {
         let requests = admin.differences.clone();
         let task = member.runtime().spawn_blocking(move || requests.request());
-        return Ok(task.await.map_err(ClusterError::Task)??);
+        let difference = task.await.map_err(ClusterError::Task)??;
+        // The watcher's type has private fields, and the same JSON as the API's type.
+        return Ok(serde_json::from_value(serde_json::to_value(difference)?)?);
     }
     let address =
         member.node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));

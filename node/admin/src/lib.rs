@@ -7,8 +7,8 @@
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
 mod adjustments;
-pub mod audit;
-pub mod backup;
+mod audit;
+mod backup;
 mod budget_effects;
 mod budget_metrics;
 mod budgets;
@@ -38,17 +38,16 @@ pub mod refusals;
 mod regions;
 mod reply;
 mod requests;
-pub mod resources;
+mod resources;
 mod retention;
 pub mod revocation;
 mod route;
 mod router;
 mod routes;
-mod schemas;
 mod secrets;
 mod segments;
 mod selection;
-pub mod sign_in;
+mod sign_in;
 mod spending;
 pub mod starting;
 mod status;
@@ -68,13 +67,12 @@ use hyper_util::server::conn::auto::Builder;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tollgate_admin_types::error::ApiError;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::gateway::Gateway;
 
 use tollgate_telemetry::metrics::Gauges;
-
-use self::reply::ApiError;
 
 pub use self::limits::ConcurrencyLimits;
 

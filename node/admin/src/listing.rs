@@ -1,10 +1,10 @@
 //! The query parameters that filter, search and page a list.
 
+use tollgate_admin_types::error::ApiError;
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::quota_state::rows::Column;
 
 use super::params::{self, ParamError, pairs};
-use super::reply::ApiError;
 use super::route::{Parameter, Values};
 
 const FILTERS: [Column; 4] = [Column::Team, Column::User, Column::Consumer, Column::Model];

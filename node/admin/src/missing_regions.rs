@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::regions::MissingRegion;
 use tollgate_cluster::state::nodes;
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
@@ -19,22 +18,6 @@ use super::regions::describe_region;
 const GROUP_SILENT_MS: u64 = 5_000;
 /// An idle node sends a heartbeat every third of the lease validity.
 const NODE_SILENT_MS: u64 = VALIDITY_MS / 2;
-
-/// A region whose usage is incomplete.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct MissingRegion {
-    region: String,
-    /// One of:
-    ///
-    /// - `silent`: the regional group, or a node of a region without a group, has stopped reporting.
-    /// - `lost`: the regional group was lost.
-    /// - `no_leader`: this node cannot reach the cluster leader.
-    reason: &'static str,
-    /// The time of the last report, in Unix milliseconds.
-    since_ms: u64,
-    /// The same in readable form.
-    pub(super) message: String,
-}
 
 /// The registered nodes by ID.
 type Nodes<'a> = BTreeMap<u64, &'a nodes::Member>;
@@ -55,9 +38,7 @@ pub(super) fn in_replica(member: &Member) -> Vec<MissingRegion> {
             let regions: BTreeSet<&str> = nodes.values().map(|node| node.region.as_str()).collect();
             let cause = "this node cannot reach the cluster leader";
             missing.extend(
-                regions
-                    .into_iter()
-                    .map(|name| MissingRegion::new(name, "no_leader", quota_state.now(), cause)),
+                regions.into_iter().map(|name| missing_region(name, "no_leader", quota_state.now(), cause)),
             );
         }
         missing
@@ -81,7 +62,7 @@ fn not_reporting(quota_state: &QuotaState, nodes: &Nodes<'_>) -> Vec<MissingRegi
             }
             Phase::Forming | Phase::Open | Phase::Closing => return None,
         };
-        Some(MissingRegion::new(&group.region, reason, since, cause))
+        Some(missing_region(&group.region, reason, since, cause))
     });
     groups.chain(with_silent_nodes(quota_state, nodes)).collect()
 }
@@ -111,18 +92,16 @@ fn with_silent_nodes(quota_state: &QuotaState, nodes: &Nodes<'_>) -> Vec<Missing
         }
     }
     let regions = silent.into_iter().map(|(region, (since, names))| {
-        MissingRegion::new(region, "silent", since, &format!("no report from {}", names.join(", ")))
+        missing_region(region, "silent", since, &format!("no report from {}", names.join(", ")))
     });
     regions.collect()
 }
 
-impl MissingRegion {
-    fn new(region: &str, reason: &'static str, since: Timestamp, cause: &str) -> Self {
-        let name = describe_region(region);
-        let time = format_time(since.0);
-        let message = format!("usage in {name} may be missing since {time}: {cause}");
-        Self { region: region.to_owned(), reason, since_ms: since.0, message }
-    }
+fn missing_region(region: &str, reason: &str, since: Timestamp, cause: &str) -> MissingRegion {
+    let name = describe_region(region);
+    let time = format_time(since.0);
+    let message = format!("usage in {name} may be missing since {time}: {cause}");
+    MissingRegion { region: region.to_owned(), reason: reason.to_owned(), since_ms: since.0, message }
 }
 
 #[cfg(test)]

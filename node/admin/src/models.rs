@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderValue, Uri, header};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::models::{Model, ModelList, Prices, Trial, TrialRequest};
 use tollgate_api::models::ListedModel;
 use tollgate_crds::{InboundPort, Protocol, Rule};
 use tollgate_identity::session::{TokenCipher, TokenKind};
@@ -23,7 +22,7 @@ use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 
 use super::principal::Credential;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::Call;
 
 const KEY_HEADER: &str = "x-tollgate-key";
@@ -37,60 +36,6 @@ pub struct ClientPort {
     pub port: u16,
     /// The threads that serve clients.
     pub workers: Workers,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ModelList {
-    /// The address for clients, without `/v1`.
-    url: String,
-    /// Whether `url` is configured. If not, it is the host of this request with the node's client port.
-    is_url_configured: bool,
-    /// Whether the client port refuses requests without a credential.
-    needs_key: bool,
-    /// Why the caller's credential is refused. Admins and read-only users without a key then get all models.
-    refused: Option<String>,
-    models: Vec<Model>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Model {
-    id: String,
-    /// `chat`, `embedding` or `image_generation`.
-    mode: &'static str,
-    context_window: Option<u64>,
-    max_output_tokens: Option<u64>,
-    /// Null if the model has no price.
-    prices: Option<Prices>,
-    /// `available`, `degraded` if only some of its backends are, or `unavailable`, as this node sees it.
-    health: &'static str,
-}
-
-/// In nano-USD per million tokens.
-#[derive(Serialize, JsonSchema)]
-struct Prices {
-    input: u64,
-    cached_input: Option<u64>,
-    output: u64,
-}
-
-/// One message to a model.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct TrialRequest {
-    model: String,
-    prompt: String,
-}
-
-/// What the client port has responded.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Trial {
-    status: u16,
-    request_id: String,
-    duration_ms: u64,
-    /// In US dollars. Null if it is not known.
-    cost_usd: Option<String>,
-    /// A chat completion, or an error in OpenAI's format.
-    body: Value,
 }
 
 /// Handles `/v1/models`.
@@ -247,7 +192,7 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
         _ => "available",
     };
     Model {
-        mode: details.mode.name(),
+        mode: details.mode.name().to_owned(),
         context_window: details.context_window,
         max_output_tokens: details.max_output,
         prices: details.prices.map(|prices| Prices {
@@ -255,7 +200,7 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
             cached_input: prices.cache_read,
             output: prices.output,
         }),
-        health,
+        health: health.to_owned(),
         id,
     }
 }

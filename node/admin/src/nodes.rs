@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::Either;
-use schemars::JsonSchema;
-use serde::Serialize;
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::nodes::{
+    BatcherStatus, ClusterStatus, Forgotten, JournalStatus, Leaving, NodeStatus, Promoted, PromotionPending,
+    SnapshotWritten, WalletStatus,
+};
 use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
 use tollgate_cluster::state::nodes::NodeRemoval;
@@ -15,7 +18,7 @@ use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
 
-use super::reply::{Accepted, ApiError, Json, JsonResult};
+use super::reply::{Accepted, Json, JsonResult};
 use super::route::Call;
 
 /// How long a consistent read or a write waits for the leader.
@@ -26,117 +29,6 @@ const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between checks for completion.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NodeStatus {
-    id: u64,
-    name: String,
-    address: String,
-    region: String,
-    zone: String,
-    /// `voter` or `learner`.
-    role: &'static str,
-    leader: bool,
-    /// Whether the node is visible in gossip. If not, its self-reported fields are null.
-    seen: bool,
-    /// Whether the node was started with `--learner`, and so never votes.
-    stays_learner: Option<bool>,
-    /// `serving`, `draining` or `leaving`.
-    duty: Option<&'static str>,
-    /// The address of the node's admin API.
-    admin: Option<String>,
-    version: Option<String>,
-    /// The index of the last Raft log entry that the node has applied.
-    applied: Option<u64>,
-}
-
-/// The cluster as this node sees it.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ClusterStatus {
-    id: String,
-    node: u64,
-    name: String,
-    address: String,
-    leader: Option<u64>,
-    /// Why this node has failed or cannot reach a quorum. Null if it is healthy.
-    failure: Option<String>,
-    /// If this node's clock disagrees with its peers' clocks, the milliseconds that are added to it. Otherwise 0.
-    clock_correction_ms: i64,
-    term: u64,
-    last_entry: u64,
-    applied: u64,
-    /// The number of log entries that this node has received but not applied yet.
-    lag: u64,
-    nodes: Vec<NodeStatus>,
-    wallet: WalletStatus,
-    journal: JournalStatus,
-    /// Counters of the batcher, which combines the nodes' lease and usage batches into Raft log entries.
-    desk: BatcherStatus,
-}
-
-/// The leases of this node.
-#[derive(Serialize, JsonSchema)]
-struct WalletStatus {
-    /// Where leases come from: `region` or `cluster`.
-    from: &'static str,
-    leases: usize,
-    buckets: usize,
-    /// The total that in-flight requests have reserved.
-    held: u64,
-    /// Requests that are waiting for a lease now.
-    waiting: usize,
-    /// Requests that have had to wait for a lease.
-    waited: u64,
-    refused: u64,
-    /// Batches of lease requests and usage reports that this node has sent.
-    batches: u64,
-    /// The total number of items in those batches.
-    items: u64,
-    round_trip_ms: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct JournalStatus {
-    bytes: u64,
-    flushes: u64,
-    failure: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BatcherStatus {
-    entries: u64,
-    batches: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Forgotten {
-    forgotten: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Promoted {
-    promoted: u64,
-}
-
-/// The node will become a voter later.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct PromotionPending {
-    /// The ID of the node to promote.
-    preferred: u64,
-    /// What the promotion is waiting for.
-    waits: &'static str,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Leaving {
-    leaving: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct SnapshotWritten {
-    node: u64,
-    entry: u64,
-}
 
 type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
 
@@ -158,11 +50,11 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
                 address: known.member.address.clone(),
                 region: known.member.region.clone(),
                 zone: known.member.zone.clone(),
-                role: if is_voter(member, id) { "voter" } else { "learner" },
+                role: if is_voter(member, id) { "voter" } else { "learner" }.to_owned(),
                 leader: metrics.current_leader == Some(id),
                 stays_learner: peer.map(|peer| peer.info.stays_learner),
                 seen: peer.is_some(),
-                duty: peer.map(|peer| peer.status.serving_state.name()),
+                duty: peer.map(|peer| peer.status.serving_state.name().to_owned()),
                 admin: peer.map(|peer| peer.info.admin.clone()),
                 version: peer.map(|peer| peer.info.version.clone()),
                 applied: peer.map(|peer| peer.applied),
@@ -194,7 +86,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         lag: last.saturating_sub(applied),
         nodes: nodes(member),
         wallet: WalletStatus {
-            from: if member.wallet.is_regional() { "region" } else { "cluster" },
+            from: if member.wallet.is_regional() { "region" } else { "cluster" }.to_owned(),
             leases: stats.wallet.leases,
             buckets: stats.wallet.local_buckets,
             held: stats.wallet.held,
@@ -262,7 +154,7 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
         return Ok(Either::Left(Json(Promoted { promoted: node })));
     }
     let waits = "the node will vote once it has the full log and the number of voters would be odd";
-    Ok(Either::Right(Json(PromotionPending { preferred: node, waits })))
+    Ok(Either::Right(Json(PromotionPending { preferred: node, waits: waits.to_owned() })))
 }
 
 fn node_id(text: &str) -> Result<u64, ApiError> {

@@ -5,9 +5,9 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::offboard::{Credentials, OffboardRequest, OffboardResult};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::created_keys::{ConsumerManifest, ORIGINS};
 use tollgate_config::entry::{ResourceMap, Source};
@@ -18,9 +18,8 @@ use tollgate_crds::{ResourceSource, Snapshot};
 use tollgate_identity::person;
 use tollgate_runtime::clock;
 
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
-use super::revocation::report::RevocationReport;
 use super::route::Call;
 use super::tokens::{self, Creator};
 use super::{Admin, keys, revocation};
@@ -29,42 +28,6 @@ pub(super) const PATH: &str = "/v1/users/offboard";
 const MAX_USER_BYTES: usize = 256;
 /// The data format from which every node reads the record.
 const SINCE_FORMAT: u32 = 8;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct OffboardRequest {
-    /// The user as in the ledger, usually an e-mail address. Case is ignored.
-    user: String,
-    /// Also revoke the service keys and tokens that the user has created.
-    #[serde(default)]
-    revoke_service_keys: bool,
-    /// Let the user sign in again. Their old sessions, keys and tokens stay invalid.
-    #[serde(default)]
-    undo: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct OffboardResult {
-    user: String,
-    /// False after `undo`.
-    offboarded: bool,
-    #[serde(flatten)]
-    credentials: Credentials,
-    warnings: Vec<String>,
-    revocation: RevocationReport,
-}
-
-#[derive(Default, Serialize, JsonSchema)]
-struct Credentials {
-    /// The keys that this request has revoked.
-    revoked_keys: Vec<String>,
-    /// The tokens that this request has deleted.
-    deleted_tokens: Vec<String>,
-    /// The keys that the user has created for others. They still work.
-    service_keys: Vec<String>,
-    /// The tokens that the user has created for others. They still work.
-    service_tokens: Vec<String>,
-}
 
 pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonResult<OffboardResult> {
     let mut request: OffboardRequest = body.json().await?;
@@ -106,9 +69,9 @@ pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonRe
     } else {
         write().await?;
     }
-    let mut credentials = request.revoke_keys(&admin, &operator).await?;
+    let mut credentials = revoke_keys(&request, &admin, &operator).await?;
     let mut warnings = Vec::new();
-    request.delete_tokens(&admin, &operator, &mut credentials, &mut warnings).await?;
+    delete_tokens(&request, &admin, &operator, &mut credentials, &mut warnings).await?;
     if undo {
         write().await?;
     }
@@ -122,109 +85,106 @@ pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonRe
     Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
 }
 
-impl OffboardRequest {
-    fn is_user(&self, name: Option<&str>) -> bool {
-        name.is_some_and(|name| name.to_lowercase() == self.user)
-    }
+fn is_user(request: &OffboardRequest, name: Option<&str>) -> bool {
+    name.is_some_and(|name| name.to_lowercase() == request.user)
+}
 
-    async fn revoke_keys(&self, admin: &Admin, by: &str) -> Result<Credentials, ApiError> {
-        let found = Mutex::new(Credentials::default());
-        let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
-            let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
-            *found = Credentials::default();
-            let mut manifests = self.key_changes(resources, snapshot, &mut found);
-            // A change must not be empty. The record is the same as the stored one.
-            manifests.push(admin.gateway.config.latest().people.offboarding(&self.user, clock::unix_ms()));
-            Ok(manifests)
-        };
-        change(admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, by).await?;
-        Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
-    }
+async fn revoke_keys(request: &OffboardRequest, admin: &Admin, by: &str) -> Result<Credentials, ApiError> {
+    let found = Mutex::new(Credentials::default());
+    let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
+        let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+        *found = Credentials::default();
+        let mut manifests = key_changes(request, resources, snapshot, &mut found);
+        // A change must not be empty. The record is the same as the stored one.
+        manifests.push(admin.gateway.config.latest().people.offboarding(&request.user, clock::unix_ms()));
+        Ok(manifests)
+    };
+    change(admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, by).await?;
+    Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
+}
 
-    /// The resources that delete the created keys and revoke the declared ones.
-    fn key_changes(
-        &self,
-        resources: &ResourceMap,
-        snapshot: &Snapshot,
-        found: &mut Credentials,
-    ) -> Vec<ResourceSource> {
-        let consumers = &snapshot.quota.consumers;
-        let mut manifests = Vec::new();
-        for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
-            let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };
-            let is_own = self.is_user(consumer.user.as_deref());
-            if !is_own && !stored.entry.written.contains(ORIGINS) {
-                continue;
-            }
-            let editable =
-                stored.written.as_deref().filter(|_| stored.is_valid() && stored.entry.source == Source::Api);
-            let mut manifest = editable.and_then(ConsumerManifest::read);
-            let mut is_changed = false;
-            for record in consumers.keys_of(consumer) {
-                let name = keys::short_name(record);
-                let key = record.key.to_string();
-                let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
-                let is_personal = match origin.filter(|origin| self.is_user(origin.by.as_deref())) {
-                    _ if is_own => true,
-                    Some(origin) => origin.is_personal,
-                    None => continue,
-                };
-                // The keys that an admin has created for other people are theirs.
-                if !is_personal && person::is_own_consumer(consumer) {
-                    continue;
-                }
-                if !is_personal && !self.revoke_service_keys {
-                    found.service_keys.push(key);
-                    continue;
-                }
-                let Some(hash) = consumers.hash_of(&key) else { continue };
-                if let Some(manifest) = manifest.as_mut().filter(|manifest| manifest.created.contains(name)) {
-                    manifest.keys.retain(|key| key["name"] != name);
-                    manifests.push(Record::DeletedKey.manifest(&hash, &json!({"key": key})));
-                    is_changed = true;
-                } else {
-                    manifests.push(revoked_keys::secret(&hash, &key));
-                }
-                found.revoked_keys.push(key);
-            }
-            manifests.extend(manifest.filter(|_| is_changed).map(ConsumerManifest::into_source));
+/// The resources that delete the created keys and revoke the declared ones.
+fn key_changes(
+    request: &OffboardRequest,
+    resources: &ResourceMap,
+    snapshot: &Snapshot,
+    found: &mut Credentials,
+) -> Vec<ResourceSource> {
+    let consumers = &snapshot.quota.consumers;
+    let mut manifests = Vec::new();
+    for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
+        let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };
+        let is_own = is_user(request, consumer.user.as_deref());
+        if !is_own && !stored.entry.written.contains(ORIGINS) {
+            continue;
         }
-        manifests
-    }
-
-    async fn delete_tokens(
-        &self,
-        admin: &Admin,
-        by: &str,
-        found: &mut Credentials,
-        warnings: &mut Vec<String>,
-    ) -> Result<(), ApiError> {
-        let config = admin.gateway.config.latest();
-        let mut deleted = Vec::new();
-        for token in config.snapshot.admin_tokens.all() {
-            let name = tokens::short_name(&token.name);
-            let key = tokens::key(&token.name);
-            let is_own = self.is_user(token.grant.user.as_deref());
-            if !is_own
-                && !matches!(Creator::of(&config, token), Creator::Admin(user) if self.is_user(user.as_deref()))
-            {
+        let editable =
+            stored.written.as_deref().filter(|_| stored.is_valid() && stored.entry.source == Source::Api);
+        let mut manifest = editable.and_then(ConsumerManifest::read);
+        let mut is_changed = false;
+        for record in consumers.keys_of(consumer) {
+            let name = keys::short_name(record);
+            let key = record.key.to_string();
+            let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
+            let is_personal = match origin.filter(|origin| is_user(request, origin.by.as_deref())) {
+                _ if is_own => true,
+                Some(origin) => origin.is_personal,
+                None => continue,
+            };
+            // The keys that an admin has created for other people are theirs.
+            if !is_personal && person::is_own_consumer(consumer) {
                 continue;
             }
-            if !is_own && !self.revoke_service_keys {
-                found.service_tokens.push(name);
-            } else if config.view.resources.get(&key).is_some_and(|stored| stored.entry.source == Source::Api)
-            {
-                found.deleted_tokens.push(name);
-                deleted.push(key);
+            if !is_personal && !request.revoke_service_keys {
+                found.service_keys.push(key);
+                continue;
+            }
+            let Some(hash) = consumers.hash_of(&key) else { continue };
+            if let Some(manifest) = manifest.as_mut().filter(|manifest| manifest.created.contains(name)) {
+                manifest.keys.retain(|key| key["name"] != name);
+                manifests.push(Record::DeletedKey.manifest(&hash, &json!({"key": key})));
+                is_changed = true;
             } else {
-                warnings.push(format!("remove the AdminToken {name} from its file or from Kubernetes; it works unless its user is offboarded"));
+                manifests.push(revoked_keys::secret(&hash, &key));
             }
+            found.revoked_keys.push(key);
         }
-        found.deleted_tokens.sort();
-        found.service_tokens.sort();
-        if !deleted.is_empty() {
-            change(admin, &ChangeRequest::Delete(deleted), ChangeOptions::DEFAULT, by).await?;
-        }
-        Ok(())
+        manifests.extend(manifest.filter(|_| is_changed).map(ConsumerManifest::into_source));
     }
+    manifests
+}
+
+async fn delete_tokens(
+    request: &OffboardRequest,
+    admin: &Admin,
+    by: &str,
+    found: &mut Credentials,
+    warnings: &mut Vec<String>,
+) -> Result<(), ApiError> {
+    let config = admin.gateway.config.latest();
+    let mut deleted = Vec::new();
+    for token in config.snapshot.admin_tokens.all() {
+        let name = tokens::short_name(&token.name);
+        let key = tokens::key(&token.name);
+        let is_own = is_user(request, token.grant.user.as_deref());
+        if !is_own
+            && !matches!(Creator::of(&config, token), Creator::Admin(user) if is_user(request, user.as_deref()))
+        {
+            continue;
+        }
+        if !is_own && !request.revoke_service_keys {
+            found.service_tokens.push(name);
+        } else if config.view.resources.get(&key).is_some_and(|stored| stored.entry.source == Source::Api) {
+            found.deleted_tokens.push(name);
+            deleted.push(key);
+        } else {
+            warnings.push(format!("remove the AdminToken {name} from its file or from Kubernetes; it works unless its user is offboarded"));
+        }
+    }
+    found.deleted_tokens.sort();
+    found.service_tokens.sort();
+    if !deleted.is_empty() {
+        change(admin, &ChangeRequest::Delete(deleted), ChangeOptions::DEFAULT, by).await?;
+    }
+    Ok(())
 }

@@ -1,11 +1,13 @@
 //! Generates the OpenAPI 3.1 document and the plain-text index from the route table.
 
 use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, SchemaGenerator};
+use schemars::transform::RecursiveTransform;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tollgate_admin_types::error::ErrorResponse;
 
-use super::reply::{Content, ErrorResponse, JSON, Json};
+use super::reply::{Content, JSON, Json};
 use super::route::{Access, Call, Parameter, Route, Values};
 use super::routes::ROUTES;
 
@@ -39,7 +41,10 @@ pub(super) async fn document(_: Call) -> Json<OpenApi> {
         .with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut generators = Generators {
         request: settings.clone().with(|settings| settings.inline_subschemas = true).into_generator(),
-        response: settings.for_serialize().into_generator(),
+        response: settings
+            .for_serialize()
+            .with_transform(RecursiveTransform(remove_default))
+            .into_generator(),
     };
     let mut paths = json!({});
     for route in ROUTES.iter() {
@@ -53,6 +58,11 @@ pub(super) async fn document(_: Call) -> Json<OpenApi> {
         components: json!({"schemas": generators.response.take_definitions(true), "securitySchemes": {"adminToken": token}}),
         security: json!([{"adminToken": []}]),
     })
+}
+
+/// The defaults of a response exist only so that the CLI can read older nodes. They say nothing about this node.
+fn remove_default(schema: &mut Schema) {
+    schema.remove("default");
 }
 
 fn operation(route: &Route, generators: &mut Generators) -> Value {

@@ -9,8 +9,8 @@ use rustls::crypto::ring;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
+use tollgate_admin_types::error::ApiError;
 
-use super::reply::ApiError;
 use super::tls::CertificateFiles;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

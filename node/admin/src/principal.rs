@@ -1,8 +1,8 @@
 //! Authenticates a caller of the admin API, and determines its role and scope.
 
 use http::{Method, Request, header};
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::tokens::Me;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
@@ -12,7 +12,7 @@ use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
 use super::Admin;
-use super::reply::{ApiError, Json};
+use super::reply::Json;
 use super::route::Call;
 use super::tokens::Creator;
 
@@ -50,19 +50,6 @@ pub(super) enum Credential {
     },
 }
 
-/// The caller's role and scope.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Me {
-    /// The name in the audit log, if it is verified.
-    name: Option<String>,
-    #[serde(flatten)]
-    grant: Grant,
-    /// The teams that a person can choose from when signing in.
-    teams: Vec<String>,
-    /// When a person's session ends, in Unix milliseconds.
-    expires_ms: Option<u64>,
-}
-
 /// Handles `/v1/me`.
 pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
     let name = principal.verified_name();
@@ -70,7 +57,7 @@ pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
         Credential::Session { teams, expires_ms, .. } => (teams, Some(expires_ms)),
         Credential::None | Credential::SharedToken | Credential::Token { .. } => (Vec::new(), None),
     };
-    Json(Me { name, grant: principal.grant, teams, expires_ms })
+    Json(Me { name, grant: principal.grant.into(), teams, expires_ms })
 }
 
 pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {

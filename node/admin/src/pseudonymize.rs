@@ -1,11 +1,11 @@
 //! Pseudonymizes a person in the ledger and in the logs of all nodes. The names are in the request body, and are
 //! written neither to the audit log nor to the Raft log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::pseudonymize::{PseudonymizeReport, PseudonymizeRequest};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_identity::person::full_consumer_name;
@@ -16,7 +16,7 @@ use tollgate_pipeline::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::missing_regions;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::Call;
 
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
@@ -34,44 +34,6 @@ const OUT_OF_SCOPE: [&str; 10] = [
     "the Raft log, snapshots and journals, until the nodes replace them",
     "other ledger columns, such as team and tags",
 ];
-
-/// The person to pseudonymize.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct PseudonymizeRequest {
-    /// The person's exact names as a user, end user, consumer or API key.
-    #[schemars(with = "Vec<String>")]
-    names: BTreeSet<String>,
-    /// Without this, nothing is changed, and the response tells which rows would be.
-    #[serde(default)]
-    confirm: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct PseudonymizeReport {
-    confirmed: bool,
-    /// The pseudonym of each name as a user, end user or key.
-    pseudonyms: BTreeMap<String, String>,
-    /// The person's consumers.
-    #[schemars(with = "Vec<String>")]
-    consumers: BTreeSet<String>,
-    /// The ledger rows that named the person, and the volumes that had some.
-    rows: u64,
-    #[serde(rename = "volumes")]
-    segments: usize,
-    /// The incidents that named the person. Null without `confirm`.
-    incidents: Option<u64>,
-    /// The records of the request log that named the person. Null without `confirm`.
-    requests: Option<u64>,
-    /// The person's prompts and responses that were erased. Null without `confirm`.
-    content: Option<u64>,
-    /// The nodes, regions and volumes for which the operation must be repeated.
-    unreached: Vec<String>,
-    /// The person's Consumer resources. Their next requests are recorded under the real names.
-    configured: Vec<String>,
-    /// The places that the operation never changes.
-    out_of_scope: Vec<&'static str>,
-}
 
 /// Handles `/v1/ledger/pseudonymize`.
 pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> JsonResult<PseudonymizeReport> {
@@ -119,7 +81,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
         content: logs.map(|[_, content]| content),
         unreached,
         configured,
-        out_of_scope: OUT_OF_SCOPE.to_vec(),
+        out_of_scope: OUT_OF_SCOPE.map(str::to_owned).into(),
     }))
 }
 

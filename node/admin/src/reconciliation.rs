@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::join_all;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::reconciliation::{DailyCheck, DailyChecks, Exports, Reconciliation};
+use tollgate_admin_types::regions::MissingRegion;
 use tollgate_crds::{BackendScope, Severity};
 use tollgate_ledger::cluster::LedgerRequest;
-use tollgate_ledger::focus::Export;
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today};
 use tollgate_ledger::reconcile::report::AccountReport;
 use tollgate_ledger::reconcile::{MAX_DAYS, Reconciler};
 
 use super::Admin;
-use super::missing_regions::{self, MissingRegion};
+use super::missing_regions;
 use super::nodes::catch_up;
 use super::params::{self, ParamError};
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
 pub(super) const PATH: &str = "/v1/ledger/reconciliation";
@@ -40,21 +40,6 @@ const DEFAULT_DAYS: Day = 30;
 const MAX_BODY_BYTES: usize = 128 << 20;
 /// Each takes a query of the ledger.
 const MAX_EXPORTS: usize = 20;
-
-/// The sums of billing exports, as `tollgate reconcile` sends them.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Exports {
-    /// One per provider.
-    exports: Vec<Export>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Reconciliation {
-    accounts: Vec<AccountReport>,
-    /// The regions whose recent usage the ledger lacks.
-    missing_regions: Vec<MissingRegion>,
-}
 
 /// The query parameters. Times are widened to whole UTC days.
 #[derive(Default)]
@@ -174,21 +159,6 @@ impl Selection {
         }
         Ok(selection)
     }
-}
-
-/// The leader's daily comparisons.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct DailyChecks {
-    /// Only the totals, without `lines` and `teams`.
-    accounts: Vec<DailyCheck>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct DailyCheck {
-    /// When it was made, in Unix milliseconds.
-    at_ms: u64,
-    #[serde(flatten)]
-    report: AccountReport,
 }
 
 /// Handles `/v1/reconciliation/daily`. It asks no provider.

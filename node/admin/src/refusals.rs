@@ -2,49 +2,17 @@
 
 use std::cmp::Reverse;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::incidents::NodeIncident;
+use tollgate_admin_types::refusals::{NodeRefusal, Refusal, RefusalList};
 use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
-use super::incidents::{NodeIncident, UnansweredNode, search_scope};
+use super::incidents::search_scope;
 use super::params::{ParamError, filter, only, pattern};
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter};
 
 pub(super) const PARAMETERS: [Parameter; 1] = [filter("consumer")];
-
-/// The most recent refusals of all nodes.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct RefusalList {
-    /// Newest first.
-    refusals: Vec<NodeRefusal>,
-    unanswered: Vec<UnansweredNode>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct NodeRefusal {
-    #[serde(flatten)]
-    refusal: Refusal,
-    node: u64,
-    node_name: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Refusal {
-    time_ms: u64,
-    request_id: String,
-    status: u16,
-    reason: String,
-    /// The error message that the client received.
-    message: String,
-    /// The budget that was exhausted.
-    budget: Option<String>,
-    consumer: Option<String>,
-    model: String,
-    route: Option<String>,
-    /// The number of similar requests that this record represents.
-    count: u64,
-}
 
 /// Handles `/v1/refusals`.
 pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<RefusalList> {
@@ -63,7 +31,7 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
     all.unanswered.dedup_by_key(|one| one.node);
     let refusals =
         all.incidents.into_iter().take(MAX_RESULTS).map(|NodeIncident { incident, node, node_name }| {
-            NodeRefusal { refusal: incident.into(), node, node_name }
+            NodeRefusal { refusal: refusal_of(incident), node, node_name }
         });
     Ok(Json(RefusalList { refusals: refusals.collect(), unanswered: all.unanswered }))
 }
@@ -71,7 +39,7 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
 /// This node's refusals as a JSON array, for a peer of version 0.1.0, which has a separate query for them.
 pub fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> Vec<u8> {
     let found = searches(consumer).into_iter().flat_map(|search| incidents.search(&search).incidents);
-    let mut refusals: Vec<Refusal> = found.map(Refusal::from).collect();
+    let mut refusals: Vec<Refusal> = found.map(refusal_of).collect();
     refusals.sort_by_key(|one| Reverse(one.time_ms));
     refusals.truncate(MAX_RESULTS);
     serde_json::to_vec(&refusals).expect("refusals are plain data")
@@ -91,16 +59,17 @@ fn consumer(query: Option<&str>) -> Result<Option<String>, ParamError> {
     only(query, "consumer", pattern)
 }
 
-impl From<Incident> for Refusal {
-    fn from(incident: Incident) -> Self {
-        let Incident { time_ms, request_id, status, reason, mut message, model, count, .. } = incident;
-        // An incident's message continues with the failed attempts, which the client did not see.
-        let attempts = message.find(" did not serve: ").and_then(|at| message[..at].rfind("; "));
-        message.truncate(attempts.unwrap_or(message.len()));
-        let [budget, consumer, route] = [incident.budget, incident.consumer, incident.route]
-            .map(|text| (!text.is_empty()).then_some(text));
-        Self { time_ms, request_id, status, reason, message, budget, consumer, model, route, count }
-    }
+fn refusal_of(incident: Incident) -> Refusal {
+    let Incident { time_ms, request_id, status, reason, mut message, model, count, .. } = incident;
+    // An incident's message continues with the failed attempts, which the client did not see.
+    let attempts = message.find(" did not serve: ").and_then(|at| message[..at].rfind("; "));
+    message.truncate(attempts.unwrap_or(message.len()));
+
+    let non_empty = |text: String| if text.is_empty() { None } else { Some(text) };
+    let budget = non_empty(incident.budget);
+    let consumer = non_empty(incident.consumer);
+    let route = non_empty(incident.route);
+    Refusal { time_ms, request_id, status, reason, message, budget, consumer, model, route, count }
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::regions::{BudgetAmount, LostNode, Recovery, RegionStatus, Released};
 use tollgate_cluster::run::Node;
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::wallet::clock;
@@ -17,7 +17,7 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
 use super::nodes::write_idempotent;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
 pub(super) const RECOVER_PATH: &str = "/v1/cluster/recover";
@@ -25,69 +25,6 @@ pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
     [Parameter::new("confirm", Values::Boolean, "Perform the recovery. Otherwise it is only previewed.")];
 pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
     [Parameter { is_required: true, ..Parameter::new("region", Values::Text, "The region's name.") }];
-
-/// One region of the cluster, as this node sees it.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct RegionStatus {
-    name: String,
-    nodes: usize,
-    /// The number of the region's nodes that are visible in gossip.
-    seen: usize,
-    voters: usize,
-    /// Whether the cluster's leader is in this region.
-    leads: bool,
-    /// The round-trip time from this node to the region's nearest node.
-    round_trip_ms: Option<f64>,
-    /// The amounts leased to the region's nodes and to its regional group.
-    holds: Vec<BudgetAmount>,
-    /// The state of the regional group: `forming`, `open`, `silent` (unresponsive), `closing` or `lost`.
-    quota: Option<&'static str>,
-    /// The IDs of the nodes that vote in the regional group.
-    quota_voters: Option<Vec<u64>>,
-    /// The amount of each bucket that the regional group may spend without asking the leader.
-    advances: Vec<BudgetAmount>,
-    /// The advances of lost regional groups. They may have been spent, so they are unavailable until released.
-    withheld: Vec<BudgetAmount>,
-    /// How long the region can serve during a partition. Null if it has a majority of the voters.
-    alone_s: Option<u64>,
-    /// Whether the cluster keeps a majority without this region.
-    may_be_lost: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BudgetAmount {
-    budget: String,
-    amount: u64,
-    /// The amount in readable form.
-    text: String,
-}
-
-/// The effects of continuing without the lost nodes.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Recovery {
-    /// False for a preview.
-    recovered: bool,
-    lost_nodes: Vec<LostNode>,
-    /// The amounts leased to the lost nodes.
-    counted_as_spent: Vec<BudgetAmount>,
-    /// The advances of the regional groups that lose their quorum.
-    withheld: Vec<BudgetAmount>,
-    last_entry: Option<u64>,
-    last_entry_age_s: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct LostNode {
-    id: u64,
-    name: String,
-    address: String,
-    region: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Released {
-    released: Vec<BudgetAmount>,
-}
 
 /// Handles `/v1/regions`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
@@ -116,7 +53,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             leads: metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
             round_trip_ms: nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
             holds: leased(node, nodes, own_groups()),
-            quota: group.map(GroupSummary::state),
+            quota: group.map(|group| group.state().to_owned()),
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),

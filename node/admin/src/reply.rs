@@ -1,7 +1,5 @@
 //! What handlers return. Each type both builds its HTTP response and describes it for the OpenAPI document.
 
-use std::fmt::Display;
-
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::Either;
@@ -9,9 +7,7 @@ use http::{HeaderValue, StatusCode, header};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::json;
-use tollgate_crds::{Problem, Severity};
-
-use super::revocation::report::RevocationReport;
+use tollgate_admin_types::error::{ApiError, ErrorResponse};
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
@@ -32,52 +28,13 @@ pub(super) struct Content {
 }
 
 /// A JSON response, by default with status 200.
-pub struct Json<T, const STATUS: u16 = 200>(pub(super) T);
+pub(super) struct Json<T, const STATUS: u16 = 200>(pub(super) T);
 
 /// A JSON response with status 202.
 pub(super) type Accepted<T> = Json<T, 202>;
 
 /// The result of a handler that returns JSON and can fail.
 pub(crate) type JsonResult<T> = Result<Json<T>, ApiError>;
-
-/// Why a request failed.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct ApiError {
-    pub(super) message: String,
-    /// The HTTP status code.
-    status: u16,
-    /// What is wrong with the submitted resources.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    problems: Vec<ConfigProblem>,
-    /// Set if a key was revoked on some nodes, but the cluster has not committed its deletion.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revocation: Option<Box<RevocationReport>>,
-}
-
-/// The body of every error response.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ErrorResponse {
-    error: ApiError,
-}
-
-/// A problem in a resource.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct ConfigProblem {
-    resource: String,
-    field: String,
-    value: String,
-    expected: String,
-    /// `rejected` or `not honoured`.
-    severity: &'static str,
-    at: Option<Location>,
-}
-
-/// A line of a configuration file.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Location {
-    pub(super) file: String,
-    pub(super) line: usize,
-}
 
 pub(super) fn response(status: StatusCode, content_type: &'static str, body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());
@@ -147,68 +104,12 @@ impl<R: Reply> Reply for Result<R, ApiError> {
     }
 }
 
-impl ApiError {
-    pub(super) fn new(status: StatusCode, message: impl Display) -> Self {
-        Self { message: message.to_string(), status: status.as_u16(), problems: Vec::new(), revocation: None }
-    }
-
-    pub(super) fn bad_request(message: impl Display) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, message)
-    }
-
-    pub(super) fn unauthorized(message: impl Display) -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, message)
-    }
-
-    pub(super) fn forbidden(message: impl Display) -> Self {
-        Self::new(StatusCode::FORBIDDEN, message)
-    }
-
-    pub(super) fn not_found(message: impl Display) -> Self {
-        Self::new(StatusCode::NOT_FOUND, message)
-    }
-
-    pub(super) fn conflict(message: impl Display) -> Self {
-        Self::new(StatusCode::CONFLICT, message)
-    }
-
-    pub(super) fn unprocessable(message: impl Display) -> Self {
-        Self::new(StatusCode::UNPROCESSABLE_ENTITY, message)
-    }
-
-    pub(super) fn unavailable(message: impl Display) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
-    }
-
-    pub(super) fn with_problems(self, problems: &[Problem]) -> Self {
-        Self { problems: problems.iter().map(ConfigProblem::from).collect(), ..self }
-    }
-
-    pub(super) fn with_revocation(self, report: RevocationReport) -> Self {
-        Self { revocation: Some(Box::new(report)), ..self }
-    }
-
-    pub(super) fn status(&self) -> StatusCode {
-        status_code(self.status)
-    }
-
-    pub(super) fn has_status(&self, status: StatusCode) -> bool {
-        self.status == status.as_u16()
-    }
-
-    pub(super) fn into_response(self) -> Response {
+impl Reply for ApiError {
+    fn into_response(self) -> Response {
         json_response(self.status, &ErrorResponse { error: self })
     }
-}
 
-impl From<&Problem> for ConfigProblem {
-    fn from(problem: &Problem) -> Self {
-        let Problem { resource, field, value, expected, severity, location: at } = problem.clone();
-        let severity = match severity {
-            Severity::Rejected => "rejected",
-            Severity::Ignored => "not honoured",
-        };
-        let at = at.map(|at| Location { file: at.file, line: at.line });
-        Self { resource, field, value, expected, severity, at }
+    fn responses() -> Vec<(StatusCode, Content)> {
+        Vec::new()
     }
 }

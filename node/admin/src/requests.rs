@@ -2,40 +2,23 @@
 
 use std::cmp::Reverse;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::incidents::UnansweredNode;
+use tollgate_admin_types::requests::{NodeRequest, RequestList};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::Filter;
 use tollgate_ledger::requests::{COLUMNS, Found, MAX_RESULTS, Position, Request, Search};
 use tollgate_pipeline::history::History;
 use tollgate_runtime::clock;
 
-use super::incidents::{KINDS, UnansweredNode};
+use super::incidents::KINDS;
 use super::params::{self, ParamError, pairs, parse_time_ms};
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
 const DEFAULT_LIMIT: usize = 100;
 /// The value of `kind` that selects all incidents.
 const ANY_KIND: &str = "any";
-
-#[derive(Default, Serialize, JsonSchema)]
-pub(super) struct RequestList {
-    /// Newest first.
-    requests: Vec<NodeRequest>,
-    /// The value of `before` for the next page. Null on the last.
-    next: Option<String>,
-    /// The nodes whose requests are partly or completely missing.
-    unanswered: Vec<UnansweredNode>,
-}
-
-/// A request and the node that served it.
-#[derive(Serialize, JsonSchema)]
-struct NodeRequest {
-    #[serde(flatten)]
-    request: Request<'static>,
-    node_name: String,
-}
 
 pub(super) fn parameters() -> Vec<Parameter> {
     let others = [

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources::{
+    ChangeResult, ConfigProblem, Location, ResourceChange, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE,
+    is_kind,
+};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
 use tollgate_config::entry::{ResourceMap, StoredResource, key_of, name_of};
@@ -18,18 +21,13 @@ use tollgate_config::{ActiveConfig, created_keys, records};
 use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
-use super::Admin;
-use super::budget_effects::{self, BudgetEffect};
 use super::listing::Listing;
 use super::params::{only, pairs};
 use super::principal::{Credential, Principal, has_self_service};
-use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
+use super::reply::{Content, JSON, Json, JsonResult};
 use super::route::{Call, Parameter, RequestBody, Values};
+use super::{Admin, budget_effects};
 
-/// The base path of the resource endpoints.
-pub const PATH: &str = "/v1/resources";
-/// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
-pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
 /// The maximum size of a request body.
 const MAX_BODY_BYTES: usize = 64 << 20;
 /// The timeout for each step of a change.
@@ -54,47 +52,6 @@ pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
     Parameter::new("take-over", Values::Boolean, "Also change resources that come from configuration files."),
     Parameter::new("file", Values::Text, "The file name that problems refer to."),
 ];
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ResourceList {
-    revision: u64,
-    resources: Vec<ResourceStatus>,
-    /// The number of resources on all pages.
-    total: usize,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ResourceStatus {
-    group: String,
-    kind: String,
-    namespace: String,
-    name: String,
-    source: String,
-    at: Location,
-    revision: u64,
-    /// `good`, `rejected`, or `rejected: the last good version serves`.
-    status: &'static str,
-    problems: Vec<ConfigProblem>,
-    /// The resource as it was written, without secrets.
-    object: Value,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ChangeResult {
-    pub(super) revision: u64,
-    dry_run: bool,
-    resources: Vec<ResourceChange>,
-    warnings: Vec<String>,
-    /// In a dry run with up to ten Budgets: what would happen to their buckets.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    budgets: Vec<BudgetEffect>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct ResourceChange {
-    resource: String,
-    action: &'static str,
-}
 
 /// The accepted request bodies.
 pub(super) fn manifests() -> [Content; 4] {
@@ -314,7 +271,7 @@ fn change_result(
     let resources = edits
         .actions
         .iter()
-        .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str() });
+        .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str().to_owned() });
     let warnings = edits.warnings.iter().map(ToString::to_string).chain(notes).collect();
     Json(ChangeResult {
         revision,
@@ -388,14 +345,6 @@ fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<
     })
 }
 
-/// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
-pub fn is_kind(requested: &str, kind: &str) -> bool {
-    let requested = requested.to_ascii_lowercase();
-    let kind = kind.to_ascii_lowercase();
-    let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
-    requested == kind || requested == plural
-}
-
 /// Returns a resource's status, without secrets.
 fn resource_status(
     problems: Vec<&Problem>,
@@ -424,28 +373,8 @@ fn resource_status(
         source: stored.entry.source.to_string(),
         at: Location { file: written.file.clone(), line: written.line },
         revision: stored.revision,
-        status,
+        status: status.to_owned(),
         problems: problems.into_iter().map(ConfigProblem::from).collect(),
         object,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn kinds_match_in_any_case_and_in_plural() {
-        #[rustfmt::skip]
-        let rows = [
-            ("budget",                "Budget",                true),
-            ("Budgets",               "Budget",                true),
-            ("backendsecuritypolicies", "BackendSecurityPolicy", true),
-            ("budge",                 "Budget",                false),
-            ("",                      "Budget",                false),
-        ];
-        for (requested, kind, want) in rows {
-            assert_eq!(is_kind(requested, kind), want, "{requested}");
-        }
     }
 }

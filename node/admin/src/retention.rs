@@ -1,7 +1,7 @@
 //! Sets the ledger's retention. A change that can delete history must be confirmed.
 
-use schemars::JsonSchema;
-use serde::Deserialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::segments::{RetentionChange, SegmentList};
 use tollgate_cluster::state::archive::Archive;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::state::retention;
@@ -9,20 +9,9 @@ use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 use tollgate_ratelimit::time::Timestamp;
 
-use super::reply::{ApiError, JsonResult};
+use super::reply::JsonResult;
 use super::route::Call;
-use super::segments::{self, SegmentList};
-
-/// A change of the ledger's retention.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RetentionChange {
-    /// A number of days, such as `400d`, or `forever`.
-    keep: String,
-    /// Required if the change shortens the retention or deletes volumes.
-    #[serde(default)]
-    confirm: bool,
-}
+use super::segments;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("retention: expected days, such as 400d, or forever; got `{text}`")]

@@ -11,11 +11,12 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
+use tollgate_admin_types::error::ApiError;
 use tollgate_crds::Role;
 
 use super::Admin;
 use super::principal::Principal;
-use super::reply::{ApiError, Content, Reply};
+use super::reply::{Content, Reply};
 
 const MAX_JSON_BYTES: usize = 64 << 10;
 /// A long body gets `--client-timeout` for each part of this size.
@@ -87,22 +88,22 @@ pub(super) enum Values {
 }
 
 /// A request that its route's `Access` allows.
-pub struct Call {
+pub(super) struct Call {
     pub(super) admin: Arc<Admin>,
     pub(super) principal: Principal,
-    pub headers: HeaderMap,
+    pub(super) headers: HeaderMap,
     /// The caller's name and address, for the audit log.
     pub(super) operator: String,
     /// The caller's address.
     pub(super) client: std::net::IpAddr,
-    pub uri: Uri,
+    pub(super) uri: Uri,
     /// The decoded path parameters, in order.
     pub(super) path: Vec<String>,
-    pub body: RequestBody,
+    pub(super) body: RequestBody,
 }
 
 /// A request body that has not been read yet.
-pub struct RequestBody {
+pub(super) struct RequestBody {
     /// In lower case, without parameters.
     pub(super) media_type: String,
     /// What has been read.

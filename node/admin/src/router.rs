@@ -13,14 +13,16 @@ use axum::routing::{MethodFilter, on};
 use http::{Method, StatusCode, Uri, header};
 use hyper::body::Incoming;
 use tokio::runtime::Handle;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources;
 use tower_service::Service as _;
 
 use super::port::Link;
 use super::principal::{self, Principal};
-use super::reply::ApiError;
+use super::reply::Reply as _;
 use super::route::{Access, Call, Kind, RequestBody, Route};
 use super::routes::ROUTES;
-use super::{Admin, audit, console, resources};
+use super::{Admin, audit, console};
 
 /// Covers reading the request and up to four requests to the OpenID provider.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(30);

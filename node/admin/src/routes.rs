@@ -3,14 +3,28 @@
 use std::sync::LazyLock;
 
 use http::Method;
+use tollgate_admin_types as api;
+use tollgate_admin_types::adjustments::AdjustmentRequest;
+use tollgate_admin_types::backup::BackupRequest;
+use tollgate_admin_types::explain::ExplainRequest;
+use tollgate_admin_types::guardrails::TestRequest;
+use tollgate_admin_types::keys::KeyChange;
+use tollgate_admin_types::models::TrialRequest;
+use tollgate_admin_types::offboard::OffboardRequest;
+use tollgate_admin_types::pseudonymize::PseudonymizeRequest;
+use tollgate_admin_types::reconciliation::Exports;
+use tollgate_admin_types::segments::RetentionChange;
+use tollgate_admin_types::sign_in::{StartRequest, TokenRequest};
+use tollgate_admin_types::tokens::TokenSpec;
 
 use super::reply::{Content, JSON};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, incidents, keys,
-    kubernetes, listing, models, nodes, offboard, openapi, principal, pseudonymize, reconciliation, refusals,
-    regions, requests, resources, retention, secrets, segments, sign_in, spending, status, tokens,
+    adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, guardrails,
+    incidents, keys, kubernetes, listing, models, nodes, offboard, openapi, principal, pseudonymize,
+    reconciliation, refusals, regions, requests, resources, retention, secrets, segments, sign_in, spending,
+    status, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -44,16 +58,16 @@ fn authentication() -> Vec<Route> {
         Route::new(Method::POST, "/auth/logout", Public, sign_in::browser::logout, "Remove the session cookie.")
             .kind(Kind::Probe),
         Route::new(Method::POST, "/auth/start", Public, sign_in::cli::start, "Begin a sign-in of the CLI.")
-            .kind(Kind::SignIn).body([Content::of::<sign_in::cli::StartRequest>(JSON)]),
+            .kind(Kind::SignIn).body([Content::of::<StartRequest>(JSON)]),
         Route::new(Method::POST, "/auth/token", Public, sign_in::cli::token, "Finish a sign-in of the CLI, or refresh its tokens.")
-            .kind(Kind::SignIn).body([Content::of::<sign_in::cli::TokenRequest>(JSON)]),
+            .kind(Kind::SignIn).body([Content::of::<TokenRequest>(JSON)]),
         Route::new(Method::GET, "/v1/me", AllRoles, principal::me, "Get the caller's role and scope."),
         Route::new(Method::GET, "/v1/tokens", AllRoles, tokens::list, "List the tokens that have a role."),
         Route::new(Method::POST, "/v1/tokens", Writers, tokens::create, "Create a token that has a role.")
-            .body([Content::of::<tokens::TokenSpec>(JSON)]),
+            .body([Content::of::<TokenSpec>(JSON)]),
         Route::new(Method::DELETE, "/v1/tokens/{name}", Writers, tokens::delete, "Delete a token."),
         Route::new(Method::POST, offboard::PATH, Admins, offboard::offboard, "End a person's sessions, tokens and keys, and list the service keys that they created.")
-            .body([Content::of::<offboard::OffboardRequest>(JSON)]),
+            .body([Content::of::<OffboardRequest>(JSON)]),
     ]
 }
 
@@ -63,50 +77,50 @@ fn usage() -> Vec<Route> {
         Route::new(Method::GET, "/v1/ledger", AllRoles, spending::ledger, "Query usage and cost.")
             .kind(Kind::LedgerQuery).query(spending::parameters()),
         Route::new(Method::POST, pseudonymize::PATH, Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in the logs, and erase their content.")
-            .kind(Kind::LedgerQuery).body([Content::of::<pseudonymize::PseudonymizeRequest>(JSON)]),
+            .kind(Kind::LedgerQuery).body([Content::of::<PseudonymizeRequest>(JSON)]),
         Route::new(Method::GET, reconciliation::PATH, Readers, reconciliation::with_reports, "Compare the ledger with providers' usage and cost reports.")
             .kind(Kind::LedgerQuery).query(reconciliation::REPORT_PARAMETERS),
         Route::new(Method::POST, reconciliation::PATH, Readers, reconciliation::with_exports, "Compare the ledger with the sums of billing exports. Changes nothing.")
-            .kind(Kind::LedgerQuery).query(reconciliation::EXPORT_PARAMETERS).body([Content::of::<reconciliation::Exports>(JSON)]),
+            .kind(Kind::LedgerQuery).query(reconciliation::EXPORT_PARAMETERS).body([Content::of::<Exports>(JSON)]),
         Route::new(Method::GET, "/v1/reconciliation/daily", Readers, reconciliation::daily, "Get the totals of the latest daily comparisons."),
         Route::new(Method::GET, "/v1/volumes", Readers, segments::list, "List the files that hold older ledger rows."),
         Route::new(Method::POST, "/v1/volumes/close", Admins, segments::close, "Write all current ledger rows to a segment.")
             .audited(),
         Route::new(Method::POST, "/v1/volumes/retention", Admins, retention::set, "Set how long the cluster keeps segments.")
-            .body([Content::of::<retention::RetentionChange>(JSON)]),
+            .body([Content::of::<RetentionChange>(JSON)]),
         Route::new(Method::GET, "/v1/requests", AllRoles, requests::list, "Search the request logs of all nodes.")
             .query(requests::parameters()),
         Route::new(Method::GET, "/v1/requests/{id}/content", AllRoles, content::read, "Read a request's prompt and response. Needs readContent, and is audited.")
             .kind(Kind::LedgerQuery).query(content::PARAMETERS),
         Route::new(Method::GET, "/v1/models", AllRoles, models::list, "List the models of the person who has signed in, or of the key in x-tollgate-key."),
         Route::new(Method::POST, "/v1/models/try", Writers, models::trial, "Send one message to a model with that credential, at the cost of its budgets.")
-            .body([Content::of::<models::TrialRequest>(JSON)]),
+            .body([Content::of::<TrialRequest>(JSON)]),
         Route::new(Method::GET, "/v1/capacities", Readers, capacities::list, "List the queues for provider capacity."),
         Route::new(Method::GET, "/v1/incidents", AllRoles, incidents::list, "Search all nodes for refused, interrupted and failed-over requests.")
             .query(incidents::parameters()),
         Route::new(Method::GET, "/v1/refusals", AllRoles, refusals::list, "List the latest refused and budget-truncated requests of all nodes.")
             .query(refusals::PARAMETERS),
         Route::new(Method::POST, "/v1/explain", Readers, explain::explain, "Show the route and budgets of a model request without sending it.")
-            .body([Content::of::<explain::ExplainRequest>(JSON)]),
-        Route::new(Method::POST, super::guardrails::PATH, Admins, super::guardrails::test, "Show what a text would trigger in each Guardrail.")
-            .body([Content::of::<super::guardrails::TestRequest>(JSON)]),
+            .body([Content::of::<ExplainRequest>(JSON)]),
+        Route::new(Method::POST, api::guardrails::PATH, Admins, guardrails::test, "Show what a text would trigger in each Guardrail.")
+            .body([Content::of::<TestRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets", AllRoles, budgets::list, "List the budgets and their balances.")
             .query(listing::parameters()),
         Route::new(Method::GET, "/v1/budgets/forecast", AllRoles, forecast::list, "Forecast when buckets run out, most used first.")
             .query(forecast::parameters()),
         Route::new(Method::POST, adjustments::GIVE_PATH, Managers, adjustments::adjust, "Add an amount to a budget for the current window.")
-            .body([Content::of::<adjustments::AdjustmentRequest>(JSON)]),
+            .body([Content::of::<AdjustmentRequest>(JSON)]),
         Route::new(Method::POST, "/v1/budgets/reset", Admins, adjustments::adjust, "Restore a budget to its full amount.")
-            .body([Content::of::<adjustments::AdjustmentRequest>(JSON)]),
+            .body([Content::of::<AdjustmentRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets/log", AllRoles, adjustments::log, "List the manual budget adjustments, oldest first."),
     ]
 }
 
 #[rustfmt::skip]
 fn configuration() -> Vec<Route> {
-    let all = resources::PATH;
-let namespaced = "/v1/resources/{kind}/{namespace}/{name}";
-let unnamespaced = "/v1/resources/{kind}/{name}";
+    let all = api::resources::PATH;
+    let namespaced = "/v1/resources/{kind}/{namespace}/{name}";
+    let unnamespaced = "/v1/resources/{kind}/{name}";
     vec![
         Route::new(Method::GET, all, Readers, resources::list, "List the resources and their problems.")
             .query(resources::LIST_PARAMETERS),
@@ -125,7 +139,7 @@ let unnamespaced = "/v1/resources/{kind}/{name}";
         Route::new(Method::GET, "/v1/keys", AllRoles, keys::list, "List the API keys of consumers.")
             .query(listing::parameters()),
         Route::new(Method::POST, "/v1/keys", Writers, keys::edit, "Add, expire or remove an API key of a consumer.")
-            .body([Content::of::<keys::KeyChange>(JSON)]),
+            .body([Content::of::<KeyChange>(JSON)]),
         Route::new(Method::GET, "/v1/audit", Readers, audit::list, "List the changes that operators made, newest first.")
             .query(audit::PARAMETERS),
     ]
@@ -156,8 +170,8 @@ fn cluster() -> Vec<Route> {
             .query(secrets::JOIN_TOKEN_PARAMETERS).audited(),
         Route::new(Method::POST, "/v1/cluster/gossip-key", Admins, secrets::gossip_key, "Rotate the gossip encryption key.")
             .audited(),
-        Route::new(Method::POST, backup::PATH, Admins, backup::state, "Get an encrypted copy of the replicated state.")
-            .kind(Kind::LedgerQuery).body([Content::of::<backup::BackupRequest>(JSON)]),
+        Route::new(Method::POST, api::backup::PATH, Admins, backup::state, "Get an encrypted copy of the replicated state.")
+            .kind(Kind::LedgerQuery).body([Content::of::<BackupRequest>(JSON)]),
         Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::segment, "Get 6 MiB of a segment. The first part is 0.")
             .kind(Kind::LedgerQuery),
         Route::new(Method::POST, "/v1/snapshot", Admins, nodes::snapshot, "Write a Raft snapshot on this node."),

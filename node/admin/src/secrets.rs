@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::secrets::{GossipKeyRotated, NewJoinToken};
 use tollgate_cluster::identity::secret::Purpose;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
@@ -12,7 +12,7 @@ use tollgate_member::Member;
 
 use super::nodes::{ClusterError, catch_up, wait_until, write};
 use super::params;
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
 /// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
@@ -24,18 +24,6 @@ pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
     Values::PositiveInteger,
     "The token's lifetime. By default it does not expire.",
 )];
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NewJoinToken {
-    join_token: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct GossipKeyRotated {
-    replaced: &'static str,
-    /// The nodes that have not applied the change yet.
-    away: Vec<u64>,
-}
 
 /// Rotates the join token. The previous token becomes invalid.
 pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
@@ -76,7 +64,7 @@ pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKey
         let entry = change(member, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
         lagging = wait_until_applied(member, entry).await;
     }
-    Ok(Json(GossipKeyRotated { replaced: "gossip-key", away: lagging }))
+    Ok(Json(GossipKeyRotated { replaced: "gossip-key".to_owned(), away: lagging }))
 }
 
 /// Waits until all reachable nodes have applied `entry`. Returns the members that have not applied it.

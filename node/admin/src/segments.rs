@@ -2,41 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::segments::{SegmentList, SegmentStatus};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 
-use super::reply::{ApiError, Json, JsonResult};
+use super::reply::{Json, JsonResult};
 use super::route::Call;
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct SegmentList {
-    /// The cluster's data format.
-    format: Option<u32>,
-    rows_in_memory: usize,
-    /// The number of exported volumes, if this node exports.
-    exported: Option<usize>,
-    /// The number of days for which volumes are kept. Null keeps everything.
-    retention_days: Option<u32>,
-    /// The number of volumes that the retention has deleted.
-    expired: usize,
-    #[serde(rename = "volumes")]
-    segments: Vec<SegmentStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct SegmentStatus {
-    digest: String,
-    since: String,
-    until: String,
-    rows: u64,
-    bytes: u64,
-    /// Whether this node has the file.
-    here: bool,
-    /// Whether this node's file is damaged, and no other node has supplied a good copy yet.
-    damaged: bool,
-}
 
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<SegmentList> {
     describe(&admin.gateway.history)

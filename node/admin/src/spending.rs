@@ -6,8 +6,9 @@ mod request;
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode};
-use schemars::JsonSchema;
-use serde::Serialize;
+use serde_json::json;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::ledger::{Freshness, LedgerReport};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
 use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
@@ -16,9 +17,9 @@ use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use self::request::Format;
 pub(super) use self::request::parameters;
 use super::Admin;
-use super::missing_regions::{self, MissingRegion};
+use super::missing_regions;
 use super::nodes::catch_up;
-use super::reply::{ApiError, Content, JSON, Reply, response};
+use super::reply::{Content, JSON, Reply, response};
 use super::route::Call;
 use super::segments::format_hour;
 
@@ -27,33 +28,6 @@ const MAX_RESPONSE_BYTES: usize = 250 << 20;
 const CSV: &str = "text/csv; charset=utf-8";
 /// The response header that says up to which hour the requested range has expired. CSV has no notes.
 const EXPIRED_HEADER: &str = "x-tollgate-expired-before";
-
-#[derive(Serialize, JsonSchema)]
-struct LedgerReport {
-    freshness: Freshness,
-    /// The fields that the rows are grouped by.
-    fields: Vec<String>,
-    notes: Vec<String>,
-    /// A message for each filter that matches no known name.
-    unmatched: Vec<String>,
-    /// The regions whose recent usage is not included. Omitted if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing_regions: Vec<MissingRegion>,
-    // Must be the last field: the rows are appended to the serialized report.
-    rows: Vec<lines::LedgerRow>,
-}
-
-/// How up to date a report is: current, or read from this node's replica, which may lag.
-#[derive(Serialize, JsonSchema)]
-#[serde(untagged)]
-enum Freshness {
-    /// The string `current`.
-    Current(&'static str),
-    Replica {
-        replica_at_ms: u64,
-        lag_ms: u64,
-    },
-}
 
 /// A serialized report.
 pub(super) struct LedgerReply {
@@ -96,7 +70,7 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
         catch_up(member).await.map_err(|reason| {
             ApiError::unavailable(format!("cannot read the latest state: {reason}; {hint}"))
         })?;
-        (Freshness::Current("current"), missing_regions::in_current_state(member))
+        (Freshness::Current("current".to_owned()), missing_regions::in_current_state(member))
     };
     let found = query.run(&history.archiver).map_err(|reason| match reason {
         LedgerQueryError::TooLarge(reason) => ApiError::bad_request(reason),
@@ -104,7 +78,7 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
         LedgerQueryError::Interrupted(_) => ApiError::unavailable(reason.to_string()),
     })?;
     let expired_before = found.expired_before.map(format_hour);
-    let rows = found.lines.iter().map(|line| lines::to_json(query, line));
+    let rows = found.lines.iter().map(|line| lines::row(query, line));
     if request.format == Format::Focus {
         let text = join_rows(focus::header(), found.lines.iter().map(focus::row), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
@@ -118,8 +92,8 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
     let is_suspect = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
     let suspects = query.filters.iter().filter(|_| is_suspect);
     let report = LedgerReport {
-        freshness,
-        fields: query.group_by.iter().map(ToString::to_string).collect(),
+        freshness: freshness.into(),
+        fields: Some(query.group_by.iter().map(ToString::to_string).collect()),
         notes: notes(query, &found),
         unmatched: suspects.filter_map(|filter| unmatched(&admin, filter)).collect(),
         missing_regions,
@@ -129,7 +103,7 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
     let prefix = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
     Ok(LedgerReply {
         media_type: JSON,
-        text: join_rows(prefix, rows.map(|row| row.to_string()), ",")? + "]}\n",
+        text: join_rows(prefix, rows.map(|row| json!(row).to_string()), ",")? + "]}\n",
         expired_before,
     })
 }

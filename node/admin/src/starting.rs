@@ -16,10 +16,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
+use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::run::Node;
 
 use super::port::AdminPort;
-use super::reply::{ApiError, Reply as _};
+use super::reply::Reply as _;
 use super::{ACCEPT_BACKOFF, authenticate, regions};
 
 /// The duration of a normal startup. Until it elapses, connections wait in the accept queue.

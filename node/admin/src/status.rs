@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 
 use axum::response::Response;
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources::ConfigProblem;
+use tollgate_admin_types::status::{BackendKeyStatus, BackendStatus, ConfigStatus, Status};
 use tollgate_cluster::cluster_metrics;
 
 use tollgate_config::{ActiveConfig, expiry};
@@ -17,66 +17,10 @@ use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;
 
-use super::nodes::ClusterStatus;
-use super::reply::{ApiError, ConfigProblem, Content, Json, Reply, response};
+use super::reply::{Content, Json, Reply, response};
 use super::route::Call;
 
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// The state of this node.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Status {
-    version: &'static str,
-    /// The commit that the binary was built from, or `unknown`.
-    commit: &'static str,
-    /// The data format that the cluster uses.
-    data_format: Option<u32>,
-    uptime_s: u64,
-    draining: bool,
-    running_requests: u64,
-    /// The limit on concurrent requests (`--max-concurrent-requests`).
-    most_running_requests: u64,
-    config: ConfigStatus,
-    /// Keys and certificates that expire soon. In each, `what` is the name and `ends` is the expiry time.
-    #[schemars(with = "Vec<BTreeMap<String, String>>")]
-    ending: Vec<Value>,
-    backends: Vec<BackendStatus>,
-    cluster: ClusterStatus,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct ConfigStatus {
-    revision: u64,
-    problems: Vec<ConfigProblem>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BackendStatus {
-    name: String,
-    /// Whether the health is `ready` or `doubted`.
-    usable: bool,
-    /// One of:
-    ///
-    /// - `ready`: healthy, or due for a probe.
-    /// - `doubted`: healthy on this node, but other nodes report failures.
-    /// - `resting`: the provider asked for a pause.
-    /// - `broken`: the circuit breaker is open, or the backend's configuration is unusable.
-    health: &'static str,
-    keys: Vec<BackendKeyStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BackendKeyStatus {
-    /// The key's position in the backend's list, never the key itself.
-    key: u32,
-    /// In-flight requests that use this key.
-    running: u32,
-    requests: u64,
-    /// Requests that the provider rejected because of this key.
-    turned_away: u64,
-    /// The remaining time for which this key is paused.
-    rests_ms: u64,
-}
 
 /// Metrics in the Prometheus text format.
 pub(super) struct Metrics(String);
@@ -170,13 +114,13 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
         BackendStatus {
             name: backend.name.to_string(),
             usable: readiness <= Readiness::Suspect,
-            health,
+            health: health.to_owned(),
             keys,
         }
     });
     Json(Status {
-        version: env!("CARGO_PKG_VERSION"),
-        commit: admin.commit,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: admin.commit.to_owned(),
         data_format: admin.gateway.member.node.replica().with_state(|state| Some(state.cluster()?.format)),
         uptime_s: now_ms / 1_000,
         draining: *admin.draining.borrow(),

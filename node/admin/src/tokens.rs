@@ -1,9 +1,10 @@
 //! Creates, lists and deletes AdminTokens: credentials with a role, for Prometheus and scripts.
 
 use jiff::Timestamp;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources::ChangeResult;
+use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::ActiveConfig;
 use tollgate_config::entry::ResourceMap;
@@ -11,8 +12,8 @@ use tollgate_crds::{AdminToken, Grant, Person, ResourceName, ResourceSource, Rol
 use tollgate_identity::{person, secret};
 
 use super::principal::{Credential, Principal, TOKEN_PREFIX};
-use super::reply::{ApiError, Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
+use super::reply::{Json, JsonResult};
+use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::route::Call;
 
 const KIND: &str = "AdminToken";
@@ -33,49 +34,11 @@ pub(super) enum Creator {
     Unreadable,
 }
 
-/// A token to create.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct TokenSpec {
-    /// A DNS label. Unless the caller is an admin, the name of their Consumer is put in front.
-    name: String,
-    role: Role,
-    organization: Option<String>,
-    team: Option<String>,
-    user: Option<String>,
-    /// Whether it may read logged content. Only admins can give this.
-    #[serde(default)]
-    read_content: bool,
-    /// When the token expires (RFC 3339).
-    not_after: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NewToken {
-    name: String,
-    /// The token. The cluster stores only its hash.
-    token: String,
-    not_after: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct TokenList {
-    tokens: Vec<TokenStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct TokenStatus {
-    name: String,
-    #[serde(flatten)]
-    grant: Grant,
-    not_after_ms: Option<u64>,
-}
-
 pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList> {
     let config = admin.gateway.config.latest();
     let status = |token: &AdminToken| TokenStatus {
         name: short_name(&token.name),
-        grant: token.grant.clone(),
+        grant: token.grant.clone().into(),
         not_after_ms: token.not_after_s.map(|at_s| at_s * 1_000),
     };
     let mut tokens: Vec<_> = visible(&config.snapshot, &principal).map(status).collect();

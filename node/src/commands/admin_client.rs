@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
-use tollgate_admin::backup;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tollgate_admin_types::audit::OPERATOR_HEADER;
+use tollgate_admin_types::backup;
+use tollgate_admin_types::error::ErrorResponse;
 use tollgate_crds::{Egress, Roots};
 use tollgate_upstream::SendOnceError;
 use tollgate_upstream::connect::TransportConfig;
@@ -26,8 +30,9 @@ pub(super) struct RequestBody {
 }
 
 impl RequestBody {
-    pub(super) fn json(body: &serde_json::Value) -> Self {
-        Self { content_type: "application/json", body: body.to_string().into() }
+    pub(super) fn json(body: &impl Serialize) -> Self {
+        let body = serde_json::to_vec(body).expect("a request is plain data");
+        Self { content_type: "application/json", body: body.into() }
     }
 }
 
@@ -46,6 +51,11 @@ pub(super) fn call_admin_with_body(
     send_request(target, method, path, payload)?.into_text(target)
 }
 
+/// Sends a request with a JSON body. Returns the response body or an error message.
+pub(super) fn post_json(target: &AdminArgs, path: &str, body: &impl Serialize) -> Result<String, String> {
+    call_admin_with_body(target, Method::POST, path, Some(RequestBody::json(body)))
+}
+
 /// A response of the admin API.
 pub(super) struct AdminResponse {
     pub(super) status: StatusCode,
@@ -53,9 +63,9 @@ pub(super) struct AdminResponse {
 }
 
 impl AdminResponse {
-    /// Returns the body as JSON, whatever the status, or null if it is not JSON.
-    pub(super) fn json(&self) -> serde_json::Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
+    /// Parses the body, whatever the status. Returns `None` if it is not a `T`.
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_slice(&self.body).ok()
     }
 
     /// Returns the body on success, and otherwise the node's error message.
@@ -126,7 +136,7 @@ async fn exchange(
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     if let Some(name) = operator_name() {
-        request = request.header(tollgate_admin::audit::OPERATOR_HEADER, super::inspect::escape_query(&name));
+        request = request.header(OPERATOR_HEADER, super::inspect::escape_query(&name));
     }
     if let Some(payload) = &payload {
         request = request.header(header::CONTENT_TYPE, payload.content_type);
@@ -174,9 +184,9 @@ pub(super) fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
 
 /// Extracts the message from an error response.
 fn error_message(body: &[u8]) -> Option<String> {
-    let value: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let ErrorResponse { error } = serde_json::from_slice(body).ok()?;
     let hint = "the node may be older than this command (see `tollgate node list`)";
-    Some(value.pointer("/error/message")?.as_str()?.replace("GET / lists all operations", hint))
+    Some(error.message.replace("GET / lists all operations", hint))
 }
 
 #[cfg(test)]

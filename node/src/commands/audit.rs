@@ -3,18 +3,18 @@
 use std::process::ExitCode;
 
 use serde_json::json;
+use tollgate_admin_types::audit::{AuditLog, AuditRecord};
 
-use super::inspect::{align, items, show};
+use super::inspect::{align, show};
 use crate::settings::AuditArgs;
 
 pub(crate) fn run(AuditArgs { resource, query_args, times, by, limit }: &AuditArgs) -> ExitCode {
     let query = times.query(&[("resource", &Some(resource.join(" "))), ("by", by), ("limit", limit)]);
-    show(query_args, &format!("/v1/audit?{query}"), |response| {
-        let rows = items(&response["changes"]).map(|row| {
-            let at = times.format_time(&row["at_ms"]);
-            json!([at, row["by"], row["action"], row["resource"], row["detail"]])
+    show(query_args, &format!("/v1/audit?{query}"), |log: &AuditLog| {
+        let rows = log.changes.iter().map(|AuditRecord { at_ms, by, action, resource, detail }| {
+            json!([times.format_time(*at_ms), by, action, resource, detail])
         });
-        align(&["AT", "BY", "ACTION", "RESOURCE", "DETAIL"], rows)
-            + if response["more"] == true { "Raise --limit to see older changes.\n" } else { "" }
+        let hint = if log.more { "Raise --limit to see older changes.\n" } else { "" };
+        align(&["AT", "BY", "ACTION", "RESOURCE", "DETAIL"], rows) + hint
     })
 }

@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use http::{Method, StatusCode};
-use serde_json::json;
-use tollgate_admin::backup::PATH;
+use tollgate_admin_types::backup::{BackupRequest, PATH};
+use tollgate_admin_types::budgets::BudgetList;
 use tollgate_cluster::backup::{BackupKey, RestoreDirectory};
 use tollgate_cluster::state::archive::Digest;
 use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
 
-use super::admin_client::{RequestBody, call_admin, operator_name, send_request};
-use super::inspect::{parse_response, print_result, print_warnings};
+use super::admin_client::{RequestBody, operator_name, send_request};
+use super::inspect::{fetch, print_result, warn_of_missing_regions};
 use crate::settings::{BackupArgs, RestoreArgs};
 
 pub(crate) fn backup(args: &BackupArgs) -> ExitCode {
@@ -24,9 +24,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> ExitCode {
 fn create(args: &BackupArgs) -> Result<String, String> {
     let BackupArgs { destination, passphrase, verify, partial, target } = args;
     let state = |key: &BackupKey| {
-        let body = json!({"key": key.to_hex()}).to_string().into();
-        let body = Some(RequestBody { content_type: "application/json", body });
-        send_request(target, Method::POST, PATH, body)?.into_bytes(target)
+        let body = RequestBody::json(&BackupRequest { key: key.to_hex() });
+        send_request(target, Method::POST, PATH, Some(body))?.into_bytes(target)
     };
     let part = |digest: Digest, index: usize| {
         let response = send_request(target, Method::GET, &format!("{PATH}/volumes/{digest}/{index}"), None)?;
@@ -41,9 +40,8 @@ fn create(args: &BackupArgs) -> Result<String, String> {
     let options = BackupOptions { destination, passphrase: &passphrase, verify: *verify, on_missing };
     let report = backup::create(&BackupSource { state: &state, part: &part }, &options)?;
     // The backup is complete even if this request fails.
-    if let Ok(budgets) = call_admin(target, Method::GET, "/v1/budgets").and_then(|text| parse_response(&text))
-    {
-        print_warnings(&budgets["missing_regions"]);
+    if let Ok(budgets) = fetch::<BudgetList>(target, "/v1/budgets") {
+        warn_of_missing_regions(&budgets.missing_regions);
     }
     Ok(format!("wrote {}\n", summarize(&report)))
 }

@@ -2,18 +2,22 @@
 
 use std::process::ExitCode;
 
-use bytes::Bytes;
 use http::Method;
-use jiff::Timestamp;
 use serde_json::{Value, json};
+use tollgate_admin_types::Extensible;
+use tollgate_admin_types::adjustments::{AdjustmentLog, AdjustmentRecord, AdjustmentRequest};
+use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
+use tollgate_admin_types::forecast::{BucketForecast, Forecast};
+use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::money::format_usd;
 
 use super::admin_client::{RequestBody, call_admin, send_request};
 use super::inspect::{
-    align, escape_query, format_fields, format_value, items, parse_response, print_result, print_warnings,
-    render, show,
+    align, cell, escape_query, parse_response, print_result, received_list, render, show,
+    warn_of_missing_regions,
 };
-use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand};
+use super::times::format_time;
+use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand, QueryArgs};
 
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     match command {
@@ -23,31 +27,41 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         BudgetCommand::Forecast { search, limit, query_args } => {
             let path =
                 format!("/v1/budgets/forecast?limit={limit}&search={}", escape_query(&search.join(" ")));
-            show(query_args, &path, |response| {
-                let more = response["total"].as_u64().unwrap_or(0).saturating_sub((*limit).into());
-                let hint = format!("{more} more buckets: raise --limit, or add words to search for.\n");
-                format_forecasts(&response["buckets"]) + if more > 0 { &hint } else { "" }
+            show(query_args, &path, |forecast: &Forecast| {
+                let table = format_forecasts(&forecast.buckets);
+                let more = (forecast.total as u64).saturating_sub((*limit).into());
+                if more == 0 {
+                    return table;
+                }
+                format!("{table}{more} more buckets: raise --limit, or add words to search for.\n")
             })
         }
-        BudgetCommand::Show { name, query_args } => {
-            let response = fetch_budgets(&query_args.target, &format!("?search={}", escape_query(name)));
-            let format = |budget: Value| {
-                if query_args.json { format!("{budget:#}\n") } else { format_budget(&budget) }
-            };
-            print_result(response.and_then(|text| find_budget(&text, name)).map(format))
-        }
+        BudgetCommand::Show { name, query_args } => print_result(show_budget(name, query_args)),
         BudgetCommand::Give { amount, entry } => submit_adjustment(entry, "/v1/budgets/give", Some(amount)),
         BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
         BudgetCommand::Log(query_args) => {
-            show(query_args, "/v1/budgets/log", |response| format_log(&response["entries"]))
+            show(query_args, "/v1/budgets/log", |log: &AdjustmentLog| format_log(&log.entries))
         }
     }
+}
+
+fn show_budget(name: &str, query_args: &QueryArgs) -> Result<String, String> {
+    let text = fetch_budgets(&query_args.target, &format!("?search={}", escape_query(name)))?;
+    let BudgetList { budgets, .. } =
+        serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
+    let index = find_budget(&budgets, name)?;
+    if query_args.json {
+        return Ok(format!("{:#}\n", received_list(&text, "budgets")?[index]));
+    }
+    Ok(format_budget(&budgets[index]))
 }
 
 /// Fetches all budgets, and warns if a region's usage is missing from them.
 fn fetch_budgets(target: &AdminArgs, query: &str) -> Result<String, String> {
     let text = call_admin(target, Method::GET, &format!("/v1/budgets{query}"))?;
-    print_warnings(&parse_response(&text).unwrap_or_default()["missing_regions"]);
+    if let Ok(list) = parse_response::<BudgetList>(&text) {
+        warn_of_missing_regions(&list.missing_regions);
+    }
     Ok(text)
 }
 
@@ -55,141 +69,151 @@ fn fetch_budgets(target: &AdminArgs, query: &str) -> Result<String, String> {
 fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -> ExitCode {
     let AdjustmentArgs { name, whom, reason, by, id, query_args } = entry;
     let id = id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
-    let mut body = json!({"budget": name, "reason": reason, "by": by, "id": id});
-    if let Some(whom) = whom {
-        body["for"] = json!(whom);
-    }
-    if let Some(amount) = amount {
-        body["amount"] = json!(amount);
-    }
-    let message = RequestBody { content_type: "application/json", body: Bytes::from(body.to_string()) };
-    let response = send_request(&query_args.target, Method::POST, path, Some(message))
+    let request = AdjustmentRequest {
+        budget: name.clone(),
+        whom: whom.clone(),
+        amount: amount.map(Value::from),
+        reason: reason.clone(),
+        by: Some(by.clone()),
+        id: Some(id.clone()),
+    };
+    let response = send_request(&query_args.target, Method::POST, path, Some(RequestBody::json(&request)))
         .map_err(|message| format!("{message}\nThe adjustment may have been applied. Retry with --id {id}"))
         .and_then(|response| response.into_text(&query_args.target));
-    print_result(response.and_then(|text| render(query_args, text, |entry| format_log(&json!([entry])))))
+    print_result(
+        response.and_then(|text| render(query_args, text, |record| format_log(std::slice::from_ref(record)))),
+    )
 }
 
-fn format_budgets(response: &Value) -> String {
-    let rows = items(&response["budgets"]).map(|budget| {
-        let shown = |field: &str| format_amount(&budget["counts"], &budget[field]);
-        let limit = match budget["adjusted"].as_i64() {
-            Some(more) if more > 0 => format!("{} +{}", shown("limit"), shown("adjusted")),
-            Some(0) | None => shown("limit"),
-            Some(_) => format!("{} {}", shown("limit"), shown("adjusted")),
-        };
-        let left = match budget["left_for"].as_str() {
-            Some(whom) => format!("{} ({whom})", shown(left_field(budget))),
-            None => shown(left_field(budget)),
-        };
-        let spent = shown("spent");
-        let held = shown("held");
-        let full_at = format_time(&budget["whole_ms"]);
-        json!([budget["name"], budget["counts"], limit, spent, held, left, full_at, enforcement(budget)])
+fn format_budgets(list: &BudgetList) -> String {
+    let rows = list.budgets.iter().map(|budget| {
+        let counts = &budget.counts;
+        let mut limit = format_amount(counts, budget.limit);
+        if budget.adjusted != 0 {
+            let sign = if budget.adjusted > 0 { "+" } else { "" };
+            limit = format!("{limit} {sign}{}", format_amount(counts, budget.adjusted));
+        }
+
+        // Older nodes send only the amount that can still be leased.
+        let mut left = budget.remaining.or(budget.left).map(|left| format_amount(counts, left));
+        if let Some(whom) = &budget.left_for {
+            left = Some(format!("{} ({whom})", cell(&left)));
+        }
+
+        let spent = budget.spent.map(|spent| format_amount(counts, spent));
+        let held = budget.held.map(|held| format_amount(counts, held));
+        json!([
+            budget.name,
+            counts,
+            limit,
+            spent,
+            held,
+            left,
+            format_time(budget.whole_ms),
+            enforcement(budget)
+        ])
     });
     // LEASED is the part of LEFT that nodes hold. RESETS is when the budget is full again.
     align(&["NAME", "UNIT", "LIMIT", "SPENT", "LEASED", "LEFT", "RESETS", "ENFORCEMENT"], rows)
 }
 
-/// The field with the amount that can still be spent. Older nodes send only the amount that can still be leased.
-pub(super) fn left_field(status: &Value) -> &'static str {
-    if status["remaining"].is_null() { "left" } else { "remaining" }
+/// The amount that a bucket can still spend. Older nodes send only the amount that can still be leased.
+pub(super) fn remaining(bucket: &BucketStatus) -> i64 {
+    bucket.remaining.unwrap_or(bucket.left)
 }
 
-fn format_budget(budget: &Value) -> String {
-    let counts = &budget["counts"];
-    let rows = items(&budget["buckets"]).map(|bucket| {
-        let [allowed, spent, held, left] = ["allowed", "spent", "leased", left_field(bucket)]
-            .map(|field| format_amount(counts, &bucket[field]));
-        json!([bucket_name(bucket), allowed, spent, held, left, format_time(&bucket["whole_ms"])])
+fn format_budget(budget: &BudgetStatus) -> String {
+    let counts = &budget.counts;
+    let rows = budget.buckets.iter().map(|bucket| {
+        let allowed = format_amount(counts, bucket.allowed);
+        let spent = format_amount(counts, bucket.spent);
+        let leased = format_amount(counts, bucket.leased);
+        let left = format_amount(counts, remaining(bucket));
+        json!([bucket_name(&bucket.r#for), allowed, spent, leased, left, format_time(bucket.whole_ms)])
     });
-    let [name, unit] = format_fields(budget, ["name", "counts"]);
-    format!("{name}: {} {unit}, {}\n", format_amount(counts, &budget["limit"]), enforcement(budget))
-        + &align(&["FOR", "ALLOWED", "SPENT", "LEASED", "LEFT", "RESETS"], rows)
+    let table = align(&["FOR", "ALLOWED", "SPENT", "LEASED", "LEFT", "RESETS"], rows);
+    let limit = format_amount(counts, budget.limit);
+    format!("{}: {limit} {}, {}\n{table}", budget.name, cell(counts), enforcement(budget))
 }
 
 /// Formats buckets with their balances and forecasts.
-pub(super) fn format_forecasts(buckets: &Value) -> String {
-    let rows = items(buckets).map(|bucket| {
-        let counts = &bucket["counts"];
-        let [allowed, spent, left, forecast] =
-            ["allowed", "spent", "left", "forecast"].map(|field| format_amount(counts, &bucket[field]));
-        let ends =
-            if bucket["refill"].is_null() { format_time(&bucket["until_ms"]) } else { "rolling".to_owned() };
-        let runs_out = match (bucket["forecast"].is_null(), &bucket["runs_out_ms"]) {
-            _ if bucket["left"] == 0 => json!("used up"),
-            (true, _) => Value::Null,
-            (false, Value::Null) => json!("no"),
-            (false, at_ms) => json!(format_time(at_ms)),
-        };
-        json!([bucket["budget"], bucket_name(bucket), counts, allowed, spent, left, ends, forecast, runs_out])
+pub(super) fn format_forecasts(buckets: &[BucketForecast]) -> String {
+    let rows = buckets.iter().map(|bucket| {
+        let counts = &bucket.counts;
+        let name = bucket_name(&bucket.r#for);
+        let allowed = format_amount(counts, bucket.allowed);
+        let spent = format_amount(counts, bucket.spent);
+        let left = format_amount(counts, bucket.left);
+        let ends = if bucket.refill.is_some() { "rolling".to_owned() } else { format_time(bucket.until_ms) };
+        let forecast = bucket.forecast.map(|forecast| format_amount(counts, forecast));
+        json!([bucket.budget, name, counts, allowed, spent, left, ends, forecast, runs_out(bucket)])
     });
     align(&["BUDGET", "FOR", "UNIT", "ALLOWED", "SPENT", "LEFT", "WINDOW ENDS", "FORECAST", "RUNS OUT"], rows)
 }
 
-fn format_log(entries: &Value) -> String {
-    let rows = items(entries).flat_map(|entry| {
-        items(&entry["changes"]).map(move |change| {
-            let at = format_time(&entry["at_ms"]);
-            let given = format_amount(&change["counts"], &change["amount"]);
-            json!([
-                at,
-                entry["by"],
-                change["budget"],
-                bucket_name(change),
-                given,
-                entry["reason"],
-                entry["id"]
-            ])
+/// Says when a bucket runs out. Returns `None` if it has no forecast.
+fn runs_out(bucket: &BucketForecast) -> Option<String> {
+    if bucket.left == 0 {
+        return Some("used up".to_owned());
+    }
+    match (bucket.forecast, bucket.runs_out_ms) {
+        (None, _) => None,
+        (Some(_), None) => Some("no".to_owned()),
+        (Some(_), Some(at_ms)) => Some(format_time(Some(at_ms))),
+    }
+}
+
+fn format_log(entries: &[AdjustmentRecord]) -> String {
+    let rows = entries.iter().flat_map(|entry| {
+        entry.changes.iter().map(move |change| {
+            let at = format_time(Some(entry.at_ms));
+            let name = change.r#for.as_deref().map(bucket_name);
+            let given = format_amount(change.counts.as_deref().unwrap_or_default(), change.amount);
+            json!([at, entry.by, change.budget, name, given, entry.reason, entry.id])
         })
     });
     align(&["AT", "BY", "BUDGET", "FOR", "CREDITED", "REASON", "ID"], rows)
 }
 
-/// The bucket of a row. The API calls the only bucket of a budget without `per` "everybody".
-fn bucket_name(row: &Value) -> Value {
-    if row["for"] == "everybody" { "all".into() } else { row["for"].clone() }
+/// The API calls the only bucket of a budget without `per` "everybody", and the tables call it "all".
+fn bucket_name(name: &str) -> &str {
+    if name == "everybody" { "all" } else { name }
 }
 
-/// Formats a cost as USD, and any other amount as a plain number.
-fn format_amount(counts: &Value, number: &Value) -> String {
-    match number.as_i64() {
-        Some(nano_usd) if counts == "cost" => {
+/// Formats a cost as USD, and any other amount as a plain number. `counts` is the name of the budget's unit.
+fn format_amount(counts: &str, amount: impl Into<i128>) -> String {
+    let amount = amount.into();
+    match i64::try_from(amount) {
+        Ok(nano_usd) if counts == "cost" => {
             let sign = if nano_usd < 0 { "-" } else { "" };
             format!("{sign}{}", format_usd(nano_usd.unsigned_abs()))
         }
-        Some(_) | None => format_value(number),
+        Ok(_) | Err(_) => amount.to_string(),
     }
 }
 
-/// Formats a Unix time in milliseconds as `2026-11-23 14:00:00Z`, or `never` if there is none.
-pub(super) fn format_time(at_ms: &Value) -> String {
-    let at = at_ms.as_i64().and_then(|at_ms| Timestamp::from_millisecond(at_ms).ok());
-    at.map_or_else(|| "never".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
-}
-
-/// `strict`, `shadow` or `bounded`.
-fn enforcement(budget: &Value) -> String {
-    let written = &budget["enforcement"];
-    if written.is_object() { "bounded".to_owned() } else { format_value(written).to_lowercase() }
-}
-
-/// Finds a budget by name. The namespace may be omitted if the name is unique.
-fn find_budget(response: &str, name: &str) -> Result<Value, String> {
-    let response: Value =
-        serde_json::from_str(response).map_err(|error| format!("invalid admin API response: {error}"))?;
-    let has_name = |one: &&Value| {
-        let full = one["name"].as_str().unwrap_or_default();
-        full == name || full.split_once('/').is_some_and(|(_, short)| short == name)
-    };
-    let found: Vec<&Value> = items(&response["budgets"]).filter(has_name).collect();
-    if let Some(one) = found.iter().find(|one| one["name"] == name) {
-        return Ok((**one).clone());
+/// Returns `strict`, `shadow` or `bounded`.
+fn enforcement(budget: &BudgetStatus) -> String {
+    match &budget.enforcement {
+        Extensible::Known(Enforcement::Bounded { .. }) => "bounded".to_owned(),
+        other @ (Extensible::Known(_) | Extensible::Unknown(_)) => cell(other).to_lowercase(),
     }
+}
+
+/// Finds the index of a budget by its name. The namespace may be omitted if the name is unique.
+fn find_budget(budgets: &[BudgetStatus], name: &str) -> Result<usize, String> {
+    if let Some(index) = budgets.iter().position(|budget| budget.name == name) {
+        return Ok(index);
+    }
+
+    let has_short_name =
+        |index: &usize| budgets[*index].name.split_once('/').is_some_and(|(_, short)| short == name);
+    let found: Vec<usize> = (0..budgets.len()).filter(has_short_name).collect();
     match found.as_slice() {
-        [one] => Ok((*one).clone()),
+        [index] => Ok(*index),
         [] => Err(format!("there is no budget `{name}`; see `tollgate budget list`")),
         several => {
-            let names: Vec<String> = several.iter().map(|one| format_value(&one["name"])).collect();
+            let names: Vec<&str> = several.iter().map(|index| budgets[*index].name.as_str()).collect();
             Err(format!("`{name}` matches several budgets: {}", names.join(", ")))
         }
     }
@@ -202,13 +226,15 @@ mod tests {
     #[test]
     fn an_unambiguous_budget_is_found_without_its_namespace() {
         let response = r#"{"budgets": [{"name": "a/x"}, {"name": "b/x"}, {"name": "b/y"}, {"name": "x"}, {"name": "b/p/0"}]}"#;
-        let of = |name| find_budget(response, name).map(|one| format_value(&one["name"]));
+        let budgets = parse_response::<BudgetList>(response).unwrap().budgets;
+        let of = |name| find_budget(&budgets, name).map(|index| budgets[index].name.clone());
         for (name, want) in [("b/x", "b/x"), ("y", "b/y"), ("x", "x"), ("p/0", "b/p/0")] {
             assert_eq!(of(name).as_deref(), Ok(want));
         }
         assert!(of("z").is_err_and(|message| message.contains("there is no budget `z`")));
         let two = r#"{"budgets": [{"name": "a/x"}, {"name": "b/x"}]}"#;
-        assert!(find_budget(two, "x").is_err_and(|message| message.contains("a/x, b/x")));
+        let two = parse_response::<BudgetList>(two).unwrap().budgets;
+        assert!(find_budget(&two, "x").is_err_and(|message| message.contains("a/x, b/x")));
     }
 
     #[test]
@@ -219,7 +245,7 @@ mod tests {
             {"name": "a/each", "counts": "requests", "limit": 10, "spent": 12, "held": 1,
              "left": 0, "left_for": "user=alice", "whole_ms": null, "enforcement": {"Bounded": {"per_node": 1}}},
         ]});
-        let text = format_budgets(&response);
+        let text = format_budgets(&serde_json::from_value(response).unwrap());
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(
@@ -227,5 +253,16 @@ mod tests {
             "a/money cost 500.00 USD +5.00 USD 1.25 USD 0.00 USD -0.05 USD 2027-01-15 08:00:00Z strict"
         );
         assert_eq!(lines[2], "a/each requests 10 12 1 0 (user=alice) never bounded");
+    }
+
+    #[test]
+    fn amounts_that_the_oldest_release_lacks_are_not_shown_as_zero() {
+        let bucket = json!({"key": "", "from_ms": 0, "until_ms": u64::MAX, "allowed": 10, "spent": 3, "leased": 1, "left": 6});
+        let budget = json!({"name": "a/b", "unit": "Requests", "limit": 10, "enforcement": "Strict", "buckets": [bucket]});
+        let list: BudgetList = serde_json::from_value(json!({"budgets": [budget]})).unwrap();
+        let last_row =
+            |text: String| text.lines().last().unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(last_row(format_budgets(&list)), "a/b - 10 - - - never strict");
+        assert_eq!(last_row(format_budget(&list.budgets[0])), "- 10 3 1 6 never");
     }
 }

@@ -1,12 +1,14 @@
 //! `tollgate doctor`: checks a running cluster against a checklist for production.
 
+use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use http::Method;
 use serde_json::{Value, json};
+use tollgate_admin_types::doctor::{Finding, Report};
 
 use super::admin_client::call_admin;
-use super::inspect::{format_fields, format_value, items, parse_response};
+use super::inspect::{parse_response, received_list};
 use super::{fail, print};
 use crate::settings::DoctorArgs;
 
@@ -15,23 +17,34 @@ pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
 }
 
 fn doctor(DoctorArgs { ignore, query_args }: &DoctorArgs) -> Result<ExitCode, String> {
-    let report = parse_response(&call_admin(&query_args.target, Method::GET, "/v1/doctor")?)?;
-    let checks: Vec<String> = items(&report["checks"]).map(format_value).collect();
+    let response = call_admin(&query_args.target, Method::GET, "/v1/doctor")?;
+    let report: Report = parse_response(&response)?;
+    let checks: Vec<String> = report.checks.iter().map(ToString::to_string).collect();
     if let Some(unknown) = ignore.iter().find(|name| !checks.contains(name)) {
         return Err(format!("--ignore: expected one of {}, got `{unknown}`", checks.join(", ")));
     }
-    let findings: Vec<&Value> =
-        items(&report["findings"]).filter(|one| ignore.iter().all(|name| one["check"] != **name)).collect();
+
+    let is_reported = |finding: &Finding| !ignore.contains(&finding.check.to_string());
+    let findings: Vec<&Finding> = report.findings.iter().filter(|finding| is_reported(finding)).collect();
     let text = if query_args.json {
-        format!("{:#}\n", json!({"checks": checks, "passed": report["passed"], "findings": findings}))
+        let pairs = report.findings.iter().zip(received_list(&response, "findings")?);
+        let received: Vec<Value> =
+            pairs.filter(|(finding, _)| is_reported(finding)).map(|(_, received)| received).collect();
+        format!("{:#}\n", json!({"checks": checks, "passed": report.passed, "findings": received}))
     } else {
-        let described = findings.iter().map(|finding| {
-            let [check, problem, action] = format_fields(finding, ["check", "problem", "action"]);
-            format!("[{check}] {problem}\n  {action}\n\n")
-        });
-        let passed: Vec<String> = items(&report["passed"]).map(format_value).collect();
-        described.chain([format!("Findings: {}. Passed: {}\n", findings.len(), passed.join(", "))]).collect()
+        format_report(&report, &findings)
     };
+
     let printed = print(&text);
     Ok(if findings.is_empty() { printed } else { ExitCode::FAILURE })
+}
+
+fn format_report(report: &Report, findings: &[&Finding]) -> String {
+    let mut text = String::new();
+    for Finding { check, problem, action } in findings {
+        let _infallible = writeln!(text, "[{check}] {problem}\n  {action}\n");
+    }
+    let passed: Vec<String> = report.passed.iter().map(ToString::to_string).collect();
+    let _infallible = writeln!(text, "Findings: {}. Passed: {}", findings.len(), passed.join(", "));
+    text
 }

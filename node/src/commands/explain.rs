@@ -1,128 +1,182 @@
 //! `tollgate explain`: shows why requests were refused, truncated or failed over, or how a request would be handled.
 
+use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use http::Method;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use tollgate_admin_types::explain::{
+    BackendVerdict, Caller, CapacityVerdict, ExplainRequest, Explanation, MatchedRoute,
+};
+use tollgate_admin_types::incidents::{IncidentList, NodeIncident};
 
-use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
+use super::admin_client::{call_admin, post_json};
 use super::budget::format_forecasts;
-use super::fail;
-use super::inspect::{format_fields, format_value, items, sanitize};
-use super::print;
+use super::inspect::{cell, join_lines};
+use super::{fail, print};
 use crate::settings::{Explain, TimeRange};
 
 pub(crate) fn run(args: &Explain) -> ExitCode {
-    explain(args).unwrap_or_else(|reason| fail(&reason))
-}
-
-fn explain(args: &Explain) -> Result<ExitCode, String> {
-    let Explain { query_args, times, consumer, team, at, request, kind, model, key, host, source, header } =
-        args;
-    let text = if model.is_some() {
-        let headers: Value = header.iter().cloned().collect();
-        let mut body =
-            json!({"model": model, "key": key, "consumer": consumer, "host": host, "headers": headers});
-        // Older nodes reject this field.
-        if let Some(source) = source {
-            body["source"] = json!(source);
-        }
-        let body = RequestBody { content_type: "application/json", body: body.to_string().into() };
-        call_admin_with_body(&query_args.target, Method::POST, "/v1/explain", Some(body))?
-    } else {
-        let filters =
-            [("consumer", consumer), ("team", team), ("at", at), ("request_id", request), ("kind", kind)];
-        call_admin(&query_args.target, Method::GET, &format!("/v1/incidents?{}", times.query(&filters)))?
+    let result = match &args.model {
+        Some(model) => dry_run(args, model),
+        None => search_incidents(args),
     };
-    let response: Value =
-        serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
-    if let Some(reason) = response["unmatched"][0].as_str() {
-        return Err(reason.to_owned());
-    }
-    let lines = if model.is_some() { format_dry_run(&response) } else { format_incidents(&response, times) };
-    let printed =
-        print(&if query_args.json { text } else { lines.iter().map(|line| sanitize(line) + "\n").collect() });
-    Ok(if response["refused"].is_null() { printed } else { ExitCode::FAILURE })
+    result.unwrap_or_else(|reason| fail(&reason))
 }
 
-fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
-    let mut lines = Vec::new();
-    for item in items(&response["incidents"]).rev() {
-        let [kind, reason, status, id] = format_fields(item, ["kind", "reason", "status", "request_id"]);
-        let count = item["count"].as_u64().unwrap_or(0);
-        let others = if count > 1 { format!(" and {} similar", count - 1) } else { String::new() };
-        let at = times.format_time(&item["time_ms"]);
-        lines.push(format!("{at}  {kind} ({reason}, {status})  {id}{others}"));
-        let fields = ["consumer", "key", "model", "route", "backend", "budget", "node_name"];
-        lines.push(format!("  {}", labeled_fields(item, &fields).join(", ")));
-        lines.push(format!("  {}", format_value(&item["message"])));
+/// Shows how a request for `model` would be handled. Fails if it would be refused.
+fn dry_run(args: &Explain, model: &str) -> Result<ExitCode, String> {
+    let request = ExplainRequest {
+        model: model.to_owned(),
+        key: args.key.clone(),
+        consumer: args.consumer.clone(),
+        host: args.host.clone(),
+        source: args.source,
+        headers: args.header.iter().cloned().collect(),
+    };
+    let text = post_json(&args.query_args.target, "/v1/explain", &request)?;
+    let explanation: Explanation = parse(&text)?;
+
+    let printed = print(&if args.query_args.json { text } else { join_lines(&format_dry_run(&explanation)) });
+    Ok(if explanation.refused.is_none() { printed } else { ExitCode::FAILURE })
+}
+
+fn search_incidents(args: &Explain) -> Result<ExitCode, String> {
+    let Explain { query_args, times, consumer, team, at, request, kind, .. } = args;
+    let filters =
+        [("consumer", consumer), ("team", team), ("at", at), ("request_id", request), ("kind", kind)];
+    let text =
+        call_admin(&query_args.target, Method::GET, &format!("/v1/incidents?{}", times.query(&filters)))?;
+    let list: IncidentList = parse(&text)?;
+    if let Some(reason) = list.unmatched.first() {
+        return Err(reason.clone());
     }
+    Ok(print(&if query_args.json { text } else { join_lines(&format_incidents(&list, times)) }))
+}
+
+fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    serde_json::from_str(text).map_err(|error| format!("invalid admin API response: {error}"))
+}
+
+fn format_incidents(list: &IncidentList, times: &TimeRange) -> Vec<String> {
+    let oldest_first = list.result.incidents.iter().rev();
+    let mut lines: Vec<String> = oldest_first.flat_map(|incident| format_incident(incident, times)).collect();
     if lines.is_empty() {
-        let bounds = [("from", &response["since_ms"]), ("until", &response["until_ms"])];
-        let bounds = bounds.map(|(name, at)| {
-            if at.as_u64() > Some(0) { format!(" {name} {}", times.format_time(at)) } else { String::new() }
-        });
+        let bound = |name: &str, at_ms: u64| {
+            if at_ms > 0 { format!(" {name} {}", times.format_time(at_ms)) } else { String::new() }
+        };
         lines.push(format!(
-            "No matching request was refused, truncated, delayed or failed over{}. Incidents are kept for 30 days. \
+            "No matching request was refused, truncated, delayed or failed over{}{}. Incidents are kept for 30 days. \
              `tollgate requests` also finds those that succeeded.",
-            bounds.concat()
+            bound("from", list.since_ms),
+            bound("until", list.until_ms.unwrap_or(0)),
         ));
     }
-    if response["more"] == true {
+
+    if list.more {
         lines.push("There may be more: specify a consumer or a shorter time range.".to_owned());
     }
-    lines.extend(items(&response["unanswered"]).map(|node| {
-        format!("Node {} may have more: {}", format_value(&node["name"]), format_value(&node["why"]))
-    }));
+    for node in &list.result.unanswered {
+        lines.push(format!("Node {} may have more: {}", cell(&node.name), cell(&node.why)));
+    }
     lines
 }
 
-fn format_dry_run(response: &Value) -> Vec<String> {
-    let mut lines =
-        labeled_fields(response, &["consumer", "team", "key", "gateway", "route", "tags", "note"]);
-    for item in items(&response["backends"]) {
-        let [backend, model, priority] = format_fields(item, ["backend", "served_model", "priority"]);
-        lines.extend([String::new(), format!("priority {priority}: {model} at {backend}")]);
-        if item["budgets"][0].is_null() {
-            lines.push("  no budget applies to this backend".to_owned());
-        } else {
-            lines.extend(format_forecasts(&item["budgets"]).lines().map(|line| format!("  {line}")));
-        }
-        lines.extend(items(&item["capacities"]).map(format_capacity));
-        lines.extend(item["unpaid"].as_str().map(|reason| format!("  not paid: {reason}")));
+fn format_incident(
+    NodeIncident { incident, node_name, .. }: &NodeIncident,
+    times: &TimeRange,
+) -> [String; 3] {
+    let at = times.format_time(incident.time_ms);
+    let kind = cell(&incident.kind);
+    let reason = cell(&incident.reason);
+    let id = cell(&incident.request_id);
+    let others =
+        if incident.count > 1 { format!(" and {} similar", incident.count - 1) } else { String::new() };
+    let fields = labeled_fields(&[
+        ("consumer", &incident.consumer),
+        ("key", &incident.key),
+        ("model", &incident.model),
+        ("route", &incident.route),
+        ("backend", &incident.backend),
+        ("budget", &incident.budget),
+        ("node", node_name),
+    ]);
+    [
+        format!("{at}  {kind} ({reason}, {})  {id}{others}", incident.status),
+        format!("  {}", fields.join(", ")),
+        format!("  {}", cell(&incident.message)),
+    ]
+}
+
+fn format_dry_run(explanation: &Explanation) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(Caller { consumer, team, key }) = &explanation.caller {
+        let team = team.as_deref().unwrap_or_default();
+        let key = key.as_deref().unwrap_or_default();
+        lines.extend(labeled_fields(&[("consumer", consumer), ("team", team), ("key", key)]));
     }
+    if let Some(MatchedRoute { route, gateway, tags, note }) = &explanation.route {
+        let note = note.as_deref().unwrap_or_default();
+        lines.extend(labeled_fields(&[
+            ("gateway", gateway),
+            ("route", route),
+            ("tags", tags),
+            ("note", note),
+        ]));
+    }
+
+    for backend in &explanation.backends {
+        lines.push(String::new());
+        lines.extend(format_backend(backend));
+    }
+
     lines.push(String::new());
-    if let Some(status) = response["status"].as_u64() {
-        lines.push(format!("status: {status} ({})", format_value(&response["reason"])));
+    if let Some(status) = explanation.status {
+        lines.push(format!("status: {status} ({})", cell(&explanation.reason)));
     }
-    lines.push(match response["refused"].as_str() {
+    lines.push(match &explanation.refused {
         Some(reason) => format!("Refused: {reason}."),
         None => "Admitted, if the remaining budget covers the request.".to_owned(),
     });
     lines
 }
 
-fn format_capacity(item: &Value) -> String {
-    let [name, class, priority, waiting] = format_fields(item, ["capacity", "class", "priority", "waiting"]);
-    let limits =
-        item["limits"].as_object().into_iter().flatten().map(|(name, limit)| format!(", {name} {limit}"));
-    let queue = item["waits_for"].as_str().map(|limit| {
-        let seconds = item["clears_in_ms"].as_u64().unwrap_or(0).div_ceil(1_000);
-        let time = (seconds > 0).then(|| format!(", and a new one would wait about {seconds} s"));
-        format!(" for {limit}{}", time.unwrap_or_default())
-    });
-    let limits = limits.collect::<Vec<_>>().concat();
-    format!(
-        "  Capacity {name}{limits}: class {class}, priority {priority}; {waiting} requests wait ahead{}",
-        queue.unwrap_or_default()
-    )
+fn format_backend(verdict: &BackendVerdict) -> Vec<String> {
+    let BackendVerdict { backend, served_model, priority, budgets, capacities, unpaid, .. } = verdict;
+    let mut lines = vec![format!("priority {priority}: {} at {backend}", cell(served_model))];
+    if budgets.is_empty() {
+        lines.push("  no budget applies to this backend".to_owned());
+    } else {
+        lines.extend(format_forecasts(budgets).lines().map(|line| format!("  {line}")));
+    }
+    lines.extend(capacities.iter().map(format_capacity));
+    if let Some(reason) = unpaid {
+        lines.push(format!("  not paid: {reason}"));
+    }
+    lines
 }
 
-/// Returns `name: value` for each of `fields` that is a non-empty string.
-fn labeled_fields(object: &Value, fields: &[&str]) -> Vec<String> {
-    let labeled = |field: &&str| {
-        let text = object[field].as_str().filter(|text| !text.is_empty())?;
-        Some(format!("{}: {text}", field.trim_end_matches("_name")))
-    };
-    fields.iter().filter_map(labeled).collect()
+fn format_capacity(verdict: &CapacityVerdict) -> String {
+    let CapacityVerdict { capacity, class, priority, limits, waiting, clears_in_ms, waits_for, .. } = verdict;
+    let mut line = format!("  Capacity {capacity}");
+    for (name, limit) in limits {
+        let _infallible = write!(line, ", {name} {limit}");
+    }
+    let _infallible =
+        write!(line, ": class {}, priority {priority}; {waiting} requests wait ahead", cell(class));
+
+    if let Some(limit) = waits_for {
+        let _infallible = write!(line, " for {limit}");
+        let seconds = clears_in_ms.div_ceil(1_000);
+        if seconds > 0 {
+            let _infallible = write!(line, ", and a new one would wait about {seconds} s");
+        }
+    }
+    line
+}
+
+/// Returns `label: text` for each text that is not empty.
+fn labeled_fields(fields: &[(&str, &str)]) -> Vec<String> {
+    let known = fields.iter().filter(|(_, text)| !text.is_empty());
+    known.map(|(label, text)| format!("{label}: {text}")).collect()
 }

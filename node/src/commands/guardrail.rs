@@ -4,12 +4,12 @@ use std::io::{IsTerminal as _, Read as _};
 use std::process::ExitCode;
 
 use futures_util::FutureExt as _;
-use http::Method;
-use serde_json::{Value, json};
-use tollgate_admin::guardrails::{self, TestRequest};
+use serde_json::json;
+use tollgate_admin::guardrails;
+use tollgate_admin_types::guardrails::{Found, GuardrailReport, PATH, TestReport, TestRequest};
 
-use super::admin_client::{RequestBody, call_admin_with_body};
-use super::inspect::{format_fields, format_value, items, sanitize};
+use super::admin_client::post_json;
+use super::inspect::{cell, join_lines};
 use super::{fail, print, validate};
 use crate::settings::{GuardrailCommand, GuardrailTestArgs};
 
@@ -23,8 +23,7 @@ fn test(
     let text = text.clone().map_or_else(read_input, Ok)?;
     let request = TestRequest { text, guardrail: guardrail.clone(), response: *response };
     let report = if files.is_empty() {
-        let body = RequestBody { content_type: "application/json", body: json!(request).to_string().into() };
-        call_admin_with_body(&query_args.target, Method::POST, guardrails::PATH, Some(body))?
+        post_json(&query_args.target, PATH, &request)?
     } else {
         let (snapshot, _, problems) = validate::compile(files)?;
         problems
@@ -39,11 +38,10 @@ fn test(
     if query_args.json {
         return Ok(print(&report));
     }
-    let report: Value =
+    let report: TestReport =
         serde_json::from_str(&report).map_err(|error| format!("invalid admin API response: {error}"))?;
-    Ok(print(
-        &items(&report["guardrails"]).flat_map(lines).map(|line| sanitize(&line) + "\n").collect::<String>(),
-    ))
+    let lines: Vec<String> = report.guardrails.iter().flat_map(format_report).collect();
+    Ok(print(&join_lines(&lines)))
 }
 
 fn read_input() -> Result<String, String> {
@@ -55,15 +53,14 @@ fn read_input() -> Result<String, String> {
     String::from_utf8(bytes).map_err(|_| "the text is not UTF-8".to_owned())
 }
 
-fn lines(report: &Value) -> Vec<String> {
-    let mut lines = vec![format!("Guardrail {}", format_value(&report["name"]))];
-    lines.extend(items(&report["findings"]).map(|finding| {
-        let [line, label, text, rule, action] =
-            format_fields(finding, ["line", "label", "text", "rule", "action"]);
-        format!("  line {line}: {label} `{text}`: {action} by {rule}")
-    }));
-    lines.extend(items(&report["notes"]).map(|note| format!("  {}", format_value(note))));
-    match (report["refused"].as_str(), report["masked"].as_str()) {
+fn format_report(report: &GuardrailReport) -> Vec<String> {
+    let mut lines = vec![format!("Guardrail {}", report.name)];
+    for Found { rule, action, label, line, text } in &report.findings {
+        lines.push(format!("  line {line}: {} `{}`: {action} by {rule}", cell(label), cell(text)));
+    }
+    lines.extend(report.notes.iter().map(|note| format!("  {note}")));
+
+    match (&report.refused, &report.masked) {
         (Some(refused), _) => lines.push(format!("  Refused: {refused}")),
         (None, Some(masked)) => {
             lines.push("  Passed on as:".to_owned());

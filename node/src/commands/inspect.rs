@@ -5,50 +5,70 @@ use std::process::ExitCode;
 
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+use tollgate_admin_types::ledger::LedgerRow;
+use tollgate_admin_types::nodes::{ClusterStatus, NodeStatus, WalletStatus};
+use tollgate_admin_types::regions::MissingRegion;
+use tollgate_admin_types::resources::Location;
+use tollgate_admin_types::status::Status;
 
 use super::admin_client::call_admin;
-use super::print;
-use super::{fail, regions};
+use super::{fail, print, regions};
 use crate::settings::{AdminArgs, NodeCommand, QueryArgs, RotateCommand};
 
 pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
     let mut is_healthy = true;
-    let shown = show(query_args, "/v1/status", |status| {
-        let cluster = &status["cluster"];
-        let failure = cluster["failure"].as_str();
-        is_healthy = failure.is_none();
-        let [id, node, name, leader, term, applied, lag] =
-            format_fields(cluster, ["id", "node", "name", "leader", "term", "applied", "lag"]);
-        let [version, commit, format] = format_fields(status, ["version", "commit", "data_format"]);
-        let mut text = format!(
-            "cluster {id}\nnode {node} ({name}), leader {leader}, term {term}, entry {applied} applied, {lag} behind\n\
-             version {version}, commit {commit}, data format {format}\n\n"
-        );
-        if let Some(failure) = failure {
-            let _infallible = writeln!(text, "{failure}\n");
-        }
-        text += &table(&cluster["nodes"], NODE_COLUMNS);
-        text += &regions::status_table(&query_args.target);
-        text += &super::kubernetes::status_table(&query_args.target);
-        let [leases, waiting] = format_fields(&cluster["wallet"], ["leases", "waiting"]);
-        let running = format_value(&status["running_requests"]);
-        let _infallible =
-            writeln!(text, "\nleases {leases}, requests running {running}, waiting for leases {waiting}");
-        for problem in items(&status["config"]["problems"]) {
-            let [resource, field, expected] = format_fields(problem, ["resource", "field", "expected"]);
-            let [file, line] = format_fields(&problem["at"], ["file", "line"]);
-            let at = if problem["at"].is_object() { format!("{file}:{line}: ") } else { String::new() };
-            let _infallible = writeln!(text, "problem: {at}{resource} {field}: expected {expected}");
-        }
-        text
+    let shown = show(query_args, "/v1/status", |status: &Status| {
+        is_healthy = status.cluster.failure.is_none();
+        format_status(status, &query_args.target)
     });
     if is_healthy { shown } else { ExitCode::FAILURE }
 }
 
+fn format_status(status: &Status, target: &AdminArgs) -> String {
+    let ClusterStatus { id, node, term, applied, lag, wallet, .. } = &status.cluster;
+    let name = cell(&status.cluster.name);
+    let leader = cell(&status.cluster.leader);
+    let version = cell(&status.version);
+    let commit = cell(&status.commit);
+    let format = cell(&status.data_format);
+    let mut text = format!(
+        "cluster {id}\nnode {node} ({name}), leader {leader}, term {term}, entry {applied} applied, {lag} behind\n\
+         version {version}, commit {commit}, data format {format}\n\n"
+    );
+    if let Some(failure) = &status.cluster.failure {
+        let _infallible = writeln!(text, "{failure}\n");
+    }
+
+    text += &format_nodes(&status.cluster.nodes);
+    text += &regions::status_table(target);
+    text += &super::kubernetes::status_table(target);
+
+    let WalletStatus { leases, waiting, .. } = wallet;
+    let running = status.running_requests;
+    let _infallible =
+        writeln!(text, "\nleases {leases}, requests running {running}, waiting for leases {waiting}");
+
+    for problem in &status.config.problems {
+        let at = match &problem.at {
+            Some(Location { file, line }) => format!("{}:{line}: ", cell(file)),
+            None => String::new(),
+        };
+        let resource = cell(&problem.resource);
+        let field = cell(&problem.field);
+        let expected = cell(&problem.expected);
+        let _infallible = writeln!(text, "problem: {at}{resource} {field}: expected {expected}");
+    }
+    text
+}
+
 pub(crate) fn nodes(command: &NodeCommand) -> ExitCode {
     match command {
-        NodeCommand::List(query_args) => show(query_args, "/v1/nodes", |nodes| table(nodes, NODE_COLUMNS)),
+        NodeCommand::List(query_args) => {
+            show(query_args, "/v1/nodes", |nodes: &Vec<NodeStatus>| format_nodes(nodes))
+        }
         NodeCommand::Leave(target) => print_result(call_admin(target, Method::POST, "/v1/nodes/leave")),
         NodeCommand::Promote { node, target } => print_result(node_action(target, node, "promote")),
         NodeCommand::Forget { node, target } => print_result(node_action(target, node, "forget")),
@@ -63,8 +83,8 @@ fn node_action(target: &AdminArgs, node: &str, action: &str) -> Result<String, S
     let ids = if node.parse::<u64>().is_ok() {
         vec![node.to_owned()]
     } else {
-        let all = parse_response(&call_admin(target, Method::GET, "/v1/nodes")?)?;
-        items(&all).filter(|one| one["name"] == node).map(|one| one["id"].to_string()).collect()
+        let all: Vec<NodeStatus> = fetch(target, "/v1/nodes")?;
+        all.iter().filter(|one| one.name == node).map(|one| one.id.to_string()).collect()
     };
     match &*ids {
         [id] => call_admin(target, Method::POST, &format!("/v1/nodes/{id}/{action}")),
@@ -91,65 +111,75 @@ pub(crate) fn snapshot(target: &AdminArgs) -> ExitCode {
     print_result(call_admin(target, Method::POST, "/v1/snapshot"))
 }
 
-pub(super) const NODE_COLUMNS: &[(&str, &str)] = &[
-    ("ID", "id"),
-    ("NAME", "name"),
-    ("ADDRESS", "address"),
-    ("REGION", "region"),
-    ("ZONE", "zone"),
-    ("ROLE", "role"),
-    ("LEADER", "leader"),
-    ("STATE", "duty"), // Serving, draining or leaving.
-    ("APPLIED", "applied"),
-    ("VERSION", "version"),
-];
+pub(super) fn format_nodes(nodes: &[NodeStatus]) -> String {
+    let rows = nodes.iter().map(|node| {
+        let NodeStatus { id, name, address, region, zone, role, leader, duty, applied, version, .. } = node;
+        json!([id, name, address, region, zone, role, leader, duty, applied, version])
+    });
+    align(&["ID", "NAME", "ADDRESS", "REGION", "ZONE", "ROLE", "LEADER", "STATE", "APPLIED", "VERSION"], rows)
+}
 
 pub(super) fn print_result(result: Result<String, String>) -> ExitCode {
     result.map_or_else(|message| fail(&message), |text| print(&text))
 }
 
 /// Fetches `path` and prints the response: see [`render`].
-pub(super) fn show(query_args: &QueryArgs, path: &str, format: impl FnOnce(&Value) -> String) -> ExitCode {
+pub(super) fn show<T: DeserializeOwned>(
+    query_args: &QueryArgs,
+    path: &str,
+    format: impl FnOnce(&T) -> String,
+) -> ExitCode {
     let response = call_admin(&query_args.target, Method::GET, path);
     print_result(response.and_then(|text| render(query_args, text, format)))
 }
 
 /// Returns a response unchanged with `--json`, and otherwise formatted by `format`.
-pub(super) fn render(
+pub(super) fn render<T: DeserializeOwned>(
     query_args: &QueryArgs,
     text: String,
-    format: impl FnOnce(&Value) -> String,
+    format: impl FnOnce(&T) -> String,
 ) -> Result<String, String> {
     if query_args.json { Ok(text) } else { Ok(format(&parse_response_of(&query_args.target, &text)?)) }
 }
 
-pub(super) fn parse_response(text: &str) -> Result<Value, String> {
+/// Fetches `path` and parses the response.
+pub(super) fn fetch<T: DeserializeOwned>(target: &AdminArgs, path: &str) -> Result<T, String> {
+    parse_response(&call_admin(target, Method::GET, path)?)
+}
+
+pub(super) fn parse_response<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     serde_json::from_str(text).map_err(|error| format!("expected JSON from the admin API: {error}"))
 }
 
+/// The elements of a response's list as the node sent them. `--json` prints these, so that the fields of a newer node
+/// survive.
+pub(super) fn received_list(text: &str, field: &str) -> Result<Vec<Value>, String> {
+    let mut response: Map<String, Value> = parse_response(text)?;
+    let Some(Value::Array(elements)) = response.remove(field) else { return Ok(Vec::new()) };
+    Ok(elements)
+}
+
 /// Like [`parse_response`], but the error names the node.
-pub(super) fn parse_response_of(target: &AdminArgs, text: &str) -> Result<Value, String> {
+pub(super) fn parse_response_of<T: DeserializeOwned>(target: &AdminArgs, text: &str) -> Result<T, String> {
     serde_json::from_str(text).map_err(|error| format!("expected JSON from {}: {error}", target.admin))
 }
 
-/// Prints the `message` of each element to stderr.
-pub(super) fn print_warnings(warnings: &Value) {
-    for warning in items(warnings) {
-        eprintln!("tollgate: warning: {}", sanitize(&format_value(&warning["message"])));
+/// Warns about each region whose usage is missing from a response.
+pub(super) fn warn_of_missing_regions(regions: &[MissingRegion]) {
+    for region in regions {
+        print_warning(&region.message);
     }
 }
 
-/// Formats rows as an aligned table. Each column is a heading and a field name.
-pub(super) fn table(rows: &Value, columns: &[(&str, &str)]) -> String {
-    let headings: Vec<&str> = columns.iter().map(|(heading, _)| *heading).collect();
-    let cells = |row: &Value| columns.iter().map(|(_, field)| row[*field].clone()).collect::<Value>();
-    align(&headings, items(rows).map(cells))
+pub(super) fn print_warning(message: &str) {
+    eprintln!("tollgate: warning: {}", sanitize(message));
 }
 
-/// Like [`table`], for rows that are arrays with one cell per heading.
+/// Formats rows as an aligned table. Each row is a JSON array with one cell per heading: see [`format_value`].
 pub(super) fn align(headings: &[&str], rows: impl Iterator<Item = Value>) -> String {
-    let cells: Vec<Vec<String>> =
-        rows.map(|row| items(&row).map(|cell| sanitize(&format_value(cell))).collect()).collect();
+    let cells: Vec<Vec<String>> = rows
+        .map(|row| row.as_array().into_iter().flatten().map(|cell| sanitize(&format_value(cell))).collect())
+        .collect();
     let width = |column: usize| {
         let of_cells = cells.iter().map(|row| row[column].chars().count());
         of_cells.chain([headings[column].len()]).max().unwrap_or_default()
@@ -168,15 +198,15 @@ pub(super) fn align(headings: &[&str], rows: impl Iterator<Item = Value>) -> Str
 
 /// Formats the cost of a ledger row. Unpriced requests are shown as `unknown`, not as zero. A cost that includes
 /// fallback prices is marked.
-pub(super) fn usd(row: &Value) -> Value {
-    let count = |field: &str| row[field].as_u64().unwrap_or(0);
-    let mark = if count("provisional_requests") > 0 { " (provisional)" } else { "" };
-    let cost = format_value(&row["cost_usd"]) + mark;
-    let unpriced = count("unpriced_requests");
-    match (unpriced, row["requests"].as_u64()) {
-        (0, _) => Value::from(cost),
-        (all, Some(requests)) if all >= requests => Value::from("unknown"),
-        (_, _) => Value::from(format!("{cost} + unknown")),
+pub(super) fn usd(row: &LedgerRow) -> String {
+    let mark = if row.provisional_requests > 0 { " (provisional)" } else { "" };
+    let cost = cell(&row.cost_usd) + mark;
+    if row.unpriced_requests == 0 {
+        cost
+    } else if row.unpriced_requests >= row.requests {
+        "unknown".to_owned()
+    } else {
+        format!("{cost} + unknown")
     }
 }
 
@@ -185,8 +215,13 @@ pub(super) fn sanitize(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
+/// Sanitizes each line, and ends it with a line break.
+pub(super) fn join_lines(lines: &[String]) -> String {
+    lines.iter().map(|line| sanitize(line) + "\n").collect()
+}
+
 /// Formats a JSON value for a table cell.
-pub(super) fn format_value(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::Bool(true) => "yes".to_owned(),
@@ -197,14 +232,9 @@ pub(super) fn format_value(value: &Value) -> String {
     }
 }
 
-/// Formats these fields of an object with [`format_value`].
-pub(super) fn format_fields<const N: usize>(object: &Value, fields: [&str; N]) -> [String; N] {
-    fields.map(|field| format_value(&object[field]))
-}
-
-/// The elements of an array. Any other value has none.
-pub(super) fn items(value: &Value) -> impl DoubleEndedIterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
+/// Formats a field of a response with [`format_value`].
+pub(super) fn cell(field: &impl Serialize) -> String {
+    format_value(&json!(field))
 }
 
 pub(super) fn escape_query(text: &str) -> String {
@@ -215,15 +245,14 @@ pub(super) fn escape_query(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
-        let rows = json!([{"a": "x", "b": 1}, {"a": "longer", "b": null}]);
-        assert_eq!(table(&rows, &[("A", "a"), ("BEE", "b")]), "A       BEE\nx       1\nlonger  -\n");
-        assert_eq!(table(&json!([{"a": "x\u{1b}[2J\ny"}]), &[("A", "a")]), "A\nx [2J y\n");
+        let rows = [json!(["x", 1]), json!(["longer", null])];
+        assert_eq!(align(&["A", "BEE"], rows.into_iter()), "A       BEE\nx       1\nlonger  -\n");
+        assert_eq!(align(&["A"], [json!(["x\u{1b}[2J\ny"])].into_iter()), "A\nx [2J y\n");
     }
 
     #[test]
@@ -237,7 +266,7 @@ mod tests {
             (json!({"cost_usd": "0.10", "provisional_requests": 1}),             "0.10 (provisional)", "a fallback price"),
         ];
         for (row, want, message) in rows {
-            assert_eq!(usd(&row), want, "{message}");
+            assert_eq!(usd(&serde_json::from_value(row).unwrap()), want, "{message}");
         }
     }
 

@@ -5,13 +5,15 @@ use std::process::ExitCode;
 
 use http::Method;
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::{Map, json};
+use tollgate_admin_types::error::ErrorResponse;
+use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyChangeResult, KeyExpiry, KeyList};
 use tollgate_identity::secret;
 
-use super::admin_client::{RequestBody, call_admin_with_body, send_request};
-use super::budget::format_time;
+use super::admin_client::{RequestBody, post_json, send_request};
 use super::fail;
-use super::inspect::{align, format_fields, items, parse_response, print_result, print_warnings, show};
+use super::inspect::{align, parse_response, print_result, print_warning, show};
+use super::times::format_time;
 use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";
@@ -33,23 +35,33 @@ fn create(
     CreateKeyArgs { consumer, team, name, until, models, at_once, target }: &CreateKeyArgs,
 ) -> Result<String, String> {
     let (key, hash) = secret::generate(secret::KEY_PREFIX);
-    let mut request = json!({"consumer": consumer.as_deref().unwrap_or_default(), "add": {"hash": hash}});
-    if let Some(team) = team {
-        request["team"] = json!(team);
-    }
-    let spec = &mut request["add"];
+
+    // The new key has the same format as in a manifest.
+    let mut spec = Map::new();
+    spec.insert("hash".to_owned(), hash.into());
     if let Some(name) = name {
-        spec["name"] = json!(name);
+        spec.insert("name".to_owned(), json!(name));
     }
     if let Some(until) = until {
-        spec["notAfter"] = json!(until.to_string());
+        spec.insert("notAfter".to_owned(), until.to_string().into());
     }
+    let mut limits = Map::new();
     if !models.is_empty() {
-        spec["limitedTo"]["models"] = json!(models);
+        limits.insert("models".to_owned(), json!(models));
     }
     if let Some(max) = at_once {
-        spec["limitedTo"]["requestsAtOnce"] = json!(max);
+        limits.insert("requestsAtOnce".to_owned(), json!(max));
     }
+    if !limits.is_empty() {
+        spec.insert("limitedTo".to_owned(), limits.into());
+    }
+
+    let request = KeyChange {
+        consumer: consumer.clone().unwrap_or_default(),
+        team: team.clone(),
+        add: Some(spec),
+        ..KeyChange::default()
+    };
     let added = add_key(target, &request)?;
     eprintln!("{added} is created, and is valid on all reachable nodes. The key is not shown again:");
     Ok(key)
@@ -58,41 +70,57 @@ fn create(
 fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
     let (consumer, name) = split_key_name(old)?;
     let (key, hash) = secret::generate(secret::KEY_PREFIX);
-    let end = json!({"name": name, "notAfter": until.to_string()});
-    let added =
-        add_key(target, &json!({"consumer": consumer, "add": {"hash": hash, "like": name}, "end": end}))?;
+    let spec = Map::from_iter([("hash".to_owned(), hash.into()), ("like".to_owned(), name.into())]);
+    let end = KeyExpiry { name: name.to_owned(), not_after: until.to_string() };
+    let request =
+        KeyChange { consumer: consumer.to_owned(), add: Some(spec), end: Some(end), ..KeyChange::default() };
+    let added = add_key(target, &request)?;
     eprintln!("{old} is valid until {until} at the latest; {added} replaces it. The key is not shown again:");
     Ok(key)
 }
 
 /// Sends a change that adds a key. Returns the key's name and expiry, for a message.
-fn add_key(target: &AdminArgs, request: &Value) -> Result<String, String> {
-    let response =
-        parse_response(&call_admin_with_body(target, Method::POST, PATH, Some(RequestBody::json(request)))?)?;
-    let Some(added) = response.get("added") else { return Ok("the key".to_owned()) }; // An older node.
-    let [consumer, name] = format_fields(added, ["consumer", "name"]);
-    let expiry = added["not_after"].as_str().map(|at| format!(" (valid until {at})")).unwrap_or_default();
-    Ok(format!("{}/{name}{expiry}", consumer.strip_prefix("default/").unwrap_or(&consumer)))
+fn add_key(target: &AdminArgs, request: &KeyChange) -> Result<String, String> {
+    let result: KeyChangeResult = parse_response(&post_json(target, PATH, request)?)?;
+    // An older node does not say which key it has added.
+    let Some(AddedKey { consumer, name, not_after, .. }) = result.added else {
+        return Ok("the key".to_owned());
+    };
+    let expiry = not_after.map(|at| format!(" (valid until {at})")).unwrap_or_default();
+    Ok(format!("{}/{name}{expiry}", without_default_namespace(&consumer)))
 }
 
 fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
     let (consumer, name) = split_key_name(key)?;
-    let request = RequestBody::json(&json!({"consumer": consumer, "remove": name}));
-    let response = send_request(target, Method::POST, PATH, Some(request))?;
-    let body = response.json();
+    let request =
+        KeyChange { consumer: consumer.to_owned(), remove: Some(name.to_owned()), ..KeyChange::default() };
+    let response = send_request(target, Method::POST, PATH, Some(RequestBody::json(&request)))?;
+
+    let is_partly_revoked =
+        response.json::<ErrorResponse>().is_some_and(|body| body.error.revocation.is_some());
+    let result: KeyChangeResult = response.json().unwrap_or_default();
     if let Err(message) = response.into_text(target) {
         let failure = fail(&message);
-        return Ok(if body["error"]["revocation"].is_null() { failure } else { PARTLY_REVOKED.into() });
+        return Ok(if is_partly_revoked { PARTLY_REVOKED.into() } else { failure });
     }
-    let key = body["removed"].as_str().map_or(key, |full| full.strip_prefix("default/").unwrap_or(full));
-    let unconfirmed = &body["revocation"]["unconfirmed"];
-    match unconfirmed.as_array().map(Vec::len) {
-        None => eprintln!("{key} is revoked"), // An older node does not ask for confirmations.
-        Some(0) => eprintln!("{key} is revoked on all nodes"),
-        Some(_) => eprintln!("{key} is revoked, but some nodes have not confirmed it"),
+
+    let key = result.removed.as_deref().map_or(key, without_default_namespace);
+    match &result.revocation {
+        // An older node does not ask for confirmations.
+        None => eprintln!("{key} is revoked"),
+        Some(report) if report.unconfirmed.is_empty() => eprintln!("{key} is revoked on all nodes"),
+        Some(report) => {
+            eprintln!("{key} is revoked, but some nodes have not confirmed it");
+            for region in &report.unconfirmed {
+                print_warning(&region.message);
+            }
+        }
     }
-    print_warnings(unconfirmed);
     Ok(ExitCode::SUCCESS)
+}
+
+fn without_default_namespace(name: &str) -> &str {
+    name.strip_prefix("default/").unwrap_or(name)
 }
 
 /// Splits `CONSUMER/KEY`. The consumer may include its namespace.
@@ -101,12 +129,18 @@ fn split_key_name(key: &str) -> Result<(&str, &str), String> {
     named.ok_or_else(|| format!("expected CONSUMER/KEY, as shown by `tollgate key list`, got `{key}`"))
 }
 
-fn format_keys(response: &Value) -> String {
-    let rows = items(&response["keys"]).map(|key| {
-        let end = &key["not_after_ms"];
-        let until = if end.is_null() { "for ever".to_owned() } else { format_time(end) };
-        let until = ["revoked", "lapsed"].into_iter().find(|state| key[state] == true).unwrap_or(&until);
-        json!([key["consumer"], key["key"], until, key["last_used"], key["team"]])
+fn format_keys(list: &KeyList) -> String {
+    let rows = list.keys.iter().map(|key| {
+        let until = if key.revoked {
+            "revoked".to_owned()
+        } else if key.lapsed {
+            "lapsed".to_owned()
+        } else if key.not_after_ms.is_none() {
+            "for ever".to_owned()
+        } else {
+            format_time(key.not_after_ms)
+        };
+        json!([key.consumer, key.key, until, key.last_used, key.team])
     });
     align(&["CONSUMER", "KEY", "VALID UNTIL", "LAST USED", "TEAM"], rows)
 }

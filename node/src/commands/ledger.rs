@@ -3,26 +3,17 @@
 use std::process::ExitCode;
 
 use http::Method;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use tollgate_admin_types::ledger::LedgerReport;
+use tollgate_admin_types::segments::{RetentionChange, SegmentList, SegmentStatus};
 
-use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::fail;
-use super::inspect::{escape_query, format_value, print_warnings, show, table, usd};
-use super::print;
+use super::admin_client::{call_admin, post_json};
+use super::inspect::{align, cell, escape_query, show, usd, warn_of_missing_regions};
+use super::{fail, print};
 use crate::settings::{LedgerArgs, SegmentCommand};
 
-/// The response of `/v1/ledger`. Older nodes send only `rows`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct LedgerResponse {
-    fields: Option<Vec<String>>,
-    notes: Vec<String>,
-    unmatched: Vec<String>,
-    missing_regions: Value,
-    rows: Vec<Box<RawValue>>,
-}
+/// The fields that the rows of an older node can be grouped by. Such a node does not list them in its response.
+const LEGACY_FIELDS: [&str; 6] = ["organization", "team", "consumer", "key", "model", "backend"];
 
 pub(crate) fn run(args: &LedgerArgs) -> ExitCode {
     report(args).unwrap_or_else(|message| fail(&message))
@@ -31,7 +22,7 @@ pub(crate) fn run(args: &LedgerArgs) -> ExitCode {
 fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
     let get = |more: &str| call_admin(&args.query_args.target, Method::GET, &(path(args) + more));
     let read = |text: &str| {
-        serde_json::from_str::<LedgerResponse>(text)
+        serde_json::from_str::<LedgerReport>(text)
             .map_err(|error| format!("invalid admin API response: {error}"))
     };
     let is_csv = args.csv || args.focus;
@@ -48,7 +39,7 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
     for note in &response.notes {
         super::report(&format!("tollgate: note: {note}"));
     }
-    print_warnings(&response.missing_regions);
+    warn_of_missing_regions(&response.missing_regions);
     if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }
 }
 
@@ -81,26 +72,25 @@ fn path(args: &LedgerArgs) -> String {
     format!("/v1/ledger?{query}{}", tags.concat())
 }
 
-fn format_report(response: &LedgerResponse) -> String {
-    let rows = || response.rows.iter().filter_map(|row| serde_json::from_str::<Value>(row.get()).ok());
-    let last = rows().next_back().unwrap_or_default();
-    let legacy_fields =
-        || ["organization", "team", "consumer", "key", "model", "backend"].map(str::to_owned).into();
-    let mut fields = response.fields.clone().unwrap_or_else(legacy_fields);
-    fields.extend([if last["month"].is_null() { "day" } else { "month" }, "hour"].map(str::to_owned));
-    fields.retain(|field| !last[field].is_null());
-    fields.extend(["requests", "input", "output", "total", "usd"].map(str::to_owned));
-    let flat = rows().map(|mut row| {
-        row["usd"] = usd(&row);
-        fields
-            .iter()
-            .map(|field| (field, row.get(field).unwrap_or(&row["usage"][field]).clone()))
-            .collect::<Value>()
+fn format_report(report: &LedgerReport) -> String {
+    // The fields of the last row decide which columns the table has.
+    let has_field = |field: &str| report.rows.last().is_some_and(|row| row.group.contains_key(field));
+    let mut fields: Vec<&str> = match &report.fields {
+        Some(fields) => fields.iter().map(String::as_str).collect(),
+        None => LEGACY_FIELDS.into(),
+    };
+    fields.extend([if has_field("month") { "month" } else { "day" }, "hour"]);
+    fields.retain(|field| has_field(field));
+
+    let rows = report.rows.iter().map(|row| {
+        let group = fields.iter().map(|field| json!(row.group.get(*field)));
+        let counts = [row.requests, row.usage.input, row.usage.output, row.usage.total];
+        group.chain(counts.map(Value::from)).chain([usd(row).into()]).collect::<Value>()
     });
-    let headings: Vec<String> = fields.iter().map(|field| field.to_uppercase()).collect();
-    let columns: Vec<(&str, &str)> =
-        headings.iter().zip(&fields).map(|(head, field)| (&**head, &**field)).collect();
-    table(&flat.collect(), &columns)
+    let group_headings: Vec<String> = fields.iter().map(|field| field.to_uppercase()).collect();
+    let mut headings: Vec<&str> = group_headings.iter().map(String::as_str).collect();
+    headings.extend(["REQUESTS", "INPUT", "OUTPUT", "TOTAL", "USD"]);
+    align(&headings, rows)
 }
 
 pub(crate) fn segments(command: &SegmentCommand) -> ExitCode {
@@ -108,35 +98,29 @@ pub(crate) fn segments(command: &SegmentCommand) -> ExitCode {
         SegmentCommand::List(args) => (args, Ok(String::new())),
         SegmentCommand::Close(args) => (args, call_admin(&args.target, Method::POST, "/v1/volumes/close")),
         SegmentCommand::Retention { keep, confirm, query_args: args } => {
-            let body = json!({"keep": keep, "confirm": confirm}).to_string().into();
-            let body = Some(RequestBody { content_type: "application/json", body });
-            (args, call_admin_with_body(&args.target, Method::POST, "/v1/volumes/retention", body))
+            let change = RetentionChange { keep: keep.clone(), confirm: *confirm };
+            (args, post_json(&args.target, "/v1/volumes/retention", &change))
         }
     };
     if let Err(message) = changed {
         return fail(&message);
     }
-    show(args, "/v1/volumes", |response| {
-        let columns = [
-            ("DIGEST", "digest"),
-            ("SINCE", "since"),
-            ("UNTIL", "until"),
-            ("ROWS", "rows"),
-            ("BYTES", "bytes"),
-            ("LOCAL", "here"),
-            ("DAMAGED", "damaged"),
-        ];
-        let exported =
-            response["exported"].as_u64().map(|count| format!(", {count} exported")).unwrap_or_default();
-        let format = format_value(&response["format"]);
-        let rows = format_value(&response["rows_in_memory"]);
-        let retention = response["retention_days"]
-            .as_u64()
-            .map_or_else(|| "forever".to_owned(), |days| format!("{days}d"));
-        let expired = response["expired"].as_u64().unwrap_or(0);
-        format!(
-            "{}\ndata format {format}, {rows} rows in memory{exported}\nretention {retention}, {expired} segments expired\n",
-            table(&response["volumes"], &columns)
-        )
-    })
+    show(args, "/v1/volumes", format_segments)
+}
+
+fn format_segments(list: &SegmentList) -> String {
+    let rows =
+        list.segments.iter().map(|SegmentStatus { digest, since, until, rows, bytes, here, damaged }| {
+            json!([digest, since, until, rows, bytes, here, damaged])
+        });
+    let table = align(&["DIGEST", "SINCE", "UNTIL", "ROWS", "BYTES", "LOCAL", "DAMAGED"], rows);
+
+    let SegmentList { rows_in_memory, expired, .. } = list;
+    let format = cell(&list.format);
+    let exported = list.exported.map(|count| format!(", {count} exported")).unwrap_or_default();
+    let retention = list.retention_days.map_or_else(|| "forever".to_owned(), |days| format!("{days}d"));
+    format!(
+        "{table}\ndata format {format}, {rows_in_memory} rows in memory{exported}\n\
+         retention {retention}, {expired} segments expired\n"
+    )
 }

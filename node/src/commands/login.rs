@@ -8,11 +8,14 @@ use std::time::Duration;
 use http::{Method, Uri};
 use hyper_util::rt::TokioIo;
 use openidconnect::PkceCodeChallenge;
-use serde_json::json;
 use tokio::sync::mpsc;
+use tollgate_admin_types::Extensible;
+use tollgate_admin_types::sign_in::{StartRequest, Started, TokenRequest};
+use tollgate_admin_types::tokens::Me;
+use tollgate_crds::Role;
 
-use super::admin_client::{RequestBody, call_admin, send_with_token};
-use super::inspect::{format_fields, items, parse_response, print_result, sanitize};
+use super::admin_client::{RequestBody, send_with_token};
+use super::inspect::{cell, fetch, join_lines, parse_response, print_result, sanitize};
 use super::sessions;
 use crate::settings::{AdminArgs, LoginArgs};
 
@@ -29,15 +32,16 @@ pub(crate) fn logout(target: &AdminArgs) -> ExitCode {
 }
 
 fn sign_in(LoginArgs { team, no_browser, target }: &LoginArgs) -> Result<(), String> {
-    let send =
-        |path, body| send_with_token((target, None), Method::POST, path, Some(RequestBody::json(&body)));
+    let send = |path, body| send_with_token((target, None), Method::POST, path, Some(body));
     let listener = (!no_browser).then(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).transpose();
     let listener =
         listener.map_err(|error| format!("cannot listen on 127.0.0.1: {error}; use --no-browser"))?;
     let port = listener.as_ref().and_then(|listener| Some(listener.local_addr().ok()?.port()));
     let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
-    let started = send("/auth/start", json!({"challenge": challenge.as_str(), "port": port, "team": team}))?;
-    let [url, state] = format_fields(&parse_response(&started.into_text(target)?)?, ["url", "state"]);
+    let request = StartRequest { challenge: challenge.as_str().to_owned(), port, team: team.clone() };
+    let response = send("/auth/start", RequestBody::json(&request))?;
+    let Started { url, state } = parse_response(&response.into_text(target)?)?;
+
     eprintln!("To sign in, open this URL in a browser:\n\n{}\n", sanitize(&url));
     let code = if let Some(listener) = listener {
         open_browser(&url);
@@ -47,10 +51,14 @@ fn sign_in(LoginArgs { team, no_browser, target }: &LoginArgs) -> Result<(), Str
         eprint!("Then paste the code that it shows: ");
         std::io::stdin().lines().next().and_then(Result::ok).ok_or("no code was entered")?
     };
-    let response = send(
-        sessions::TOKEN_PATH,
-        json!({"code": code.trim(), "state": state, "verifier": verifier.secret()}),
-    )?;
+
+    let request = TokenRequest {
+        code: code.trim().to_owned(),
+        state,
+        verifier: verifier.secret().clone(),
+        refresh_token: None,
+    };
+    let response = send(sessions::TOKEN_PATH, RequestBody::json(&request))?;
     sessions::save(target, response)
 }
 
@@ -111,22 +119,21 @@ fn read_code(uri: &Uri, state: &str) -> Option<Result<String, String>> {
     })
 }
 
+/// Says who has signed in, and which other teams they can act for.
 fn describe(target: &AdminArgs) -> Result<String, String> {
     let session = AdminArgs { admin_token: None, admin_token_file: None, ..target.clone() };
-    let me = parse_response(&call_admin(&session, Method::GET, "/v1/me")?)?;
-    let [user, role, team] = format_fields(&me, ["user", "role", "team"]);
-    let team = if me["team"].is_null() { String::new() } else { format!(", team {team}") };
-    let mut lines = vec![format!("Signed in as {user}: {role}{team}.")];
-    let others: Vec<&str> = items(&me["teams"])
-        .filter(|team| **team != me["team"] || role == "read-only")
-        .filter_map(|team| team.as_str())
-        .collect();
-    lines.extend(
-        (!others.is_empty()).then(|| format!("Use --team to act for a team: {}.", others.join(", "))),
-    );
-    let is_overridden = target.admin_token.is_some() || target.admin_token_file.is_some();
-    lines.extend(
-        is_overridden.then(|| "Commands use the admin token instead, as long as it is set.".to_owned()),
-    );
-    Ok(lines.iter().map(|line| sanitize(line) + "\n").collect())
+    let Me { grant, mut teams, .. } = fetch(&session, "/v1/me")?;
+    let team = grant.team.as_ref().map(|team| format!(", team {team}")).unwrap_or_default();
+    let mut lines = vec![format!("Signed in as {}: {}{team}.", cell(&grant.user), grant.role)];
+
+    if grant.role != Extensible::Known(Role::ReadOnly) {
+        teams.retain(|team| Some(team) != grant.team.as_ref());
+    }
+    if !teams.is_empty() {
+        lines.push(format!("Use --team to act for a team: {}.", teams.join(", ")));
+    }
+    if target.admin_token.is_some() || target.admin_token_file.is_some() {
+        lines.push("Commands use the admin token instead, as long as it is set.".to_owned());
+    }
+    Ok(join_lines(&lines))
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
-use serde_json::{Value, json};
-use tollgate_admin::resources::PATH;
+use serde_json::json;
+use tollgate_admin_types::resources::{PATH, ResourceList, ResourceStatus};
 use tollgate_config::entry::MAX_ENTRY_BYTES;
 use tollgate_crds::catalog::{Catalog, Changes, Import};
 use tollgate_runtime::clock;
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::inspect::{items, parse_response_of, print_result};
+use super::inspect::{parse_response_of, print_result};
 use super::resources::print_changes;
 use crate::settings::{AdminArgs, FallbackArgs, ImportArgs, PricesCommand};
 
@@ -45,10 +45,10 @@ fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String,
     let new = new.map_err(|reason| format!("{source}: {reason}"))?;
 
     let lists = price_lists(target)?;
-    let imported: Vec<&Value> = lists.iter().filter(|list| imported_name(list).is_some()).collect();
-    let entries = imported.iter().flat_map(|list| items(&list["object"]["spec"]["prices"]));
+    let imported = lists.iter().filter(|list| imported_name(list).is_some());
+    let entries = imported.filter_map(|list| list.object["spec"]["prices"].as_array()).flatten();
     let mut catalog = Catalog::from_entries(&entries.cloned().collect::<Vec<_>>(), &today);
-    let drops_built_in = lists.iter().any(|list| list["object"]["spec"]["builtIn"] == "Drop");
+    let drops_built_in = lists.iter().any(|list| list.object["spec"]["builtIn"] == "Drop");
     let built_in = if drops_built_in { Catalog::default() } else { Catalog::built_in(&today) };
     let Changes { added, changed, unchanged } = catalog.update(new.catalog, &built_in);
 
@@ -74,7 +74,8 @@ fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String,
 
 /// Returns the admin API's response.
 fn fallback(FallbackArgs { input, output, target }: &FallbackArgs) -> Result<String, String> {
-    let is_other = |list: &Value| local_name(list) == Some(FALLBACK_NAME) && !has_layer(list, "Fallback");
+    let is_other =
+        |list: &ResourceStatus| local_name(list) == Some(FALLBACK_NAME) && !has_layer(list, "Fallback");
     if price_lists(target)?.iter().any(is_other) {
         return Err(format!(
             "PriceList default/{FALLBACK_NAME} exists without `layer: Fallback`; rename it first"
@@ -121,30 +122,29 @@ fn parse(bytes: &[u8], today: &str) -> Result<Import, String> {
 }
 
 /// The cluster's PriceLists, as the admin API lists them.
-fn price_lists(target: &AdminArgs) -> Result<Vec<Value>, String> {
+fn price_lists(target: &AdminArgs) -> Result<Vec<ResourceStatus>, String> {
     let text = call_admin(target, Method::GET, &format!("{PATH}?kind=PriceList"))?;
-    Ok(items(&parse_response_of(target, &text)?["resources"]).cloned().collect())
+    Ok(parse_response_of::<ResourceList>(target, &text)?.resources)
 }
 
 /// The name of a list in the namespace that these commands write to.
-fn local_name(list: &Value) -> Option<&str> {
-    list["name"].as_str().filter(|_| list["namespace"] == "default")
+fn local_name(list: &ResourceStatus) -> Option<&str> {
+    if list.namespace == "default" { Some(&list.name) } else { None }
 }
 
 /// The name of a list that an import wrote.
-fn imported_name(list: &Value) -> Option<&str> {
-    let is_numbered = |name: &&str| {
-        name.strip_prefix(IMPORTED_PREFIX).is_some_and(|number| number.parse::<usize>().is_ok())
-    };
-    local_name(list).filter(is_numbered).filter(|_| has_layer(list, "Catalog"))
+fn imported_name(list: &ResourceStatus) -> Option<&str> {
+    let name = local_name(list)?;
+    let is_numbered = name.strip_prefix(IMPORTED_PREFIX)?.parse::<usize>().is_ok();
+    (is_numbered && has_layer(list, "Catalog")).then_some(name)
 }
 
-fn has_layer(list: &Value, layer: &str) -> bool {
-    list["object"]["spec"]["layer"] == layer
+fn has_layer(list: &ResourceStatus, layer: &str) -> bool {
+    list.object["spec"]["layer"] == layer
 }
 
 /// The lists that hold `catalog`. They replace all imported lists among `existing`, and no others.
-fn manifests(catalog: &Catalog, existing: &[Value]) -> String {
+fn manifests(catalog: &Catalog, existing: &[ResourceStatus]) -> String {
     let imported: Vec<String> = existing.iter().filter_map(imported_name).map(str::to_owned).collect();
     let mut lists = split(catalog.to_entries());
     lists.resize(lists.len().max(imported.len()), vec![NEUTRAL_ENTRY.to_owned()]);
@@ -209,7 +209,12 @@ mod tests {
 
     #[test]
     fn all_imported_lists_are_replaced_and_no_others() {
-        let list = |name: &str, layer: &str| json!({"namespace": "default", "name": name, "object": {"spec": {"layer": layer}}});
+        let list = |name: &str, layer: &str| ResourceStatus {
+            namespace: "default".to_owned(),
+            name: name.to_owned(),
+            object: json!({"spec": {"layer": layer}}),
+            ..ResourceStatus::default()
+        };
         let entry = json!({"vendor": "openai", "models": ["a"], "perMillionTokens": {"input": "1"}});
         let catalog = Catalog::from_entries(&[entry], "2026-01-01");
         #[rustfmt::skip]

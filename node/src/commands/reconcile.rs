@@ -5,31 +5,19 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use http::Method;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tollgate_ledger::focus::{self, Export};
+use tollgate_admin_types::reconciliation::{Exports, Reconciliation};
+use tollgate_ledger::focus;
 use tollgate_ledger::reconcile::invoice::{Item, format_dollars};
 use tollgate_ledger::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
 
-use super::admin_client::{RequestBody, call_admin_with_body};
-use super::inspect::{align, print_warnings, sanitize};
+use super::admin_client::{call_admin, post_json};
+use super::inspect::{align, sanitize, warn_of_missing_regions};
 use super::{fail, print, report};
 use crate::settings::{AdminArgs, InvoiceArgs, ReconcileArgs, TimeRange};
 
 /// The table rounds to a millionth of a dollar.
 const SHOWN_NANO_USD: i64 = 1_000;
-
-/// The response of the admin API.
-#[derive(Deserialize)]
-pub(super) struct Reconciliation {
-    pub(super) accounts: Vec<AccountReport>,
-    missing_regions: Value,
-}
-
-#[derive(Serialize)]
-struct Exports {
-    exports: Vec<Export>,
-}
 
 pub(crate) fn run(args: &ReconcileArgs) -> ExitCode {
     let times = TimeRange { since: args.since.clone(), until: args.until.clone(), time_zone: None };
@@ -52,8 +40,8 @@ pub(crate) fn run(args: &ReconcileArgs) -> ExitCode {
             .collect::<Vec<_>>()
             .join("\n")
     });
-    result.print_notes();
-    result.check().map_or_else(|message| fail(&message), |()| printed)
+    print_notes(&result);
+    check_compared(&result).map_or_else(|message| fail(&message), |()| printed)
 }
 
 /// Returns the response as text, and parsed.
@@ -71,7 +59,7 @@ pub(super) fn request(
                 "--backend needs a billing export; a BillingAccount names its backends itself".to_owned()
             );
         }
-        call_admin_with_body(target, Method::GET, &path, None)?
+        call_admin(target, Method::GET, &path)?
     } else {
         let mut exports = focus::read(files)?;
         for line in exports
@@ -86,38 +74,32 @@ pub(super) fn request(
                 line.is_description = false;
             }
         }
-        let body = serde_json::to_vec(&Exports { exports }).map_err(|error| error.to_string())?.into();
-        call_admin_with_body(
-            target,
-            Method::POST,
-            &path,
-            Some(RequestBody { content_type: "application/json", body }),
-        )?
+        post_json(target, &path, &Exports { exports })?
     };
     let parsed =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
     Ok((text, parsed))
 }
 
-impl Reconciliation {
-    pub(super) fn print_notes(&self) {
-        for AccountReport { account, comparison, .. } in &self.accounts {
-            for note in comparison.iter().flat_map(|comparison| &comparison.notes) {
-                report(&format!("tollgate: note: {account}: {note}"));
-            }
+/// Prints the notes of each comparison, and warns about missing regions.
+pub(super) fn print_notes(result: &Reconciliation) {
+    for AccountReport { account, comparison, .. } in &result.accounts {
+        for note in comparison.iter().flat_map(|comparison| &comparison.notes) {
+            report(&format!("tollgate: note: {account}: {note}"));
         }
-        print_warnings(&self.missing_regions);
     }
+    warn_of_missing_regions(&result.missing_regions);
+}
 
-    /// Fails if any account was not compared.
-    pub(super) fn check(&self) -> Result<(), String> {
-        let errors = self
-            .accounts
-            .iter()
-            .filter_map(|one| Some(format!("{} was not compared: {}", one.account, one.error.as_ref()?)));
-        let errors: Vec<_> = errors.collect();
-        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+/// Fails if any account was not compared.
+pub(super) fn check_compared(result: &Reconciliation) -> Result<(), String> {
+    let mut errors = Vec::new();
+    for AccountReport { account, error, .. } in &result.accounts {
+        if let Some(error) = error {
+            errors.push(format!("{account} was not compared: {error}"));
+        }
     }
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
 }
 
 fn describe(AccountReport { account, since, until, .. }: &AccountReport, comparison: &Comparison) -> String {

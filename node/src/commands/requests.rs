@@ -3,156 +3,181 @@
 use std::process::ExitCode;
 
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+use tollgate_admin_types::content::{Content, Entry};
+use tollgate_admin_types::requests::{NodeRequest, RequestList};
+use tollgate_ledger::requests::{FailedAttempt, GuardrailResult, Request, Tokens};
 use tollgate_ratelimit::money::format_dollars;
 
 use super::admin_client::call_admin;
 use super::inspect::{
-    align, escape_query, format_fields, format_value, items, parse_response, print_result, sanitize,
+    align, cell, escape_query, join_lines, parse_response, print_result, received_list, sanitize,
 };
 use super::terminal::report;
-use crate::settings::{RequestsArgs, TimeRange};
+use crate::settings::{AdminArgs, RequestsArgs, TimeRange};
 
 pub(crate) fn run(args: &RequestsArgs) -> ExitCode {
     print_result(requests(args))
 }
 
-fn requests(
-    args @ RequestsArgs { id, content, times, query_args, .. }: &RequestsArgs,
-) -> Result<String, String> {
-    let get = |path: &str| parse_response(&call_admin(&query_args.target, Method::GET, path)?);
-    let mut list = get(&format!("/v1/requests?{}", times.query(&args.parameters())))?;
-    for node in items(&list["unanswered"]).filter(|_| !query_args.json) {
-        report(&format!(
-            "node {} may have more: {}",
-            format_value(&node["name"]),
-            format_value(&node["why"])
-        ));
-    }
-    // Content has a retention of its own, and may outlast the request's record.
-    if let Some(id) = id.as_deref().filter(|_| *content) {
-        let id = escape_query(list["requests"][0]["request_id"].as_str().unwrap_or(id.trim()));
-        let mut entries = Vec::new();
-        let mut query = Some(String::new());
-        while let Some(page) =
-            query.map(|query| get(&format!("/v1/requests/{id}/content{query}"))).transpose()?
-        {
-            entries.extend(items(&page["entries"]).cloned());
-            query = page["next"].as_u64().map(|next| format!("?skip={next}"));
-            if query.is_none() && page["is_incomplete"] == true {
-                report("the request has more content, which only --content-export has");
-            }
+fn requests(args: &RequestsArgs) -> Result<String, String> {
+    let RequestsArgs { id, content, times, query_args, .. } = args;
+    let path = format!("/v1/requests?{}", times.query(&args.parameters()));
+    let text = call_admin(&query_args.target, Method::GET, &path)?;
+    let list: RequestList = parse_response(&text)?;
+    if !query_args.json {
+        for node in &list.unanswered {
+            report(&format!("node {} may have more: {}", cell(&node.name), cell(&node.why)));
         }
-        list["content"] = entries.into();
     }
-    match id {
-        _ if query_args.json => Ok(format!("{list:#}\n")),
-        Some(id) if list["requests"][0].is_null() && !content => Err(format!(
+
+    // Content has a retention of its own, and may outlast the request's record.
+    let mut entries = None;
+    if *content && let Some(id) = id {
+        // The argument may be the provider's ID, and content is stored under the gateway's.
+        let gateway_id = list.requests.first().map_or(id.trim(), |found| &found.request.request_id);
+        entries = Some(fetch_content(&query_args.target, gateway_id)?);
+    }
+
+    if query_args.json {
+        let mut received: Map<String, Value> = parse_response(&text)?;
+        if let Some(entries) = entries {
+            received.insert("content".to_owned(), entries.received.into());
+        }
+        return Ok(format!("{:#}\n", Value::Object(received)));
+    }
+
+    let Some(id) = id else { return Ok(format_list(&list, times)) };
+    if list.requests.is_empty() && !content {
+        return Err(format!(
             "no request with the ID {} is in the log within your role; a request appears when it has ended",
             sanitize(id)
-        )),
-        Some(_) => {
-            let details = items(&list["requests"]).flat_map(|request| format_details(request, times));
-            Ok(details
-                .chain(items(&list["content"]).flat_map(format_entry))
-                .map(|line| sanitize(&line) + "\n")
-                .collect())
-        }
-        None => Ok(format_list(&list, times)),
+        ));
+    }
+    let mut lines: Vec<String> =
+        list.requests.iter().flat_map(|found| format_details(found, times)).collect();
+    lines.extend(entries.iter().flat_map(|entries| &entries.parsed).flat_map(format_entry));
+    Ok(join_lines(&lines))
+}
+
+/// The stored prompts and responses of one request.
+#[derive(Default)]
+struct Entries {
+    parsed: Vec<Entry>,
+    /// The same entries as the node sent them, for `--json`.
+    received: Vec<Value>,
+}
+
+/// Fetches all pages of a request's content.
+fn fetch_content(target: &AdminArgs, id: &str) -> Result<Entries, String> {
+    let id = escape_query(id);
+    let mut entries = Entries::default();
+    let mut query = String::new();
+    loop {
+        let text = call_admin(target, Method::GET, &format!("/v1/requests/{id}/content{query}"))?;
+        let page: Content = parse_response(&text)?;
+        entries.parsed.extend(page.entries);
+        entries.received.extend(received_list(&text, "entries")?);
+
+        let Some(next) = page.next else {
+            if page.is_incomplete {
+                report("the request has more content, which only --content-export has");
+            }
+            return Ok(entries);
+        };
+        query = format!("?skip={next}");
     }
 }
 
-fn format_list(list: &Value, times: &TimeRange) -> String {
-    let rows = items(&list["requests"]).map(|one| {
-        let usage = &one["usage"];
-        let tokens =
-            usage["input"].as_u64().zip(usage["output"].as_u64()).map(|(input, output)| input + output);
-        let subject = if one["model"] == "" { &one["path"] } else { &one["model"] };
-        let reason = if one["kind"] == "failed_over" { &one["kind"] } else { &one["reason"] };
-        let at = times.format_time(&one["time_ms"]);
-        let time = duration(&one["duration_us"]);
-        json!([
-            at,
-            one["request_id"],
-            one["consumer"],
-            subject,
-            one["status"],
-            reason,
-            time,
-            tokens,
-            cost(one)
-        ])
+fn format_list(list: &RequestList, times: &TimeRange) -> String {
+    let rows = list.requests.iter().map(|NodeRequest { request, .. }| {
+        let Request { request_id, consumer, status, .. } = request;
+        let at = times.format_time(request.time_ms);
+        let subject = if request.model.is_empty() { &request.path } else { &request.model };
+        let reason = if request.kind == "failed_over" { &request.kind } else { &request.reason };
+        let time = format_duration(request.duration_us);
+        let tokens = request.usage.map(|usage| usage.input + usage.output);
+        let cost = request.cost_nano_usd.map(format_dollars);
+        json!([at, request_id, consumer, subject, status, reason, time, tokens, cost])
     });
-    let next =
-        list["next"].as_str().map(|next| format!("For older requests, add --before {}\n", sanitize(next)));
-    align(&["AT", "ID", "CONSUMER", "MODEL", "STATUS", "REASON", "TIME", "TOKENS", "USD"], rows)
-        + &next.unwrap_or_default()
+    let table = align(&["AT", "ID", "CONSUMER", "MODEL", "STATUS", "REASON", "TIME", "TOKENS", "USD"], rows);
+    match &list.next {
+        Some(next) => format!("{table}For older requests, add --before {}\n", sanitize(next)),
+        None => table,
+    }
 }
 
-fn format_details(request: &Value, times: &TimeRange) -> Vec<String> {
-    let text = |field: &str| request[field].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-    let [method, path, status, reason] = format_fields(request, ["method", "path", "status", "reason"]);
-    let tokens = request["usage"].is_object().then(|| {
-        let [input, cached, output, reasoning] =
-            format_fields(&request["usage"], ["input", "cached_input", "output", "reasoning"]);
-        let mark = if request["usage"]["is_reported"] == true { "" } else { ", estimated" };
-        format!("{input} input ({cached} cached), {output} output ({reasoning} reasoning){mark}")
-    });
-    #[rustfmt::skip]
+/// Formats a request with one field on each line. Fields without a value are left out.
+fn format_details(NodeRequest { request, node_name }: &NodeRequest, times: &TimeRange) -> Vec<String> {
+    let text = |text: &str| if text.is_empty() { None } else { Some(text.to_owned()) };
     let mut fields = vec![
-        ("ID", text("request_id")),
-        ("Ended", Some(times.format_time(&request["time_ms"]))),
-        ("Request", Some(format!("{method} {path}"))),
-        ("Status", Some(format!("{status} ({reason})"))),
-        ("Why", text("message")),
-        ("Budget", text("budget")),
-        ("Consumer", text("consumer")), ("Key", text("key")), ("Team", text("team")), ("User", text("user")),
-        ("End user", text("end_user")), ("Session", text("session")), ("Client", text("client")),
-        ("Model", text("model")), ("Route", text("route")), ("Backend", text("backend")),
-        ("Served model", text("served_model")), ("Provider's ID", text("upstream_request_id")), ("Node", text("node_name")),
-        ("Budget wait", duration(&request["admission_us"])),
-        ("Queue wait", duration(&request["queue_us"])),
-        ("First token", duration(&request["first_token_us"])),
-        ("Duration", duration(&request["duration_us"])),
-        ("Tokens", tokens),
-        ("Cost", cost(request).map(|dollars| dollars + " USD")),
-        ("Attempts", Some(format_value(&request["attempts"]))),
+        ("ID", text(&request.request_id)),
+        ("Ended", Some(times.format_time(request.time_ms))),
+        ("Request", Some(format!("{} {}", cell(&request.method), cell(&request.path)))),
+        ("Status", Some(format!("{} ({})", request.status, cell(&request.reason)))),
+        ("Why", text(&request.message)),
+        ("Budget", text(&request.budget)),
+        ("Consumer", text(&request.consumer)),
+        ("Key", text(&request.key)),
+        ("Team", text(&request.team)),
+        ("User", text(&request.user)),
+        ("End user", text(&request.end_user)),
+        ("Session", text(&request.session)),
+        ("Client", request.client.map(|address| address.to_string())),
+        ("Model", text(&request.model)),
+        ("Route", text(&request.route)),
+        ("Backend", text(&request.backend)),
+        ("Served model", text(&request.served_model)),
+        ("Provider's ID", text(&request.upstream_request_id)),
+        ("Node", text(node_name)),
+        ("Budget wait", request.admission_us.map(format_duration)),
+        ("Queue wait", request.queue_us.map(format_duration)),
+        ("First token", request.first_token_us.map(format_duration)),
+        ("Duration", Some(format_duration(request.duration_us))),
+        ("Tokens", request.usage.map(format_tokens)),
+        ("Cost", request.cost_nano_usd.map(|cost| format_dollars(cost) + " USD")),
+        ("Attempts", Some(request.attempts.to_string())),
     ];
-    fields.extend(items(&request["failed_attempts"]).map(|attempt| {
-        let [backend, message] = format_fields(attempt, ["backend", "message"]);
-        ("Failed", duration(&attempt["after_us"]).map(|after| format!("{backend} after {after}: {message}")))
-    }));
-    fields.extend(
-        items(&request["guardrails"])
-            .map(|one| ("Guardrail", Some(format_fields(one, ["rule", "phase", "result"]).join(" ")))),
-    );
-    fields.push(("Content", (request["has_content"] == true).then(|| "stored (see --content)".to_owned())));
+
+    for FailedAttempt { backend, after_us, message, .. } in &request.failed_attempts {
+        let after = format_duration(*after_us);
+        fields.push(("Failed", Some(format!("{} after {after}: {}", cell(backend), cell(message)))));
+    }
+    for GuardrailResult { rule, phase, result } in &request.guardrails {
+        fields.push(("Guardrail", Some(format!("{rule} {phase} {result}"))));
+    }
+    if request.has_content {
+        fields.push(("Content", text("stored (see --content)")));
+    }
     fields.into_iter().filter_map(|(label, value)| Some(format!("{label:<14} {}", value?))).collect()
 }
 
-/// Texts are indented, so that none can pass for a heading.
-fn format_entry(entry: &Value) -> Vec<String> {
-    let [direction, extent] = format_fields(entry, ["direction", "extent"]);
-    let mut lines = vec![String::new(), format!("{direction} ({extent})")];
-    for message in items(&entry["messages"]) {
-        for part in items(&message["parts"]) {
-            let kind = [&message["role"], &part["type"], &part["name"]].into_iter().filter_map(Value::as_str);
-            lines.push(format!("  {}:", kind.filter(|word| *word != "text").collect::<Vec<_>>().join(" ")));
-            let text =
-                ["content", "arguments", "response"].into_iter().find_map(|field| part[field].as_str());
-            lines.extend(
-                text.unwrap_or_default().lines().map(|line| format!("    {}", line.replace('\t', "    "))),
-            );
+fn format_tokens(Tokens { input, cached_input, output, reasoning, is_reported, .. }: Tokens) -> String {
+    let mark = if is_reported { "" } else { ", estimated" };
+    format!("{input} input ({cached_input} cached), {output} output ({reasoning} reasoning){mark}")
+}
+
+/// Formats a prompt or a response. Its texts are indented, so that none can pass for a heading.
+fn format_entry(Entry { header, messages, .. }: &Entry) -> Vec<String> {
+    let mut lines = vec![String::new(), format!("{} ({})", cell(&header.direction), cell(&header.extent))];
+    for message in messages {
+        for part in &message.parts {
+            let mut heading = vec![message.role.as_str(), part.kind.as_str()];
+            heading.extend(part.name.as_deref());
+            heading.retain(|word| *word != "text");
+            lines.push(format!("  {}:", heading.join(" ")));
+
+            let text = part.content.as_deref().or(part.arguments.as_deref()).or(part.response.as_deref());
+            for line in text.unwrap_or_default().lines() {
+                lines.push(format!("    {}", line.replace('\t', "    ")));
+            }
         }
     }
     lines
 }
 
-fn duration(micros: &Value) -> Option<String> {
-    let micros = micros.as_f64()?;
-    Some(if micros < 1e6 { format!("{:.1} ms", micros / 1e3) } else { format!("{:.2} s", micros / 1e6) })
-}
-
-fn cost(request: &Value) -> Option<String> {
-    request["cost_nano_usd"].as_u64().map(format_dollars)
+#[expect(clippy::cast_precision_loss, reason = "durations are far below 2^52 microseconds")]
+fn format_duration(micros: u64) -> String {
+    let micros = micros as f64;
+    if micros < 1e6 { format!("{:.1} ms", micros / 1e3) } else { format!("{:.2} s", micros / 1e6) }
 }

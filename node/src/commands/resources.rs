@@ -6,15 +6,16 @@ use std::process::ExitCode;
 
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
-use tollgate_admin::resources::{PATH, WRITTEN_MEDIA_TYPE, is_kind};
+use serde_json::{Value, json};
+use tollgate_admin_types::resources::{
+    ChangeResult, ConfigProblem, Location, PATH, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE, is_kind,
+};
 use tollgate_config::{self as config, batches};
 use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::fail;
-use super::inspect::{format_value, items, parse_response, print_result, table};
-use super::print;
+use super::inspect::{align, cell, fetch, parse_response, print_result};
+use super::{fail, print};
 use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 
 const PAGE_RESOURCES: usize = 20_000;
@@ -98,60 +99,53 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
         Err(message) => return fail(&message),
     };
     match output {
-        Some(Output::Json) if name.is_some() => print(&format!("{:#}\n", all[0]["object"])),
+        Some(Output::Json) if name.is_some() => print(&format!("{:#}\n", all[0].object)),
         Some(Output::Json) => {
-            let objects: Vec<&Value> = all.iter().map(|one| &one["object"]).collect();
-            let list = serde_json::json!({"apiVersion": "v1", "kind": "List", "items": objects});
+            let objects: Vec<&Value> = all.iter().map(|one| &one.object).collect();
+            let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
             print(&format!("{list:#}\n"))
         }
         Some(Output::Yaml) => {
-            let documents: Vec<String> =
-                all.iter().map(|one| tollgate_crds::yaml_of(&one["object"])).collect();
+            let documents: Vec<String> = all.iter().map(|one| tollgate_crds::yaml_of(&one.object)).collect();
             print(&documents.join("---\n"))
         }
         Some(Output::Name) => {
-            let line = |one: &Value| format!("{} {}\n", format_value(&one["kind"]), qualified_name(one));
+            let line = |one: &ResourceStatus| format!("{} {}\n", one.kind, qualified_name(one));
             print(&all.iter().map(line).collect::<Vec<_>>().concat())
         }
-        None => {
-            let problems = all.iter().flat_map(|one| items(&one["problems"]));
-            let problems: Vec<String> = problems.map(|one| format!("\n{}", format_problem(one))).collect();
-            let end = if problems.is_empty() { "" } else { "\n" };
-            let columns = [
-                ("KIND", "kind"),
-                ("NAMESPACE", "namespace"),
-                ("NAME", "name"),
-                ("SOURCE", "source"),
-                ("STATUS", "status"),
-            ];
-            print(&format!("{}{}{end}", table(&Value::from(all), &columns), problems.concat()))
-        }
+        None => print(&format_resources(&all)),
     }
 }
 
-fn fetch(target: &AdminArgs, path: &str) -> Result<Value, String> {
-    call_admin(target, Method::GET, path).and_then(|text| parse_response(&text))
+/// Formats the table of resources, followed by their problems.
+fn format_resources(all: &[ResourceStatus]) -> String {
+    let rows = all.iter().map(|one| json!([one.kind, one.namespace, one.name, one.source, one.status]));
+    let table = align(&["KIND", "NAMESPACE", "NAME", "SOURCE", "STATUS"], rows);
+    let problems: Vec<String> = all.iter().flat_map(|one| &one.problems).map(format_problem).collect();
+    if problems.is_empty() { table } else { format!("{table}\n{}\n", problems.join("\n")) }
 }
 
 /// Fetches all pages of a list, and shows the progress on a terminal. `path` ends where a parameter can start.
-fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<Value>, String> {
-    let mut all: Vec<Value> = Vec::new();
+fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<ResourceStatus>, String> {
+    let mut all: Vec<ResourceStatus> = Vec::new();
     for page in 1_usize.. {
-        let mut response = match fetch(target, &format!("{path}limit={PAGE_RESOURCES}&page={page}")) {
-            // Older nodes refuse these parameters.
-            Err(_) if page == 1 => fetch(target, path.trim_end_matches(['?', '&'])),
-            response => response,
-        }?;
-        all.append(response["resources"].as_array_mut().unwrap_or(&mut Vec::new()));
-        let total = response["total"].as_u64().unwrap_or(0);
-        if (page * PAGE_RESOURCES) as u64 >= total {
+        let ResourceList { resources, total, .. } =
+            match fetch(target, &format!("{path}limit={PAGE_RESOURCES}&page={page}")) {
+                // Older nodes refuse these parameters.
+                Err(_) if page == 1 => fetch(target, path.trim_end_matches(['?', '&'])),
+                response => response,
+            }?;
+        all.extend(resources);
+        if page * PAGE_RESOURCES >= total {
             break;
         } else if std::io::stderr().is_terminal() {
             eprintln!("{} of {total} resources", all.len());
         }
     }
     // A resource that is created meanwhile moves another one to the next page.
-    all.dedup_by(|one, other| ["kind", "namespace", "name"].iter().all(|field| one[field] == other[field]));
+    all.dedup_by(|one, other| {
+        one.kind == other.kind && one.namespace == other.namespace && one.name == other.name
+    });
     Ok(all)
 }
 
@@ -195,14 +189,13 @@ fn send<'a>(
 
 /// Prints the warnings and the action taken for each resource.
 pub(super) fn print_changes(response: Result<String, String>) -> ExitCode {
-    print_result(response.and_then(|text| parse_response(&text)).map(|response| {
-        for warning in items(&response["warnings"]) {
-            super::report(&format_value(warning));
+    print_result(response.and_then(|text| parse_response(&text)).map(|result: ChangeResult| {
+        for warning in &result.warnings {
+            super::report(warning);
         }
-        let suffix = if response["dry_run"] == true { " (dry run)" } else { "" };
-        let lines = items(&response["resources"]).map(|one| {
-            format!("{} {}{suffix}\n", format_value(&one["resource"]), format_value(&one["action"]))
-        });
+        let suffix = if result.dry_run { " (dry run)" } else { "" };
+        let lines =
+            result.resources.iter().map(|change| format!("{} {}{suffix}\n", change.resource, change.action));
         lines.collect::<Vec<_>>().concat()
     }))
 }
@@ -219,22 +212,15 @@ fn path(target: &AdminArgs, kind: &str, name: &str) -> String {
     format!("{PATH}/{}/{}/{}", escape_segment(kind), escape_segment(namespace), escape_segment(bare))
 }
 
-fn qualified_name(one: &Value) -> String {
-    match one["namespace"].as_str() {
-        None | Some("") => format_value(&one["name"]),
-        Some(namespace) => format!("{namespace}/{}", format_value(&one["name"])),
-    }
+fn qualified_name(ResourceStatus { namespace, name, .. }: &ResourceStatus) -> String {
+    if namespace.is_empty() { name.clone() } else { format!("{namespace}/{name}") }
 }
 
-fn format_problem(one: &Value) -> String {
-    let at = &one["at"];
-    let location = if at.is_null() {
-        String::new()
-    } else {
-        format!("{}:{}: ", format_value(&at["file"]), format_value(&at["line"]))
+fn format_problem(ConfigProblem { resource, field, value, expected, at, .. }: &ConfigProblem) -> String {
+    let location = match at {
+        Some(Location { file, line }) => format!("{}:{line}: ", cell(file)),
+        None => String::new(),
     };
-    let [resource, field, value, expected] =
-        ["resource", "field", "value", "expected"].map(|name| one[name].as_str().unwrap_or_default());
     let field = if field.is_empty() { String::new() } else { format!("{field}: ") };
     let got = if value.is_empty() { String::new() } else { format!(", got {value}") };
     format!("{location}{resource}: {field}expected {expected}{got}")

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
-use tollgate_admin::sign_in::cli::Tokens;
+use tollgate_admin_types::sign_in::{TokenRequest, Tokens};
+
 use tollgate_runtime::clock;
 
 use super::admin_client::{AdminResponse, RequestBody, admin_url, send_with_token};
@@ -85,7 +85,9 @@ impl Session {
         let response =
             self.tokens.refresh_token.as_ref().ok_or_else(|| hint("the session has expired")).and_then(
                 |token| {
-                    let body = RequestBody::json(&json!({"refresh_token": token}));
+                    let request =
+                        TokenRequest { refresh_token: Some(token.clone()), ..TokenRequest::default() };
+                    let body = RequestBody::json(&request);
                     send_with_token((target, None), Method::POST, TOKEN_PATH, Some(body))
                 },
             );

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use http::Method;
 use jiff::ToSpan as _;
 use jiff::civil::Date;
 use serde_json::{Value, json};
+use tollgate_admin_types::ledger::LedgerReport;
+use tollgate_admin_types::tokens::Me;
 use tollgate_crds::CLIENT_IDENTITY;
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
 use tollgate_ledger::reconcile::report::TeamUsage;
 use tollgate_ledger::spreadsheet::quoted;
 
-use super::admin_client::call_admin;
-use super::inspect::{align, parse_response, print_warnings};
+use super::inspect::{align, fetch, warn_of_missing_regions};
 use super::{fail, print, reconcile, report};
-use crate::settings::{StatementArgs, TimeRange};
+use crate::settings::{AdminArgs, StatementArgs, TimeRange};
 
 const CENT: i64 = 10_000_000;
 const NO_TEAM: &str = "(no team)";
@@ -88,8 +88,8 @@ fn statement(args: &StatementArgs) -> Result<String, String> {
 /// One bill per provider account.
 fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String> {
     let (_, result) = reconcile::request(&args.query_args.target, &args.invoice, times)?;
-    result.check()?;
-    result.print_notes();
+    reconcile::check_compared(&result)?;
+    reconcile::print_notes(&result);
     let bills = result.accounts.into_iter().filter_map(|one| {
         let comparison = one.comparison?;
         if Some(&comparison.open_from) < times.until.as_ref() {
@@ -109,32 +109,31 @@ fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String
 
 /// The total that was given, or else the ledger's.
 fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
-    let get = |path: &str| parse_response(&call_admin(&args.query_args.target, Method::GET, path)?);
-    if args.total.is_some()
-        && !["admin", "viewer"].contains(&get("/v1/me")?["role"].as_str().unwrap_or_default())
-    {
+    let target = &args.query_args.target;
+    if args.total.is_some() && !sees_all_usage(target)? {
         return Err(
             "--total needs the role admin or viewer, because others see only a part of the usage".to_owned()
         );
     }
     let path = format!("/v1/ledger?{}&group_by=team,backend,account", times.query(&[]));
-    let response = get(&path)?;
-    let list = |name: &str| response[name].as_array().into_iter().flatten();
-    list("notes").filter_map(Value::as_str).for_each(|note| report(&format!("tollgate: note: {note}")));
-    print_warnings(&response["missing_regions"]);
+    let response: LedgerReport = fetch(target, &path)?;
+    for note in &response.notes {
+        report(&format!("tollgate: note: {note}"));
+    }
+    warn_of_missing_regions(&response.missing_regions);
+
     let backends = args.invoice.backend.as_deref().unwrap_or("*");
     let mut teams = BTreeMap::<_, TeamUsage>::new();
     let mut unpriced = 0;
-    for row in list("rows") {
-        let text = |name: &str| row[name].as_str().unwrap_or_default();
-        let number = |value: &Value| value.as_u64().unwrap_or(0);
+    for row in &response.rows {
+        let text = |field: &str| row.group.get(field).and_then(Value::as_str).unwrap_or_default();
         if backends.split(',').any(|pattern| matches_name(pattern.trim(), text("backend")))
             && !text("account").ends_with(CLIENT_IDENTITY)
         {
             let usage = teams.entry(text("team").to_owned()).or_default();
-            usage.nano_usd = usage.nano_usd.saturating_add(number(&row["cost_nano_usd"]));
-            usage.tokens = usage.tokens.saturating_add(number(&row["usage"]["total"]));
-            unpriced += number(&row["unpriced_requests"]);
+            usage.nano_usd = usage.nano_usd.saturating_add(row.cost_nano_usd);
+            usage.tokens = usage.tokens.saturating_add(row.usage.total);
+            unpriced += row.unpriced_requests;
         }
     }
     if teams.is_empty() && args.invoice.backend.is_some() {
@@ -149,6 +148,11 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
         nano_usd: total.try_into().unwrap_or(i64::MAX),
         teams,
     })
+}
+
+fn sees_all_usage(target: &AdminArgs) -> Result<bool, String> {
+    let me: Me = fetch(target, "/v1/me")?;
+    Ok(matches!(me.grant.role.to_string().as_str(), "admin" | "viewer"))
 }
 
 impl Bill {

@@ -1,10 +1,8 @@
 //! Time range options: builds their query string and formats response times in the requested time zone.
 
 use jiff::Timestamp;
-use serde_json::Value;
 use tollgate_ledger::query::time;
 
-use super::budget::format_time;
 use super::inspect::escape_query;
 use crate::settings::TimeRange;
 
@@ -19,11 +17,24 @@ impl TimeRange {
         pairs.collect::<Vec<_>>().join("&")
     }
 
-    pub(super) fn format_time(&self, at_ms: &Value) -> String {
-        let local = || {
-            let at = Timestamp::from_millisecond(at_ms.as_i64()?).ok()?;
-            Some(at.to_zoned(time::zone(self.time_zone.as_ref()?).ok()?))
-        };
-        local().map_or_else(|| format_time(at_ms), |at| at.strftime("%Y-%m-%d %H:%M:%S %Z").to_string())
+    /// Formats a Unix time in milliseconds in the requested time zone, or else in UTC.
+    pub(super) fn format_time(&self, at_ms: u64) -> String {
+        let zone = self.time_zone.as_ref().and_then(|name| time::zone(name).ok());
+        match (timestamp(at_ms), zone) {
+            (Some(at), Some(zone)) => at.to_zoned(zone).strftime("%Y-%m-%d %H:%M:%S %Z").to_string(),
+            _ => format_time(Some(at_ms)),
+        }
     }
+}
+
+/// Formats a Unix time in milliseconds as `2026-11-23 14:00:00Z`, or `never` if there is none.
+pub(super) fn format_time(at_ms: Option<u64>) -> String {
+    match at_ms.and_then(timestamp) {
+        Some(at) => at.strftime("%Y-%m-%d %H:%M:%SZ").to_string(),
+        None => "never".to_owned(),
+    }
+}
+
+fn timestamp(at_ms: u64) -> Option<Timestamp> {
+    Timestamp::from_millisecond(i64::try_from(at_ms).ok()?).ok()
 }

@@ -4,12 +4,13 @@ use std::process::ExitCode;
 
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::json;
+use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
 
-use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::budget::format_time;
-use super::inspect::{align, format_fields, items, parse_response, print_result, show};
+use super::admin_client::{call_admin, post_json};
+use super::inspect::{align, parse_response, print_result, show};
 use super::sessions;
+use super::times::format_time;
 use crate::settings::{AdminArgs, CreateTokenArgs, DEFAULT_ADMIN, TokenArgs, TokenCommand};
 
 const PATH: &str = "/v1/tokens";
@@ -39,32 +40,27 @@ fn model_token(target: &AdminArgs) -> Result<String, String> {
 fn create(
     CreateTokenArgs { name, role, team, user, read_content, until, target }: &CreateTokenArgs,
 ) -> Result<String, String> {
-    let mut spec = json!({"name": name, "role": role, "team": team, "user": user, "not_after": until.map(|at| at.to_string())});
-    // Older nodes reject this field.
-    if *read_content {
-        spec["read_content"] = true.into();
-    }
-    let created =
-        parse_response(&call_admin_with_body(target, Method::POST, PATH, Some(RequestBody::json(&spec)))?)?;
-    let [name, token] = format_fields(&created, ["name", "token"]);
-    let expiry = created["not_after"].as_str().map(|at| format!(" (valid until {at})")).unwrap_or_default();
+    let spec = TokenSpec {
+        name: name.clone(),
+        role: serde_json::from_value(json!(role)).map_err(|error| format!("--role: {error}"))?,
+        organization: None,
+        team: team.clone(),
+        user: user.clone(),
+        read_content: *read_content,
+        not_after: until.map(|at| at.to_string()),
+    };
+    let NewToken { name, token, not_after } = parse_response(&post_json(target, PATH, &spec)?)?;
+
+    let expiry = not_after.map(|at| format!(" (valid until {at})")).unwrap_or_default();
     eprintln!("{name}{expiry} is created. The token is not shown again:");
     Ok(token + "\n")
 }
 
-fn format_tokens(response: &Value) -> String {
-    let row = |token: &Value| {
-        json!([
-            token["name"],
-            format!(
-                "{}{}",
-                token["role"].as_str().unwrap_or_default(),
-                if token["read_content"] == true { " +content" } else { "" }
-            ),
-            token["team"],
-            token["user"],
-            format_time(&token["not_after_ms"])
-        ])
-    };
-    align(&["NAME", "ROLE", "TEAM", "USER", "EXPIRES"], items(&response["tokens"]).map(row))
+fn format_tokens(list: &TokenList) -> String {
+    let rows = list.tokens.iter().map(|TokenStatus { name, grant, not_after_ms }| {
+        let content = if grant.read_content { " +content" } else { "" };
+        let role = format!("{}{content}", grant.role);
+        json!([name, role, grant.team, grant.user, format_time(*not_after_ms)])
+    });
+    align(&["NAME", "ROLE", "TEAM", "USER", "EXPIRES"], rows)
 }

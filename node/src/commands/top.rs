@@ -10,13 +10,15 @@ use std::time::{Duration, Instant};
 use http::Method;
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use tollgate_admin_types::budgets::{BudgetList, BudgetStatus};
+use tollgate_admin_types::ledger::{LedgerReport, LedgerRow};
+use tollgate_admin_types::nodes::{ClusterStatus, WalletStatus};
+use tollgate_admin_types::status::Status;
 
 use super::admin_client::call_admin;
-use super::fail;
-use super::inspect::{
-    NODE_COLUMNS, align, format_fields, format_value, items, parse_response_of, table, usd,
-};
-use super::print;
+use super::budget::remaining;
+use super::inspect::{align, cell, format_nodes, parse_response_of, usd};
+use super::{fail, print};
 use crate::settings::{AdminArgs, Top};
 
 /// Moves the cursor to the top left and clears the screen.
@@ -29,10 +31,10 @@ const BAR_WIDTH: usize = 20;
 /// The data from one poll of a node.
 struct Sample {
     at: Instant,
-    status: Value,
+    status: Status,
     /// Today's ledger rows, by consumer.
-    rows: Vec<Value>,
-    budgets: Vec<Value>,
+    rows: Vec<LedgerRow>,
+    budgets: Vec<BudgetStatus>,
 }
 
 pub(crate) fn top(settings: &Top) -> ExitCode {
@@ -69,26 +71,25 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
 }
 
 fn poll(target: &AdminArgs) -> Result<Sample, String> {
-    let fetch = |path: &str| parse_response_of(target, &call_admin(target, Method::GET, path)?);
-    let list = |response: Value, field: &str| response[field].as_array().cloned().unwrap_or_default();
+    let get = |path: &str| call_admin(target, Method::GET, path);
     let today = Timestamp::now().strftime("%Y-%m-%d");
     let path = format!("/v1/ledger?group_by=consumer&freshness=replica&since={today}");
     Ok(Sample {
-        status: fetch("/v1/status")?,
-        rows: list(fetch(&path)?, "rows"),
-        budgets: list(fetch("/v1/budgets")?, "budgets"),
+        status: parse_response_of(target, &get("/v1/status")?)?,
+        rows: parse_response_of::<LedgerReport>(target, &get(&path)?)?.rows,
+        budgets: parse_response_of::<BudgetList>(target, &get("/v1/budgets")?)?.budgets,
         at: Instant::now(),
     })
 }
 
 fn screen(before: Option<&Sample>, now: &Sample) -> String {
-    let cluster = &now.status["cluster"];
-    let [id, leader, node] = format_fields(cluster, ["id", "leader", "node"]);
-    let [waiting, leases] = format_fields(&cluster["wallet"], ["waiting", "leases"]);
-    let running = format_value(&now.status["running_requests"]);
+    let ClusterStatus { id, leader, node, nodes, wallet, .. } = &now.status.cluster;
+    let WalletStatus { waiting, leases, .. } = wallet;
+    let leader = cell(leader);
+    let running = now.status.running_requests;
     let sections = [
         format!("cluster {id}  leader {leader}\n"),
-        table(&cluster["nodes"], NODE_COLUMNS),
+        format_nodes(nodes),
         format!("node {node}: requests running {running}, waiting for leases {waiting}, leases {leases}\n"),
         consumers(before, now),
         budgets(&now.budgets),
@@ -96,50 +97,42 @@ fn screen(before: Option<&Sample>, now: &Sample) -> String {
     sections.join("\n")
 }
 
+/// Formats the consumers, with the most tokens since the previous sample first.
 fn consumers(before: Option<&Sample>, now: &Sample) -> String {
-    let earlier: BTreeMap<String, (u64, u64)> = before
-        .iter()
-        .flat_map(|sample| &sample.rows)
-        .map(|row| (format_value(&row["consumer"]), spent(row)))
-        .collect();
+    let consumer_of = |row: &LedgerRow| cell(&row.group.get("consumer"));
+    let earlier: BTreeMap<String, &LedgerRow> =
+        before.iter().flat_map(|sample| &sample.rows).map(|row| (consumer_of(row), row)).collect();
     let elapsed_ms = before.map_or(0, |sample| now.at.duration_since(sample.at).as_millis());
-    let rate = |now: u64, then: u64| rate(now.saturating_sub(then), elapsed_ms);
+
     let lines = now.rows.iter().map(|row| {
-        let name = format_value(&row["consumer"]);
-        let (requests, tokens) = spent(row);
+        let name = consumer_of(row);
+        let tokens = row.usage.total;
         // A consumer that is missing from the previous sample starts from zero.
-        let (requests_then, tokens_then) = earlier.get(&name).copied().unwrap_or_default();
-        let request_rate = rate(requests, requests_then);
-        let token_rate = rate(tokens, tokens_then);
-        let line = json!([name, request_rate, token_rate, requests, tokens, usd(row)]);
-        (Reverse((tokens.saturating_sub(tokens_then), tokens)), line)
+        let previous = earlier.get(&name);
+        let new_requests = row.requests.saturating_sub(previous.map_or(0, |previous| previous.requests));
+        let new_tokens = tokens.saturating_sub(previous.map_or(0, |previous| previous.usage.total));
+
+        let request_rate = rate(new_requests, elapsed_ms);
+        let token_rate = rate(new_tokens, elapsed_ms);
+        let line = json!([name, request_rate, token_rate, row.requests, tokens, usd(row)]);
+        (Reverse((new_tokens, tokens)), line)
     });
     ranked(&["CONSUMER, TODAY", "REQUESTS/S", "TOKENS/S", "REQUESTS", "TOKENS", "USD"], lines.collect())
 }
 
 /// Formats the buckets, lowest remaining share first.
-fn budgets(budgets: &[Value]) -> String {
+fn budgets(budgets: &[BudgetStatus]) -> String {
     let mut lines: Vec<(u64, Value)> = Vec::new();
     for budget in budgets {
-        for bucket in items(&budget["buckets"]) {
-            let number =
-                |field: &str| bucket[field].as_i64().and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
-            let limit = bucket["limit"].as_u64().or(budget["limit"].as_u64()).unwrap_or(0).max(1);
-            let left = number("left").saturating_add(number("leased")).min(limit);
+        for bucket in &budget.buckets {
+            let limit = bucket.limit.unwrap_or(budget.limit).max(1);
+            let free = u64::try_from(bucket.left).unwrap_or(0);
+            let left = free.saturating_add(bucket.leased).min(limit);
             let thousandths = u64::try_from(u128::from(left) * 1_000 / u128::from(limit)).unwrap_or(0);
             let cells = usize::try_from(thousandths).unwrap_or(0) * BAR_WIDTH / 1_000;
             let bar = format!("{:<BAR_WIDTH$} {}%", "#".repeat(cells), thousandths / 10);
-            let name = &budget["name"];
-            let unit = &budget["unit"];
-            let line = json!([
-                name,
-                bucket["key"],
-                unit,
-                limit,
-                bucket["leased"],
-                bucket[super::budget::left_field(bucket)],
-                bar
-            ]);
+            let line =
+                json!([budget.name, bucket.key, budget.unit, limit, bucket.leased, remaining(bucket), bar]);
             lines.push((thousandths, line));
         }
     }
@@ -152,11 +145,6 @@ fn ranked<R: Ord + Copy>(headings: &[&str], mut lines: Vec<(R, Value)>) -> Strin
     let hidden = lines.len().saturating_sub(MAX_LINES);
     let more = if hidden > 0 { format!("… and {hidden} more\n") } else { String::new() };
     align(headings, lines.into_iter().take(MAX_LINES).map(|(_, line)| line)) + &more
-}
-
-/// Requests and tokens of a row.
-fn spent(row: &Value) -> (u64, u64) {
-    (row["requests"].as_u64().unwrap_or(0), row["usage"]["total"].as_u64().unwrap_or(0))
 }
 
 /// Formats a rate per second, with one decimal place.
@@ -174,11 +162,12 @@ mod tests {
 
     fn sample(at: Instant, rows: &[(&str, u64, u64)], budgets: &Value) -> Sample {
         let row = |(consumer, requests, total): &(&str, u64, u64)| json!({"consumer": consumer, "requests": requests, "usage": {"total": total}, "cost_usd": "0.10"});
+        let cluster = json!({"id": "c", "leader": 2, "node": 1, "nodes": [], "wallet": {}});
         Sample {
             at,
-            status: json!({"cluster": {"id": "c", "leader": 2, "node": 1, "nodes": [], "wallet": {}}, "running_requests": 3}),
-            rows: rows.iter().map(row).collect(),
-            budgets: budgets.as_array().cloned().unwrap_or_default(),
+            status: serde_json::from_value(json!({"cluster": cluster, "running_requests": 3})).unwrap(),
+            rows: serde_json::from_value(rows.iter().map(row).collect()).unwrap(),
+            budgets: serde_json::from_value(budgets.clone()).unwrap(),
         }
     }
 

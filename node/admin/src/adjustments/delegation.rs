@@ -1,5 +1,6 @@
 //! What a team admin may give: a part of the team's remaining budget, to somebody else in the team.
 
+use tollgate_admin_types::error::ApiError;
 use tollgate_identity::person;
 use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, Key};
 use tollgate_ratelimit::money::format_usd;
@@ -8,7 +9,6 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::Window;
 
 use super::{BudgetContext, Operator};
-use crate::reply::ApiError;
 use crate::selection::Owner;
 
 /// Whether a budget can have a bucket in the operator's scope.

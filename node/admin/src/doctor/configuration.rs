@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
+use tollgate_admin_types::doctor::Check;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::{ActiveConfig, expiry};
 use tollgate_crds::{
@@ -11,7 +12,7 @@ use tollgate_crds::{
     ReservationMode, Rule, Snapshot,
 };
 
-use super::{Check, Finding};
+use super::Finding;
 
 /// A model that a client can request, and a backend that serves it. A rule for any model has an empty name.
 type Target<'s> = (&'s Rule, &'s Candidate, &'s str);

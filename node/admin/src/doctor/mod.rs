@@ -6,8 +6,9 @@ mod nodes;
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tollgate_admin_types::Extensible;
+use tollgate_admin_types::doctor::{self, Check, Report};
 use tollgate_pipeline::peer::PeerRequest;
 
 pub use self::nodes::Exposure;
@@ -18,33 +19,8 @@ use super::route::Call;
 /// How many names a finding lists.
 const MAX_NAMES: usize = 20;
 
-/// An item of the checklist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-enum Check {
-    OpenRoutes,
-    ClientTls,
-    AdminAuth,
-    AdminTls,
-    Certificates,
-    Nodes,
-    Voters,
-    Zones,
-    Configuration,
-    Budgets,
-    Prices,
-    ProviderIds,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Report {
-    checks: Vec<Check>,
-    /// The checks without a finding.
-    passed: Vec<Check>,
-    findings: Vec<Finding>,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+/// A failed check, as nodes report it to each other.
+#[derive(Debug, Serialize, Deserialize)]
 struct Finding {
     check: Check,
     /// What is wrong.
@@ -85,24 +61,13 @@ pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
         findings.iter().any(|one| one.check == check || (one.check, check) == (Check::Voters, Check::Zones))
     };
     let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check));
-    Json(Report { checks: Check::ALL.to_vec(), passed: passed.collect(), findings })
-}
-
-impl Check {
-    const ALL: [Self; 12] = [
-        Self::OpenRoutes,
-        Self::ClientTls,
-        Self::AdminAuth,
-        Self::AdminTls,
-        Self::Certificates,
-        Self::Nodes,
-        Self::Voters,
-        Self::Zones,
-        Self::Configuration,
-        Self::Budgets,
-        Self::Prices,
-        Self::ProviderIds,
-    ];
+    let passed = passed.map(Extensible::Known).collect();
+    let findings = findings.into_iter().map(|Finding { check, problem, action }| doctor::Finding {
+        check: check.into(),
+        problem,
+        action,
+    });
+    Json(Report { checks: Check::ALL.map(Extensible::Known).into(), passed, findings: findings.collect() })
 }
 
 impl Finding {

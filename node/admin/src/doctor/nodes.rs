@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde_json::json;
+use tollgate_admin_types::doctor::Check;
 use tollgate_config::expiry;
 use tollgate_crds::Protocol;
 use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 
-use super::{Check, Finding};
+use super::Finding;
 use crate::port::AdminPort;
 use crate::tls::CertificateFiles;
 

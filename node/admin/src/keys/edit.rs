@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyExpiry};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::created_keys::{ConsumerManifest, KeyOrigin};
 use tollgate_config::entry::{ResourceMap, Source, StoredResource};
@@ -13,11 +15,10 @@ use tollgate_crds::{ResourceName, ResourceSource, Role, Snapshot};
 use tollgate_identity::person;
 use tollgate_runtime::clock;
 
+use super::inheritance;
 use super::replacement::Replacement;
 use super::target::{Target, is_bound_to, own_consumer};
-use super::{AddedKey, KeyChange, KeyExpiry, inheritance};
 use crate::principal::{Principal, has_self_service};
-use crate::reply::ApiError;
 use crate::tokens::bounded_expiry;
 
 /// The fields of a new key that callers other than admins may set. A `secretRef` would read a Secret.

@@ -1,10 +1,9 @@
 //! Limits a new key of another Consumer to the `limitedTo` of its creator's own Consumer.
 
 use serde_json::Value;
+use tollgate_admin_types::error::ApiError;
 use tollgate_crds::{Loaded, Network};
 use tollgate_ratelimit::selector::matches;
-
-use crate::reply::ApiError;
 
 /// Fills in the limits that `key` lacks, and fails if it asks for more. `namespace` is that of the key's Consumer.
 pub(super) fn apply(own: &Loaded, key: &mut Value, namespace: &str) -> Result<(), ApiError> {

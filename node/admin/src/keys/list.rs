@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::keys::{KeyList, KeyStatus};
 use tollgate_config::people::Inactive;
 use tollgate_crds::KeyRecord;
 use tollgate_identity::person;
@@ -18,29 +17,6 @@ use crate::route::Call;
 
 /// The search for each key's last use goes back through the newest segments until it has covered this many rows.
 const SEARCHED_ROWS: u64 = 1_000_000;
-
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct KeyList {
-    /// The number of keys on all pages.
-    total: usize,
-    keys: Vec<KeyStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct KeyStatus {
-    consumer: String,
-    team: Option<String>,
-    user: Option<String>,
-    /// The key's name.
-    key: String,
-    not_after_ms: Option<u64>,
-    /// The hour of the last request with this key.
-    last_used: Option<String>,
-    /// Whether the key is revoked, but its Consumer still lists it. This node rejects it.
-    revoked: bool,
-    /// Whether the key is refused until its owner signs in: see `confirmWithin` of the SignIn.
-    lapsed: bool,
-}
 
 /// Lists the keys in the caller's scope.
 pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<KeyList> {

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyChangeResult};
+use tollgate_admin_types::resources::ChangeResult;
 use tollgate_config::entry::ResourceMap;
 use tollgate_config::revocation::Revocation;
 use tollgate_crds::{KeyRecord, Snapshot};
@@ -24,69 +24,18 @@ use tollgate_runtime::clock;
 use self::target::Target;
 use super::Admin;
 use super::principal::{Credential, Principal};
-use super::reply::{ApiError, Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
-use super::revocation::report::RevocationReport;
+use super::reply::{Json, JsonResult};
+use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::revocation::{self, LocalRevocation};
 use super::route::Call;
 use crate::keys::edit::Current;
 
 pub(super) use self::list::list;
 
-/// A change to a Consumer's API keys.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct KeyChange {
-    /// `name`, `namespace/name` or a user's e-mail address. The default is the caller's own Consumer.
-    #[serde(default)]
-    consumer: String,
-    /// The Consumer's team. A new Consumer gets it, and an existing one must have it.
-    team: Option<String>,
-    /// A key to add, in the same format as in manifests. If `like` names an existing key, its `limitedTo` is copied.
-    /// Without a `name`, the next free one is used. Without a value, a key is generated.
-    add: Option<Map<String, Value>>,
-    /// A key to expire: its `name` and `notAfter`.
-    end: Option<KeyExpiry>,
-    /// The name of a key to revoke immediately. If this is the only change and the cluster leader is unreachable, the
-    /// key is revoked on the reachable nodes, and the response is a 503 with `error.revocation`.
-    remove: Option<String>,
-}
-
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct KeyExpiry {
-    name: String,
-    not_after: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct KeyChangeResult {
-    #[serde(flatten)]
-    change: ChangeResult,
-    /// Set if a key was added.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    added: Option<AddedKey>,
-    /// The key's full name, if the change has only removed a key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    removed: Option<String>,
-    /// Set if a key was removed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revocation: Option<RevocationReport>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct AddedKey {
-    consumer: String,
-    name: String,
-    not_after: Option<String>,
-    /// The key, if the node has generated it. The cluster stores only its hash.
-    key: Option<String>,
-}
-
 /// Adds, expires or removes a key.
 pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) -> JsonResult<KeyChangeResult> {
     let mut request: KeyChange = body.json().await?;
-    let removal = request.local_revocation(&admin, &principal, &operator)?;
+    let removal = local_revocation(&request, &admin, &principal, &operator)?;
     if let Some((key, fallback)) = &removal
         && revocation::is_partitioned(&admin).await
     {
@@ -97,8 +46,8 @@ pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) ->
             )),
         });
     }
-    let generated = request.generate_key();
-    let used_names = request.used_names(&admin, &principal)?;
+    let generated = generate_key(&mut request);
+    let used_names = used_names(&request, &admin, &principal)?;
     let added = Mutex::new(None);
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
@@ -146,62 +95,64 @@ pub(super) fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
     key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/')
 }
 
-impl KeyChange {
-    /// If this change only removes a key, returns the key's full name. If this node knows the key, also returns how to
-    /// revoke it without the leader.
-    fn local_revocation(
-        &self,
-        admin: &Admin,
-        principal: &Principal,
-        by: &str,
-    ) -> Result<Option<(String, Option<LocalRevocation>)>, ApiError> {
-        let Some(name) = self.remove.as_ref().filter(|_| self.add.is_none() && self.end.is_none()) else {
-            return Ok(None);
+/// If this change only removes a key, returns the key's full name. If this node knows the key, also returns how to
+/// revoke it without the leader.
+fn local_revocation(
+    request: &KeyChange,
+    admin: &Admin,
+    principal: &Principal,
+    by: &str,
+) -> Result<Option<(String, Option<LocalRevocation>)>, ApiError> {
+    let Some(name) = request.remove.as_ref().filter(|_| request.add.is_none() && request.end.is_none())
+    else {
+        return Ok(None);
+    };
+    let active = admin.gateway.config.latest();
+    let key = format!("{}/{name}", Target::find(request, principal, &active.snapshot)?.name);
+    let local = active.snapshot.quota.consumers.hash_of(&key).map(|hash| {
+        let node = admin.gateway.member.node.member().name.clone();
+        let revocation = Revocation {
+            hash,
+            revision: active.view.revision,
+            by: by.to_owned(),
+            node,
+            at_ms: clock::unix_ms(),
         };
-        let active = admin.gateway.config.latest();
-        let key = format!("{}/{name}", Target::find(self, principal, &active.snapshot)?.name);
-        let local = active.snapshot.quota.consumers.hash_of(&key).map(|hash| {
-            let node = admin.gateway.member.node.member().name.clone();
-            let revocation = Revocation {
-                hash,
-                revision: active.view.revision,
-                by: by.to_owned(),
-                node,
-                at_ms: clock::unix_ms(),
-            };
-            LocalRevocation { key: key.clone(), revocation }
-        });
-        Ok(Some((key, local)))
-    }
+        LocalRevocation { key: key.clone(), revocation }
+    });
+    Ok(Some((key, local)))
+}
 
-    /// Gives the new key a value if it has none, and returns it.
-    fn generate_key(&mut self) -> Option<String> {
-        let add = self
-            .add
-            .as_mut()
-            .filter(|add| ["hash", "key", "secretRef"].iter().all(|field| !add.contains_key(*field)))?;
-        let (key, hash) = secret::generate(secret::KEY_PREFIX);
-        add.insert("hash".to_owned(), hash.into());
-        Some(key)
-    }
+/// Gives the new key a value if it has none, and returns it.
+fn generate_key(request: &mut KeyChange) -> Option<String> {
+    let add = request
+        .add
+        .as_mut()
+        .filter(|add| ["hash", "key", "secretRef"].iter().all(|field| !add.contains_key(*field)))?;
+    let (key, hash) = secret::generate(secret::KEY_PREFIX);
+    add.insert("hash".to_owned(), hash.into());
+    Some(key)
+}
 
-    /// The names under which the ledger has usage of the Consumer's keys, if the new key needs a name. Blocks.
-    fn used_names(&self, admin: &Admin, principal: &Principal) -> Result<BTreeSet<String>, ApiError> {
-        if self.add.as_ref().is_none_or(|add| add.contains_key("name")) {
-            return Ok(BTreeSet::new());
-        }
-        let pattern =
-            Target::find(self, principal, &admin.gateway.config.latest().snapshot)?.name.to_string();
-        let query = Query {
-            filters: vec![Filter { field: Field::Column(Column::Consumer), pattern }],
-            group_by: vec![Field::Column(Column::Key)],
-            allow_partial: true,
-            ..Query::default()
-        };
-        let found = query.run(&admin.gateway.history.archiver);
-        let found = found.map_err(|error| {
-            ApiError::unavailable(format!("cannot find an unused name, so give the key one: {error}"))
-        })?;
-        Ok(found.lines.iter().flat_map(|line| line.values().map(str::to_owned)).collect())
+/// The names under which the ledger has usage of the Consumer's keys, if the new key needs a name. Blocks.
+fn used_names(
+    request: &KeyChange,
+    admin: &Admin,
+    principal: &Principal,
+) -> Result<BTreeSet<String>, ApiError> {
+    if request.add.as_ref().is_none_or(|add| add.contains_key("name")) {
+        return Ok(BTreeSet::new());
     }
+    let pattern = Target::find(request, principal, &admin.gateway.config.latest().snapshot)?.name.to_string();
+    let query = Query {
+        filters: vec![Filter { field: Field::Column(Column::Consumer), pattern }],
+        group_by: vec![Field::Column(Column::Key)],
+        allow_partial: true,
+        ..Query::default()
+    };
+    let found = query.run(&admin.gateway.history.archiver);
+    let found = found.map_err(|error| {
+        ApiError::unavailable(format!("cannot find an unused name, so give the key one: {error}"))
+    })?;
+    Ok(found.lines.iter().flat_map(|line| line.values().map(str::to_owned)).collect())
 }

@@ -1,13 +1,12 @@
 //! Checks that a team admin or member only replaces a key of a Consumer that an admin has created.
 
 use jiff::{SignedDuration, Timestamp};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::keys::KeyChange;
 use tollgate_config::created_keys::ConsumerManifest;
 use tollgate_crds::{CompiledBudget, ResourceName, Snapshot};
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_runtime::clock;
-
-use super::KeyChange;
-use crate::reply::ApiError;
 
 /// How long the old key may stay valid: 7 days, and 5 minutes for a client whose clock is ahead.
 const MAX_GRACE: SignedDuration = SignedDuration::from_mins(7 * 24 * 60 + 5);

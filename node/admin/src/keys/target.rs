@@ -10,12 +10,12 @@
 
 use std::sync::Arc;
 
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::keys::KeyChange;
 use tollgate_crds::{Consumer, Grant, ResourceName, Role, Snapshot};
 use tollgate_identity::person;
 
-use super::KeyChange;
 use crate::principal::Principal;
-use crate::reply::ApiError;
 
 /// The Consumer of a key change.
 pub(super) struct Target {

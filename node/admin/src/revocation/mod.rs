@@ -15,14 +15,15 @@ pub(super) mod report;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::revocation::RevocationReport;
 use tollgate_config::revocation::{Revocation, RevocationRequest};
 use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_runtime::clock;
 
 use self::peers::{ConfirmError, Peer};
-use self::report::{NodeResult, RevocationReport};
+use self::report::NodeResult;
 use super::Admin;
-use super::reply::ApiError;
 
 /// How long a node that sees a partition still tries to reach the leader, before it revokes a key locally.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,18 +52,18 @@ pub(super) async fn confirm(admin: &Admin, revision: u64) -> RevocationReport {
             renewed_until.saturating_add(VALIDITY_MS)
         })
     };
-    RevocationReport::committed(results, leases_end_ms)
+    report::committed(results, leases_end_ms)
 }
 
 /// Revokes a key on this node and on all nodes that it can reach. Returns the response.
 pub(super) async fn revoke_locally(admin: &Admin, local: &LocalRevocation) -> ApiError {
     let own = peers::revoke(&admin.gateway.config, std::slice::from_ref(&local.revocation));
     let results = ask_all(admin, &RevocationRequest::Add(local.revocation.clone()), own).await;
-    let report = RevocationReport::local(results);
-    let message = report.describe_local(local);
+    let report = report::local(results);
+    let message = report::describe_local(&report, local);
     tracing::warn!(by = %local.revocation.by, "{}", message.replace('\n', " "));
     let error = ApiError::unavailable(message);
-    if report.has_effect() { error.with_revocation(report) } else { error }
+    if report::has_effect(&report) { error.with_revocation(report) } else { error }
 }
 
 /// Sends `request` to all other nodes at once, so that unreachable nodes do not delay the rest. `own` is this node's

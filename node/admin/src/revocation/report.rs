@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::revocation::{RevocationReport, UnconfirmedNode, UnconfirmedRegion};
 use tollgate_runtime::clock;
 
 use super::LocalRevocation;
@@ -13,89 +12,61 @@ use crate::regions::describe_region;
 /// A node, and why it has not confirmed.
 pub(super) type NodeResult = (Peer, Result<(), ConfirmError>);
 
-/// How far the revocation of a key has spread.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct RevocationReport {
-    /// Whether the cluster has committed the deletion. If not, only the confirmed nodes are known to reject the key.
-    committed: bool,
-    /// The names of the nodes that reject the key.
-    confirmed: Vec<String>,
-    /// The regions with nodes that may still accept the key.
-    unconfirmed: Vec<UnconfirmedRegion>,
+/// Reports a committed deletion. `leases_end_ms` returns when a partitioned region runs out of leases.
+pub(super) fn committed(results: Vec<NodeResult>, leases_end_ms: impl Fn(&str) -> u64) -> RevocationReport {
+    RevocationReport { committed: true, ..build(results, |region| Some(leases_end_ms(region))) }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct UnconfirmedRegion {
-    region: String,
-    nodes: Vec<UnconfirmedNode>,
-    /// When the nodes run out of leases if they stay partitioned, in Unix milliseconds. From then on they refuse
-    /// requests under a strict budget, but not others. Null if the deletion is not committed.
-    leases_end_ms: Option<u64>,
-    /// The same in readable form.
-    message: String,
+/// Reports a local revocation.
+pub(super) fn local(results: Vec<NodeResult>) -> RevocationReport {
+    build(results, |_| None)
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct UnconfirmedNode {
-    id: u64,
-    name: String,
-    reason: String,
-}
-
-impl RevocationReport {
-    /// Reports a committed deletion. `leases_end_ms` returns when a partitioned region runs out of leases.
-    pub(super) fn committed(results: Vec<NodeResult>, leases_end_ms: impl Fn(&str) -> u64) -> Self {
-        Self { committed: true, ..Self::new(results, |region| Some(leases_end_ms(region))) }
-    }
-
-    /// Reports a local revocation.
-    pub(super) fn local(results: Vec<NodeResult>) -> Self {
-        Self::new(results, |_| None)
-    }
-
-    fn new(results: Vec<NodeResult>, leases_end_ms: impl Fn(&str) -> Option<u64>) -> Self {
-        let mut confirmed = Vec::new();
-        let mut regions: BTreeMap<String, Vec<UnconfirmedNode>> = BTreeMap::new();
-        for (Peer { id, member }, result) in results {
-            match result {
-                Ok(()) => confirmed.push(member.name),
-                Err(reason) => {
-                    regions.entry(member.region).or_default().push(UnconfirmedNode {
-                        id,
-                        name: member.name,
-                        reason: reason.to_string(),
-                    });
-                }
+fn build(results: Vec<NodeResult>, leases_end_ms: impl Fn(&str) -> Option<u64>) -> RevocationReport {
+    let mut confirmed = Vec::new();
+    let mut regions: BTreeMap<String, Vec<UnconfirmedNode>> = BTreeMap::new();
+    for (Peer { id, member }, result) in results {
+        match result {
+            Ok(()) => confirmed.push(member.name),
+            Err(reason) => {
+                regions.entry(member.region).or_default().push(UnconfirmedNode {
+                    id,
+                    name: member.name,
+                    reason: reason.to_string(),
+                });
             }
         }
-        let unconfirmed = regions.into_iter().map(|(region, nodes)| {
-            let leases_end_ms = leases_end_ms(&region);
-            let message = describe_unconfirmed(&region, &nodes, leases_end_ms);
-            UnconfirmedRegion { region, nodes, leases_end_ms, message }
-        });
-        Self { committed: false, confirmed, unconfirmed: unconfirmed.collect() }
     }
+    let unconfirmed = regions.into_iter().map(|(region, nodes)| {
+        let leases_end_ms = leases_end_ms(&region);
+        let message = describe_unconfirmed(&region, &nodes, leases_end_ms);
+        UnconfirmedRegion { region, nodes, leases_end_ms, message }
+    });
+    RevocationReport { committed: false, confirmed, unconfirmed: unconfirmed.collect() }
+}
 
-    /// Whether any node rejects the key.
-    pub(super) fn has_effect(&self) -> bool {
-        !self.confirmed.is_empty()
-    }
+/// Whether any node rejects the key.
+pub(super) fn has_effect(report: &RevocationReport) -> bool {
+    !report.confirmed.is_empty()
+}
 
-    /// Says what a local revocation has and has not done, one statement per line.
-    pub(super) fn describe_local(&self, LocalRevocation { key, .. }: &LocalRevocation) -> String {
-        let cause = "the cluster leader is unreachable, so the deletion is not committed";
-        let unconfirmed = self.unconfirmed.iter().map(|region| region.message.clone());
-        let lines: Vec<String> = if self.has_effect() {
-            let next = "The deletion is committed automatically when the leader is reachable again.";
-            let done = format!("These nodes reject the key: {}.", self.confirmed.join(", "));
-            let summary = format!("{key} is only partly revoked: {cause}.");
-            [summary, done].into_iter().chain(unconfirmed).chain([next.to_owned()]).collect()
-        } else {
-            let summary = format!("no node has confirmed the revocation of {key}, and {cause}.");
-            std::iter::once(summary).chain(unconfirmed).collect()
-        };
-        lines.join("\n")
-    }
+/// Says what a local revocation has and has not done, one statement per line.
+pub(super) fn describe_local(
+    report: &RevocationReport,
+    LocalRevocation { key, .. }: &LocalRevocation,
+) -> String {
+    let cause = "the cluster leader is unreachable, so the deletion is not committed";
+    let unconfirmed = report.unconfirmed.iter().map(|region| region.message.clone());
+    let lines: Vec<String> = if has_effect(report) {
+        let next = "The deletion is committed automatically when the leader is reachable again.";
+        let done = format!("These nodes reject the key: {}.", report.confirmed.join(", "));
+        let summary = format!("{key} is only partly revoked: {cause}.");
+        [summary, done].into_iter().chain(unconfirmed).chain([next.to_owned()]).collect()
+    } else {
+        let summary = format!("no node has confirmed the revocation of {key}, and {cause}.");
+        std::iter::once(summary).chain(unconfirmed).collect()
+    };
+    lines.join("\n")
 }
 
 /// Names all nodes, but gives only the first reason, because they usually have the same one.
@@ -130,7 +101,7 @@ mod tests {
                 result.map_err(|message| ConfirmError::Remote { message: message.to_owned() }),
             )
         });
-        let report = RevocationReport::committed(results.into(), |_| 60_000);
+        let report = committed(results.into(), |_| 60_000);
         assert_eq!(report.confirmed, ["n1", "n3"]);
         let [us] = &report.unconfirmed[..] else { panic!("{report:?}") };
         assert_eq!(json!(us.nodes[1]), json!({"id": 4, "name": "n4", "reason": "slow"}));

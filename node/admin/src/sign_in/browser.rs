@@ -3,8 +3,8 @@
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 use openidconnect::PkceCodeChallenge;
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::sign_in::SignInConfig;
 use tollgate_crds::{KeySource, SignIn};
 use tollgate_identity::extract::CredentialFinder;
 use tollgate_identity::session::{TokenCipher, TokenKind};
@@ -12,7 +12,7 @@ use tollgate_identity::session::{TokenCipher, TokenKind};
 use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
 use crate::params::pairs;
 use crate::principal::SESSION_COOKIE;
-use crate::reply::{ApiError, Content, Json, Reply, TEXT, response};
+use crate::reply::{Content, Json, Reply, TEXT, response};
 use crate::route::{Call, Parameter, Values};
 
 pub(crate) const LOGIN_PATH: &str = "/auth/login";
@@ -24,12 +24,6 @@ pub(crate) const LOGIN_PARAMETERS: [Parameter; 2] = [
 const VERIFIER_COOKIE: &str = "tollgate_sign_in";
 /// Both parameters travel in `state`, whose length providers limit.
 const MAX_PARAMETER_BYTES: usize = 300;
-
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct SignInConfig {
-    /// Null if sign-in is not configured.
-    login_url: Option<String>,
-}
 
 /// A redirect or a text for a person to read.
 pub(crate) struct Page {

@@ -1,7 +1,8 @@
 //! The steps of a sign-in that `tollgate login` and `tollgate token` call.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::sign_in::{StartRequest, Started, TokenRequest, Tokens};
 use tollgate_crds::{Person, SignIn};
 use tollgate_identity::session::{TokenCipher, TokenKind};
 use tollgate_ratelimit::time::DAY_MS;
@@ -10,55 +11,13 @@ use tollgate_runtime::clock;
 use super::provider::Provider;
 use super::{Client, admit, begin, expiry_ms, finish, read_state, settings};
 use crate::Admin;
-use crate::reply::{ApiError, Json, JsonResult};
+use crate::reply::{Json, JsonResult};
 use crate::route::Call;
 
 /// The time after which a person must sign in again, even if the provider would still refresh.
 const MAX_SESSION_MS: u64 = 30 * DAY_MS;
 /// The length of a SHA-256 hash in Base64 without padding.
 const CHALLENGE_BYTES: usize = 43;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct StartRequest {
-    /// The PKCE challenge, with the method S256.
-    challenge: String,
-    /// The port on 127.0.0.1 that receives the code. Without it, the browser shows the code.
-    port: Option<u16>,
-    /// The team to act for, if the person has several.
-    team: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub struct Started {
-    /// The URL to open in a browser.
-    url: String,
-    state: String,
-}
-
-/// Either `code`, `state` and `verifier`, or `refresh_token`.
-#[derive(Default, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct TokenRequest {
-    code: String,
-    state: String,
-    /// The PKCE verifier.
-    verifier: String,
-    refresh_token: Option<String>,
-}
-
-/// The tokens of a person who has signed in.
-#[derive(Clone, Serialize, Deserialize, JsonSchema)]
-pub struct Tokens {
-    /// The bearer token for the admin API.
-    pub session_token: String,
-    /// The API key for the client port. Null if the person may not call models.
-    pub model_token: Option<String>,
-    /// Null if the provider has issued none.
-    pub refresh_token: Option<String>,
-    /// The lifetime of the first two tokens.
-    pub expires_in_s: u64,
-}
 
 /// The content of a refresh token.
 #[derive(Serialize, Deserialize)]
@@ -68,7 +27,7 @@ struct Refresh {
     team: Option<String>,
 }
 
-pub async fn start(Call { admin, body, .. }: Call) -> JsonResult<Started> {
+pub(crate) async fn start(Call { admin, body, .. }: Call) -> JsonResult<Started> {
     let StartRequest { challenge, port, team } = body.json().await?;
     if challenge.len() != CHALLENGE_BYTES {
         return Err(ApiError::bad_request("challenge: expected a PKCE challenge with the method S256"));
@@ -77,7 +36,7 @@ pub async fn start(Call { admin, body, .. }: Call) -> JsonResult<Started> {
     Ok(Json(Started { url, state }))
 }
 
-pub async fn token(Call { admin, body, .. }: Call) -> JsonResult<Tokens> {
+pub(crate) async fn token(Call { admin, body, .. }: Call) -> JsonResult<Tokens> {
     let TokenRequest { code, state, verifier, refresh_token } = body.json().await?;
     let sign_in = settings(&admin)?;
     let (person, provider_token, team, end_ms) = if let Some(token) = refresh_token {

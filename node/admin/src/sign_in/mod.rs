@@ -9,7 +9,7 @@
 //! that began a sign-in has its PKCE verifier.
 
 pub(super) mod browser;
-pub mod cli;
+pub(super) mod cli;
 mod provider;
 
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use std::time::Duration;
 use openidconnect::{PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tollgate_admin_types::error::ApiError;
 use tollgate_crds::{Grant, Person, SignIn};
 use tollgate_identity::session::{TokenCipher, TokenKind};
 use tollgate_runtime::clock;
@@ -25,7 +26,6 @@ use tollgate_runtime::clock;
 pub(super) use self::provider::DiscoveryCache;
 use self::provider::{AuthorizationRequest, Provider};
 use super::Admin;
-use super::reply::ApiError;
 
 pub(super) const CALLBACK_PATH: &str = "/auth/callback";
 /// The time that a person has at the provider.

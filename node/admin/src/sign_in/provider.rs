@@ -19,10 +19,9 @@ use openidconnect::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use tollgate_admin_types::error::ApiError;
 use tollgate_crds::SignIn;
 use tollgate_identity::token::Token;
-
-use crate::reply::ApiError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Anybody can begin a sign-in, so that step must not cause a request to the provider each time.

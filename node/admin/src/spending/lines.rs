@@ -2,16 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use tollgate_admin_types::ledger::LedgerRow;
 use tollgate_ledger::query::{Line, Period, Query, time};
 use tollgate_ledger::spreadsheet::quoted;
-use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::money::format_usd;
-use tollgate_ratelimit::quota_state::rows::Change;
-
-use crate::schemas;
 
 /// The leading CSV columns, whose positions are stable. Other group-by fields follow them, and then
 /// `provisional_requests`.
@@ -37,47 +32,22 @@ const CSV_COLUMNS: [&str; 19] = [
     "reasoning_tokens",
 ];
 
-/// The totals of one group. Further properties hold the grouped fields and the period: `day`, `until`, and `hour` or `month`.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct LedgerRow {
-    requests: u64,
-    /// Requests whose usage was estimated, because the provider did not report it.
-    estimated_requests: u64,
-    /// Requests whose outcome is unknown. Their reservations count as spent.
-    unknown_requests: u64,
-    unpriced_requests: u64,
-    /// Requests that were charged a fallback price.
-    provisional_requests: u64,
-    #[serde(with = "schemas::Usage")]
-    usage: Usage,
-    #[serde(with = "schemas::Usage")]
-    estimated_usage: Usage,
-    #[serde(with = "schemas::Usage")]
-    unknown_usage: Usage,
-    cost_nano_usd: u64,
-    cost_usd: String,
-    #[serde(with = "schemas::Corrections")]
-    corrections: Change,
-    #[serde(flatten)]
-    group: BTreeMap<String, String>,
-}
-
-pub(super) fn to_json(query: &Query, line: &Line) -> Value {
+pub(super) fn row(query: &Query, line: &Line) -> LedgerRow {
     let row = line.counters.row();
-    json!(LedgerRow {
+    LedgerRow {
         requests: row.requests,
         estimated_requests: row.estimated_requests,
         unknown_requests: row.unknown_requests,
         unpriced_requests: line.counters.unpriced_requests(),
         provisional_requests: line.counters.provisional_requests(),
-        usage: row.usage,
-        estimated_usage: row.estimated_usage,
-        unknown_usage: row.unknown_usage,
+        usage: row.usage.into(),
+        estimated_usage: row.estimated_usage.into(),
+        unknown_usage: row.unknown_usage.into(),
         cost_nano_usd: row.cost_nano_usd,
         cost_usd: dollars(row.cost_nano_usd),
-        corrections: line.counters.change(),
-        group: group(query, line),
-    })
+        corrections: line.counters.change().into(),
+        group: group(query, line).into_iter().map(|(name, value)| (name, value.into())).collect(),
+    }
 }
 
 fn group(query: &Query, line: &Line) -> BTreeMap<String, String> {
@@ -117,12 +87,27 @@ pub(super) fn csv_header(columns: &[String]) -> String {
     columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(",")
 }
 
-pub(super) fn csv_line(columns: &[String], line: &Value) -> String {
-    let cells = columns.iter().map(|name| {
-        let value = line.get(name).or_else(|| line["usage"].get(name.strip_suffix("_tokens")?));
-        value.map(|value| value.as_str().map_or_else(|| value.to_string(), quoted)).unwrap_or_default()
-    });
-    cells.collect::<Vec<_>>().join(",")
+pub(super) fn csv_line(columns: &[String], row: &LedgerRow) -> String {
+    columns.iter().map(|column| csv_cell(row, column)).collect::<Vec<_>>().join(",")
+}
+
+/// The cell is empty if the column is a field that the query does not group by.
+fn csv_cell(row: &LedgerRow, column: &str) -> String {
+    match column {
+        "requests" => row.requests.to_string(),
+        "estimated_requests" => row.estimated_requests.to_string(),
+        "unknown_requests" => row.unknown_requests.to_string(),
+        "unpriced_requests" => row.unpriced_requests.to_string(),
+        "provisional_requests" => row.provisional_requests.to_string(),
+        "input_tokens" => row.usage.input.to_string(),
+        "output_tokens" => row.usage.output.to_string(),
+        "total_tokens" => row.usage.total.to_string(),
+        "cached_input_tokens" => row.usage.cached_input.to_string(),
+        "cache_creation_input_tokens" => row.usage.cache_creation_input.to_string(),
+        "reasoning_tokens" => row.usage.reasoning.to_string(),
+        "cost_usd" => quoted(&row.cost_usd),
+        field => row.group.get(field).and_then(Value::as_str).map(quoted).unwrap_or_default(),
+    }
 }
 
 fn dollars(nano_usd: u64) -> String {

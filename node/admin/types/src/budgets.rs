@@ -1,0 +1,91 @@
+//! Budget balances: `/v1/budgets`.
+//!
+//! An amount that is an `Option` with a schema of its own is always sent, except by older nodes.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
+use tollgate_ratelimit::unit::Unit;
+
+use crate::regions::MissingRegion;
+use crate::{Extensible, schemas};
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BudgetList {
+    pub budgets: Vec<BudgetStatus>,
+    /// The number of budgets on all pages.
+    pub total: usize,
+    /// The regions whose recent usage is not included. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_regions: Vec<MissingRegion>,
+}
+
+/// A budget in its current window. Costs are in nano-USD.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BudgetStatus {
+    pub name: String,
+    #[schemars(with = "schemas::Unit")]
+    pub unit: Extensible<Unit>,
+    pub limit: u64,
+    #[schemars(with = "schemas::Enforcement")]
+    pub enforcement: Extensible<Enforcement>,
+    #[schemars(with = "schemas::OnExhausted")]
+    pub on_exhausted: Extensible<OnExhausted>,
+    /// The unit's name.
+    pub counts: String,
+    /// The budget's `per` attributes. Each combination of their values has its own bucket.
+    pub divided_by: Vec<String>,
+    #[schemars(with = "u64")]
+    pub spent: Option<u64>,
+    /// Leased to nodes and not yet spent.
+    #[schemars(with = "u64")]
+    pub held: Option<u64>,
+    /// The lowest amount that any bucket can still lease.
+    #[schemars(with = "i64")]
+    pub left: Option<i64>,
+    /// The lowest amount that any bucket can still spend, including what is leased to nodes.
+    #[schemars(with = "i64")]
+    pub remaining: Option<i64>,
+    /// The sum of manual adjustments.
+    pub adjusted: i64,
+    /// The bucket with the lowest balance, if the budget has `per`.
+    pub left_for: Option<String>,
+    /// When that bucket is full again, in Unix milliseconds, or null if never.
+    pub whole_ms: Option<u64>,
+    /// The amount reserved for each region.
+    pub reserved: BTreeMap<String, u64>,
+    /// At most 1,000 buckets of the current window.
+    pub buckets: Vec<BucketStatus>,
+}
+
+/// One bucket of a budget. Times are in Unix milliseconds.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BucketStatus {
+    pub key: String,
+    /// The bucket's `per` values in readable form.
+    pub r#for: String,
+    pub from_ms: u64,
+    pub until_ms: u64,
+    /// When the bucket is full again, or null if never.
+    pub whole_ms: Option<u64>,
+    /// The bucket's override, or else the budget's limit.
+    #[schemars(with = "u64")]
+    pub limit: Option<u64>,
+    /// The limit plus adjustments. For a rolling window, the total refilled so far replaces the limit.
+    pub allowed: i64,
+    pub spent: u64,
+    pub leased: u64,
+    /// The amount that can still be leased. Negative if the bucket is in debt.
+    pub left: i64,
+    /// The amount that can still be spent: `left` plus `leased`.
+    #[schemars(with = "i64")]
+    pub remaining: Option<i64>,
+    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
+    pub forfeited: u64,
+    pub adjusted: i64,
+}

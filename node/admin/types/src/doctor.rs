@@ -1,0 +1,61 @@
+//! The production checklist: `/v1/doctor`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Extensible;
+
+/// An item of the checklist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Check {
+    OpenRoutes,
+    ClientTls,
+    AdminAuth,
+    AdminTls,
+    Certificates,
+    Nodes,
+    Voters,
+    Zones,
+    Configuration,
+    Budgets,
+    Prices,
+    ProviderIds,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Report {
+    pub checks: Vec<Extensible<Check>>,
+    /// The checks without a finding.
+    pub passed: Vec<Extensible<Check>>,
+    pub findings: Vec<Finding>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Finding {
+    pub check: Extensible<Check>,
+    /// What is wrong.
+    pub problem: String,
+    /// What to do about it.
+    pub action: String,
+}
+
+impl Check {
+    /// The whole checklist, in the order in which it is reported.
+    pub const ALL: [Self; 12] = [
+        Self::OpenRoutes,
+        Self::ClientTls,
+        Self::AdminAuth,
+        Self::AdminTls,
+        Self::Certificates,
+        Self::Nodes,
+        Self::Voters,
+        Self::Zones,
+        Self::Configuration,
+        Self::Budgets,
+        Self::Prices,
+        Self::ProviderIds,
+    ];
+}

@@ -1,0 +1,45 @@
+//! The replacement of a person's names: `/v1/ledger/pseudonymize`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The person to pseudonymize.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PseudonymizeRequest {
+    /// The person's exact names as a user, end user, consumer or API key.
+    #[schemars(with = "Vec<String>")]
+    pub names: BTreeSet<String>,
+    /// Without this, nothing is changed, and the response tells which rows would be.
+    #[serde(default)]
+    pub confirm: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PseudonymizeReport {
+    pub confirmed: bool,
+    /// The pseudonym of each name as a user, end user or key.
+    pub pseudonyms: BTreeMap<String, String>,
+    /// The person's consumers.
+    #[schemars(with = "Vec<String>")]
+    pub consumers: BTreeSet<String>,
+    /// The ledger rows that named the person, and the volumes that had some.
+    pub rows: u64,
+    #[serde(rename = "volumes")]
+    pub segments: usize,
+    /// The incidents that named the person. Null without `confirm`.
+    pub incidents: Option<u64>,
+    /// The records of the request log that named the person. Null without `confirm`.
+    pub requests: Option<u64>,
+    /// The person's prompts and responses that were erased. Null without `confirm`.
+    pub content: Option<u64>,
+    /// The nodes, regions and volumes for which the operation must be repeated.
+    pub unreached: Vec<String>,
+    /// The person's Consumer resources. Their next requests are recorded under the real names.
+    pub configured: Vec<String>,
+    /// The places that the operation never changes.
+    pub out_of_scope: Vec<String>,
+}

@@ -1,0 +1,145 @@
+//! Configuration resources and changes to them: `/v1/resources`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tollgate_crds::{Problem, Severity};
+
+/// The base path of the resource endpoints.
+pub const PATH: &str = "/v1/resources";
+/// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
+pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResourceList {
+    pub revision: u64,
+    pub resources: Vec<ResourceStatus>,
+    /// The number of resources on all pages.
+    pub total: usize,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResourceStatus {
+    pub group: String,
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+    pub source: String,
+    pub at: Location,
+    pub revision: u64,
+    /// `good`, `rejected`, or `rejected: the last good version serves`.
+    pub status: String,
+    pub problems: Vec<ConfigProblem>,
+    /// The resource as it was written, without secrets.
+    pub object: Value,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ChangeResult {
+    pub revision: u64,
+    pub dry_run: bool,
+    pub resources: Vec<ResourceChange>,
+    pub warnings: Vec<String>,
+    /// In a dry run with up to ten Budgets: what would happen to their buckets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub budgets: Vec<BudgetEffect>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResourceChange {
+    pub resource: String,
+    pub action: String,
+}
+
+/// Amounts are in the budget's unit, and costs in nano-USD.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BudgetEffect {
+    pub budget: String,
+    /// The name of its unit.
+    pub counts: String,
+    /// Null for a new budget.
+    pub limit_before: Option<u64>,
+    pub limit: u64,
+    /// The number of its buckets that are in use.
+    pub buckets: usize,
+    /// How many of them would have nothing left.
+    pub exhausted: usize,
+    /// The ten that would have the least left.
+    pub fullest: Vec<BucketEffect>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BucketEffect {
+    pub r#for: String,
+    pub spent: u64,
+    /// With grants and overrides.
+    pub allowed_before: u64,
+    pub allowed: u64,
+}
+
+/// A problem in a resource.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigProblem {
+    pub resource: String,
+    pub field: String,
+    pub value: String,
+    pub expected: String,
+    /// `rejected` or `not honoured`.
+    pub severity: String,
+    pub at: Option<Location>,
+}
+
+/// A line of a configuration file.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Location {
+    pub file: String,
+    pub line: usize,
+}
+
+impl From<&Problem> for ConfigProblem {
+    fn from(problem: &Problem) -> Self {
+        let Problem { resource, field, value, expected, severity, location: at } = problem.clone();
+        let severity = match severity {
+            Severity::Rejected => "rejected",
+            Severity::Ignored => "not honoured",
+        };
+        let at = at.map(|at| Location { file: at.file, line: at.line });
+        Self { resource, field, value, expected, severity: severity.to_owned(), at }
+    }
+}
+
+/// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
+pub fn is_kind(requested: &str, kind: &str) -> bool {
+    let requested = requested.to_ascii_lowercase();
+    let kind = kind.to_ascii_lowercase();
+    let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
+    requested == kind || requested == plural
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kinds_match_in_any_case_and_in_plural() {
+        #[rustfmt::skip]
+        let rows = [
+            ("budget",                "Budget",                true),
+            ("Budgets",               "Budget",                true),
+            ("backendsecuritypolicies", "BackendSecurityPolicy", true),
+            ("budge",                 "Budget",                false),
+            ("",                      "Budget",                false),
+        ];
+        for (requested, kind, want) in rows {
+            assert_eq!(is_kind(requested, kind), want, "{requested}");
+        }
+    }
+}
