@@ -23,10 +23,10 @@ use tollgate_ratelimit::quota_state::{AppliedAdjustment, BucketView};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, QuotaState};
 
-use super::nodes::{catch_up, write_idempotent};
+use super::admin_request::Call;
+use super::consensus::{catch_up, write_idempotent};
 use super::principal::Principal;
 use super::reply::{JSON, Json, JsonResult};
-use super::route::Call;
 use super::selection::Selection;
 
 pub(super) const GIVE_PATH: &str = "/v1/budgets/give";

@@ -18,10 +18,10 @@ use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Unit;
 
 use super::Admin;
-use super::params::{self, ParamError, decoded, pairs, parse_time_ms};
+use super::admin_request::Call;
+use super::params::{self, ParamError, Parameter, Values, decoded, pairs, parse_time_ms};
 use super::principal::Principal;
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 
 const MAX_NAME_BYTES: usize = 100;
 const DEFAULT_LIMIT: usize = 100;

@@ -12,8 +12,8 @@ use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 
+use super::admin_request::Call;
 use super::reply::{Content, Reply, response};
-use super::route::Call;
 
 const OCTET_STREAM: &str = "application/octet-stream";
 

@@ -12,10 +12,10 @@ use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
+use super::admin_request::Call;
 use super::listing::Listing;
 use super::missing_regions;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 use super::selection::Selection;
 
 /// The maximum number of buckets listed per budget.

@@ -9,8 +9,8 @@ use tollgate_pipeline::capacity::overview::{self, QueueState};
 use tollgate_pipeline::peer::PeerRequest;
 use tollgate_ratelimit::capacity::Meter;
 
+use super::admin_request::Call;
 use super::reply::Json;
-use super::route::Call;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -11,9 +11,10 @@ use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::content::{self, Direction, Header};
 use tollgate_pipeline::history::{CONTENT_CHUNK_BYTES, History};
 
+use super::admin_request::Call;
 use super::params;
+use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 
 pub(super) const PARAMETERS: [Parameter; 1] =
     [Parameter::new("skip", Values::PositiveInteger, "The `next` of the previous page.")];

@@ -23,9 +23,9 @@ use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::capacity::Meter;
 use tollgate_ratelimit::unit::Unit;
 
+use super::admin_request::Call;
 use super::forecast;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 
 /// Tells the operator which checks a dry run skips for a caller that is given by name.
 const NAMED_CALLER_NOTE: &str = "a SecurityPolicy protects this route; to check tokens and external authorization, \

@@ -13,10 +13,10 @@ use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
+use super::admin_request::Call;
 use super::listing::{self, Listing};
-use super::params::pairs;
+use super::params::{Parameter, Values, pairs};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 use super::selection::Selection;
 
 const DEFAULT_LIMIT: usize = 200;

@@ -10,8 +10,8 @@ use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
 use tollgate_ratelimit::selector::matches;
 
+use super::admin_request::Call;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 
 /// No Guardrail has the name.
 #[derive(Debug, thiserror::Error)]

@@ -11,10 +11,10 @@ use tollgate_ledger::query::{Field, Filter};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
-use super::params::{self, ParamError, pairs, parse_time_ms};
+use super::admin_request::Call;
+use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
 use super::principal::Principal;
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 use super::selection::Selection;
 use super::{Admin, spending};
 

@@ -11,9 +11,9 @@ use tollgate_kubernetes::DifferenceError;
 use tollgate_pipeline::peer::PeerRequest;
 
 use super::Admin;
-use super::nodes::{ClusterError, on_cluster_runtime};
+use super::admin_request::Call;
+use super::consensus::{ClusterError, on_cluster_runtime};
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the watcher's own timeout.

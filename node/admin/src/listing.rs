@@ -4,8 +4,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::quota_state::rows::Column;
 
-use super::params::{self, ParamError, pairs};
-use super::route::{Parameter, Values};
+use super::params::{self, ParamError, Parameter, Values, pairs};
 
 const FILTERS: [Column; 4] = [Column::Team, Column::User, Column::Consumer, Column::Model];
 

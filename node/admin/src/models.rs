@@ -21,9 +21,9 @@ use tollgate_runtime::workers::Workers;
 use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 
+use super::admin_request::Call;
 use super::principal::Credential;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 
 const KEY_HEADER: &str = "x-tollgate-key";
 const TIMEOUT: Duration = Duration::from_mins(2);

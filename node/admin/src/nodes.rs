@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::Either;
-use tokio::task::JoinError;
-use tokio::time::{Instant, sleep};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::nodes::{
     BatcherStatus, ClusterStatus, Forgotten, JournalStatus, Leaving, NodeStatus, Promoted, PromotionPending,
@@ -14,21 +12,17 @@ use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
 use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::state::{Applied, Proposal};
-use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
 
+use super::admin_request::Call;
+use super::consensus::{catch_up, wait_until, write, write_idempotent};
 use super::reply::{Accepted, Json, JsonResult};
-use super::route::Call;
 
-/// How long a consistent read or a write waits for the leader.
-pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for a promotion, which takes up to two log entries.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A large snapshot takes seconds to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
-/// The interval between checks for completion.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
 
@@ -199,51 +193,4 @@ fn is_serving(member: &Member, node: u64) -> bool {
 
 fn stays_learner(member: &Member, node: u64) -> bool {
     member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.info.stays_learner)
-}
-
-/// Polls `is_done` until it is true or `timeout` elapses. Returns its last result.
-pub(super) async fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
-    let deadline = Instant::now() + timeout;
-    while !is_done() && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
-    is_done()
-}
-
-/// Why a call on the cluster's runtime has no result.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ClusterError {
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// The task panicked, or the node is shutting down.
-    #[error(transparent)]
-    Task(#[from] JoinError),
-}
-
-/// Commits a proposal through the leader.
-pub(super) async fn write(member: &Member, proposal: Proposal) -> Result<Applied, ClusterError> {
-    let forward = member.node.forward().clone();
-    let task = async move { forward.write(proposal, LEADER_TIMEOUT).await };
-    Ok(on_cluster_runtime(member, task).await?.applied)
-}
-
-/// Like [`write()`], but also retries if the outcome is unknown.
-pub(super) async fn write_idempotent(member: &Member, proposal: Proposal) -> Result<Applied, ClusterError> {
-    let forward = member.node.forward().clone();
-    let task = async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await };
-    Ok(on_cluster_runtime(member, task).await?.applied)
-}
-
-/// Waits until this node has applied all previously committed entries.
-pub(super) async fn catch_up(member: &Member) -> Result<(), ClusterError> {
-    let forward = member.node.forward().clone();
-    on_cluster_runtime(member, async move { forward.catch_up(LEADER_TIMEOUT).await }).await
-}
-
-/// Runs `task` on the cluster's runtime, which owns the peer connections.
-pub(super) async fn on_cluster_runtime<T: Send + 'static>(
-    member: &Member,
-    task: impl Future<Output = Result<T, CallError>> + Send + 'static,
-) -> Result<T, ClusterError> {
-    Ok(member.runtime().spawn(task).await??)
 }

@@ -18,10 +18,10 @@ use tollgate_crds::{ResourceSource, Snapshot};
 use tollgate_identity::person;
 use tollgate_runtime::clock;
 
+use super::admin_request::Call;
 use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
-use super::route::Call;
-use super::tokens::{self, Creator};
+use super::stored_token::{self, Creator};
 use super::{Admin, keys, revocation};
 
 pub(super) const PATH: &str = "/v1/users/offboard";
@@ -164,8 +164,8 @@ async fn delete_tokens(
     let config = admin.gateway.config.latest();
     let mut deleted = Vec::new();
     for token in config.snapshot.admin_tokens.all() {
-        let name = tokens::short_name(&token.name);
-        let key = tokens::key(&token.name);
+        let name = stored_token::short_name(&token.name);
+        let key = stored_token::key(&token.name);
         let is_own = is_user(request, token.grant.user.as_deref());
         if !is_own
             && !matches!(Creator::of(&config, token), Creator::Admin(user) if is_user(request, user.as_deref()))

@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tollgate_admin_types::error::ErrorResponse;
 
-use super::reply::{Content, JSON, Json};
-use super::route::{Access, Call, Parameter, Route, Values};
-use super::routes::ROUTES;
+use super::params::{Parameter, Values};
+use super::reply::{Content, JSON};
+use super::route::{Access, Route};
 
 /// An OpenAPI 3.1 document.
 #[derive(Serialize, JsonSchema)]
@@ -27,8 +27,9 @@ struct Generators {
     response: SchemaGenerator,
 }
 
-pub(super) async fn index(_: Call) -> String {
-    let lines = ROUTES.iter().map(|Route { method, path, summary, query, .. }| {
+/// Lists the operations, one on each line.
+pub(super) fn index(routes: &[Route]) -> String {
+    let lines = routes.iter().map(|Route { method, path, summary, query, .. }| {
         let names: Vec<&str> = query.iter().map(|parameter| parameter.name).collect();
         let query = if names.is_empty() { String::new() } else { format!(" Query: {}.", names.join(", ")) };
         format!("{path:<39} {:<6} {summary}{query}\n", method.as_str())
@@ -36,7 +37,7 @@ pub(super) async fn index(_: Call) -> String {
     lines.collect::<Vec<_>>().concat()
 }
 
-pub(super) async fn document(_: Call) -> Json<OpenApi> {
+pub(super) fn document(routes: &[Route]) -> OpenApi {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut generators = Generators {
@@ -47,17 +48,17 @@ pub(super) async fn document(_: Call) -> Json<OpenApi> {
             .into_generator(),
     };
     let mut paths = json!({});
-    for route in ROUTES.iter() {
+    for route in routes {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut generators);
     }
     let token = json!({"type": "http", "scheme": "bearer", "description": "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`."});
-    Json(OpenApi {
+    OpenApi {
         openapi: "3.1.0",
         info: json!({"title": "Tollgate admin API", "version": env!("CARGO_PKG_VERSION")}),
         paths,
         components: json!({"schemas": generators.response.take_definitions(true), "securitySchemes": {"adminToken": token}}),
         security: json!([{"adminToken": []}]),
-    })
+    }
 }
 
 /// The defaults of a response exist only so that the CLI can read older nodes. They say nothing about this node.

@@ -5,8 +5,6 @@ use jiff::{Timestamp, Zoned};
 use tollgate_ledger::query::time::{self, InvalidTime, UnknownZone};
 use tollgate_runtime::clock;
 
-use super::route::{Parameter, Values};
-
 pub(super) const SINCE: Parameter = Parameter::new(
     "since",
     Values::Text,
@@ -18,6 +16,32 @@ pub(super) const TIME_ZONE: Parameter =
     Parameter::new("time_zone", Values::Text, "An IANA time zone. The default is UTC.");
 
 const MAX_PATTERN_BYTES: usize = 300;
+
+/// A query parameter.
+#[derive(Clone, Copy)]
+pub(super) struct Parameter {
+    pub(super) name: &'static str,
+    pub(super) description: &'static str,
+    pub(super) values: Values,
+    pub(super) is_required: bool,
+}
+
+/// The values that a query parameter accepts.
+#[derive(Clone, Copy)]
+pub(super) enum Values {
+    Text,
+    PositiveInteger,
+    Boolean,
+    OneOf(&'static [&'static str]),
+    /// Any number of `PREFIX...=TEXT` pairs, with the parameter's name as the prefix.
+    Prefixed,
+}
+
+impl Parameter {
+    pub(super) const fn new(name: &'static str, values: Values, description: &'static str) -> Self {
+        Self { name, description, values, is_required: false }
+    }
+}
 
 /// Why a query parameter is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

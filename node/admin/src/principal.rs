@@ -2,7 +2,6 @@
 
 use http::{Method, Request, header};
 use tollgate_admin_types::error::ApiError;
-use tollgate_admin_types::tokens::Me;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
@@ -11,10 +10,8 @@ use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
-use super::Admin;
-use super::reply::Json;
-use super::route::Call;
-use super::tokens::Creator;
+use super::stored_token::{self, Creator};
+use super::{Admin, shared_token};
 
 pub(super) const SESSION_COOKIE: &str = "tollgate_session";
 /// The text that tokens from `tollgate token create` start with.
@@ -50,16 +47,6 @@ pub(super) enum Credential {
     },
 }
 
-/// Handles `/v1/me`.
-pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
-    let name = principal.verified_name();
-    let (teams, expires_ms) = match principal.credential {
-        Credential::Session { teams, expires_ms, .. } => (teams, Some(expires_ms)),
-        Credential::None | Credential::SharedToken | Credential::Token { .. } => (Vec::new(), None),
-    };
-    Json(Me { name, grant: principal.grant.into(), teams, expires_ms })
-}
-
 pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let principal = identify(admin, request)?;
     principal.check_active(&admin.gateway.config.latest())?;
@@ -71,7 +58,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
     let shared = admin.token.as_deref();
     let finder = CredentialFinder { headers: request.headers(), query: "" };
     let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
-    if shared.is_some() && super::authorized(shared, request.headers()) {
+    if shared.is_some() && shared_token::authorized(shared, request.headers()) {
         return Ok(Principal::admin(Credential::SharedToken));
     }
     if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config, text)) {
@@ -93,7 +80,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
             "sign in with `tollgate login`, or send an admin token as a bearer token",
         ));
     }
-    super::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
+    shared_token::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
 }
 
 /// Returns `None` if the text is not a session or an AdminToken.
@@ -115,7 +102,7 @@ fn authenticate_bearer(
             if !creator.still_has_role(snapshot, token) {
                 return Some(Err(ApiError::unauthorized("the token's creator no longer has its role")));
             }
-            let name = super::tokens::short_name(&token.name);
+            let name = stored_token::short_name(&token.name);
             let not_after_s = token.not_after_s;
             return Some(Ok(Principal {
                 grant: token.grant.clone(),
@@ -264,7 +251,7 @@ impl Principal {
             .unwrap_or_else(|| format!("{}{claimed}", if looks_verified { "unverified " } else { "" }))
     }
 
-    fn verified_name(&self) -> Option<String> {
+    pub(super) fn verified_name(&self) -> Option<String> {
         match &self.credential {
             Credential::None | Credential::SharedToken => None,
             Credential::Token { name, .. } => Some(format!("token:{name}")),

@@ -15,9 +15,9 @@ use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_pipeline::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
+use super::admin_request::Call;
 use super::missing_regions;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
 const MAX_NAMES: usize = 20;

@@ -14,12 +14,11 @@ use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today}
 use tollgate_ledger::reconcile::report::AccountReport;
 use tollgate_ledger::reconcile::{MAX_DAYS, Reconciler};
 
-use super::Admin;
-use super::missing_regions;
-use super::nodes::catch_up;
-use super::params::{self, ParamError};
+use super::admin_request::Call;
+use super::consensus::catch_up;
+use super::params::{self, ParamError, Parameter, Values};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
+use super::{Admin, missing_regions};
 
 pub(super) const PATH: &str = "/v1/ledger/reconciliation";
 pub(super) const REPORT_PARAMETERS: [Parameter; 3] = [

@@ -7,10 +7,10 @@ use tollgate_admin_types::incidents::NodeIncident;
 use tollgate_admin_types::refusals::{NodeRefusal, Refusal, RefusalList};
 use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
+use super::admin_request::Call;
 use super::incidents::search_scope;
-use super::params::{ParamError, filter, only, pattern};
+use super::params::{ParamError, Parameter, filter, only, pattern};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter};
 
 pub(super) const PARAMETERS: [Parameter; 1] = [filter("consumer")];
 

@@ -16,9 +16,10 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
-use super::nodes::write_idempotent;
+use super::admin_request::Call;
+use super::consensus::write_idempotent;
+use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 
 pub(super) const RECOVER_PATH: &str = "/v1/cluster/recover";
 pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =

@@ -11,10 +11,10 @@ use tollgate_ledger::requests::{COLUMNS, Found, MAX_RESULTS, Position, Request, 
 use tollgate_pipeline::history::History;
 use tollgate_runtime::clock;
 
+use super::admin_request::Call;
 use super::incidents::KINDS;
-use super::params::{self, ParamError, pairs, parse_time_ms};
+use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 
 const DEFAULT_LIMIT: usize = 100;
 /// The value of `kind` that selects all incidents.

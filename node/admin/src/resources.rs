@@ -21,11 +21,11 @@ use tollgate_config::{ActiveConfig, created_keys, records};
 use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
+use super::admin_request::{Call, RequestBody};
 use super::listing::Listing;
-use super::params::{only, pairs};
+use super::params::{Parameter, Values, only, pairs};
 use super::principal::{Credential, Principal, has_self_service};
 use super::reply::{Content, JSON, Json, JsonResult};
-use super::route::{Call, Parameter, RequestBody, Values};
 use super::{Admin, budget_effects};
 
 /// The maximum size of a request body.

@@ -9,8 +9,8 @@ use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 use tollgate_ratelimit::time::Timestamp;
 
+use super::admin_request::Call;
 use super::reply::JsonResult;
-use super::route::Call;
 use super::segments;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

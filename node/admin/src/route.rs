@@ -1,26 +1,14 @@
-//! One entry of the route table, and the request as its handler receives it.
+//! One entry of the route table.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use axum::body::Body;
 use axum::response::Response;
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use http::{HeaderMap, Method, StatusCode, Uri};
-use http_body_util::BodyExt as _;
-use serde::de::DeserializeOwned;
-use tollgate_admin_types::error::ApiError;
+use http::{Method, StatusCode};
 use tollgate_crds::Role;
 
-use super::Admin;
-use super::principal::Principal;
+use super::admin_request::Call;
+use super::params::Parameter;
 use super::reply::{Content, Reply};
-
-const MAX_JSON_BYTES: usize = 64 << 10;
-/// A long body gets `--client-timeout` for each part of this size.
-const PART_BYTES: usize = 4 << 20;
 
 /// One operation: a method on a path.
 pub(super) struct Route {
@@ -65,63 +53,6 @@ pub(super) enum Kind {
     Standard,
     /// Like `Standard`, with a separate concurrency limit.
     LedgerQuery,
-}
-
-/// A query parameter.
-#[derive(Clone, Copy)]
-pub(super) struct Parameter {
-    pub(super) name: &'static str,
-    pub(super) description: &'static str,
-    pub(super) values: Values,
-    pub(super) is_required: bool,
-}
-
-/// The values that a query parameter accepts.
-#[derive(Clone, Copy)]
-pub(super) enum Values {
-    Text,
-    PositiveInteger,
-    Boolean,
-    OneOf(&'static [&'static str]),
-    /// Any number of `PREFIX...=TEXT` pairs, with the parameter's name as the prefix.
-    Prefixed,
-}
-
-/// A request that its route's `Access` allows.
-pub(super) struct Call {
-    pub(super) admin: Arc<Admin>,
-    pub(super) principal: Principal,
-    pub(super) headers: HeaderMap,
-    /// The caller's name and address, for the audit log.
-    pub(super) operator: String,
-    /// The caller's address.
-    pub(super) client: std::net::IpAddr,
-    pub(super) uri: Uri,
-    /// The decoded path parameters, in order.
-    pub(super) path: Vec<String>,
-    pub(super) body: RequestBody,
-}
-
-/// A request body that has not been read yet.
-pub(super) struct RequestBody {
-    /// In lower case, without parameters.
-    pub(super) media_type: String,
-    /// What has been read.
-    received: Vec<u8>,
-    rest: Body,
-    /// How long the client may take for each part of the body.
-    timeout: Duration,
-}
-
-/// Why a request body was not received.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum BodyError {
-    #[error("expected at most {max_bytes} bytes: length limit exceeded")]
-    TooLarge { max_bytes: usize },
-    #[error("the request body did not arrive within {timeout:?}")]
-    TimedOut { timeout: Duration },
-    #[error("cannot read the request body: {0}")]
-    Read(#[source] axum::Error),
 }
 
 impl Route {
@@ -173,60 +104,5 @@ impl Access {
             Self::Managers => &[Role::Admin, Role::TeamAdmin],
             Self::Admins => &[Role::Admin],
         }
-    }
-}
-
-impl Parameter {
-    pub(super) const fn new(name: &'static str, values: Values, description: &'static str) -> Self {
-        Self { name, description, values, is_required: false }
-    }
-}
-
-impl RequestBody {
-    pub(super) const fn new(media_type: String, body: Body, timeout: Duration) -> Self {
-        Self { media_type, received: Vec::new(), rest: body, timeout }
-    }
-
-    /// Moves the body out of its request.
-    pub(super) fn take(&mut self) -> Self {
-        std::mem::replace(self, Self::new(String::new(), Body::empty(), self.timeout))
-    }
-
-    /// Receives as much as any JSON request has. This runs before the request gets a worker, so that a stalled client
-    /// holds none.
-    pub(super) async fn receive_start(&mut self) -> Result<(), BodyError> {
-        self.receive_beyond(MAX_JSON_BYTES).await
-    }
-
-    pub(super) async fn bytes(mut self, max_bytes: usize) -> Result<Bytes, BodyError> {
-        while self.received.len() <= max_bytes {
-            let part_end = self.received.len().saturating_add(PART_BYTES).min(max_bytes);
-            self.receive_beyond(part_end).await?;
-            if self.received.len() <= part_end {
-                return Ok(self.received.into());
-            }
-        }
-        Err(BodyError::TooLarge { max_bytes })
-    }
-
-    /// Reads until the body ends or more than `length` bytes have arrived.
-    async fn receive_beyond(&mut self, length: usize) -> Result<(), BodyError> {
-        let deadline = tokio::time::Instant::now() + self.timeout;
-        while self.received.len() <= length {
-            let frame = tokio::time::timeout_at(deadline, self.rest.frame()).await;
-            let Some(frame) = frame.map_err(|_| BodyError::TimedOut { timeout: self.timeout })? else {
-                self.rest = Body::empty();
-                break;
-            };
-            let frame = frame.map_err(BodyError::Read)?;
-            self.received.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
-        }
-        Ok(())
-    }
-
-    pub(super) async fn json<T: DeserializeOwned>(self) -> Result<T, ApiError> {
-        let bytes = self.bytes(MAX_JSON_BYTES).await.map_err(ApiError::bad_request)?;
-        serde_json::from_slice(&bytes)
-            .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))
     }
 }

@@ -17,10 +17,11 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::resources;
 use tower_service::Service as _;
 
+use super::admin_request::{Call, RequestBody};
 use super::port::Link;
 use super::principal::{self, Principal};
 use super::reply::Reply as _;
-use super::route::{Access, Call, Kind, RequestBody, Route};
+use super::route::{Access, Kind, Route};
 use super::routes::ROUTES;
 use super::{Admin, audit, console};
 

@@ -17,25 +17,34 @@ use tollgate_admin_types::segments::RetentionChange;
 use tollgate_admin_types::sign_in::{StartRequest, TokenRequest};
 use tollgate_admin_types::tokens::TokenSpec;
 
-use super::reply::{Content, JSON};
+use super::admin_request::Call;
+use super::openapi::OpenApi;
+use super::reply::{Content, JSON, Json};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, guardrails,
-    incidents, keys, kubernetes, listing, models, nodes, offboard, openapi, principal, pseudonymize,
-    reconciliation, refusals, regions, requests, resources, retention, secrets, segments, sign_in, spending,
-    status, tokens,
+    incidents, keys, kubernetes, listing, me, models, nodes, offboard, openapi, pseudonymize, reconciliation,
+    refusals, regions, requests, resources, retention, secrets, segments, sign_in, spending, status, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     [node(), authentication(), usage(), configuration(), cluster()].into_iter().flatten().collect()
 });
 
+async fn index(_: Call) -> String {
+    openapi::index(&ROUTES)
+}
+
+async fn openapi_document(_: Call) -> Json<OpenApi> {
+    Json(openapi::document(&ROUTES))
+}
+
 #[rustfmt::skip]
 fn node() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/", AllRoles, openapi::index, "List the operations. Browsers get the console, which needs no token."),
-        Route::new(Method::GET, "/openapi.json", AllRoles, openapi::document, "Get the OpenAPI document of this API."),
+        Route::new(Method::GET, "/", AllRoles, index, "List the operations. Browsers get the console, which needs no token."),
+        Route::new(Method::GET, "/openapi.json", AllRoles, openapi_document, "Get the OpenAPI document of this API."),
         Route::new(Method::GET, "/healthz", Public, status::healthy, "Liveness probe. Returns 503 if the node needs a restart.")
             .kind(Kind::Probe),
         Route::new(Method::GET, "/readyz", Public, status::ready, "Readiness probe. Returns 503 if the node cannot admit requests.")
@@ -61,7 +70,7 @@ fn authentication() -> Vec<Route> {
             .kind(Kind::SignIn).body([Content::of::<StartRequest>(JSON)]),
         Route::new(Method::POST, "/auth/token", Public, sign_in::cli::token, "Finish a sign-in of the CLI, or refresh its tokens.")
             .kind(Kind::SignIn).body([Content::of::<TokenRequest>(JSON)]),
-        Route::new(Method::GET, "/v1/me", AllRoles, principal::me, "Get the caller's role and scope."),
+        Route::new(Method::GET, "/v1/me", AllRoles, me::me, "Get the caller's role and scope."),
         Route::new(Method::GET, "/v1/tokens", AllRoles, tokens::list, "List the tokens that have a role."),
         Route::new(Method::POST, "/v1/tokens", Writers, tokens::create, "Create a token that has a role.")
             .body([Content::of::<TokenSpec>(JSON)]),

@@ -10,10 +10,11 @@ use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::{Applied, Proposal, Refused};
 use tollgate_member::Member;
 
-use super::nodes::{ClusterError, catch_up, wait_until, write};
+use super::admin_request::Call;
+use super::consensus::{ClusterError, catch_up, wait_until, write};
 use super::params;
+use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
 
 /// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,8 +7,8 @@ use tollgate_admin_types::segments::{SegmentList, SegmentStatus};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 
+use super::admin_request::Call;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
 
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<SegmentList> {
     describe(&admin.gateway.history)

@@ -16,12 +16,11 @@ use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 
 use self::request::Format;
 pub(super) use self::request::parameters;
-use super::Admin;
-use super::missing_regions;
-use super::nodes::catch_up;
+use super::admin_request::Call;
+use super::consensus::catch_up;
 use super::reply::{Content, JSON, Reply, response};
-use super::route::Call;
 use super::segments::format_hour;
+use super::{Admin, missing_regions};
 
 /// The maximum size of a response body.
 const MAX_RESPONSE_BYTES: usize = 250 << 20;

@@ -21,7 +21,8 @@ use tollgate_cluster::run::Node;
 
 use super::port::AdminPort;
 use super::reply::Reply as _;
-use super::{ACCEPT_BACKOFF, authenticate, regions};
+use super::shared_token::authenticate;
+use super::{ACCEPT_BACKOFF, regions};
 
 /// The duration of a normal startup. Until it elapses, connections wait in the accept queue.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);

@@ -17,8 +17,8 @@ use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;
 
+use super::admin_request::Call;
 use super::reply::{Content, Json, Reply, response};
-use super::route::Call;
 
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 

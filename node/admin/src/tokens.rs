@@ -5,34 +5,18 @@ use serde_json::json;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::resources::ChangeResult;
 use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
-use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_config::ActiveConfig;
 use tollgate_config::entry::ResourceMap;
-use tollgate_crds::{AdminToken, Grant, Person, ResourceName, ResourceSource, Role, Snapshot};
+use tollgate_crds::{AdminToken, Grant, ResourceName, ResourceSource, Role, Snapshot};
 use tollgate_identity::{person, secret};
 
+use super::admin_request::Call;
 use super::principal::{Credential, Principal, TOKEN_PREFIX};
 use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
-use super::route::Call;
+use super::stored_token::{CREATED_BY, CREATOR, KIND, key, short_name};
 
-const KIND: &str = "AdminToken";
-/// The annotation with the claims of the team admin or member who has created a token.
-const CREATOR: &str = "tollgate.dev/creator";
-/// The annotation with the user of the admin who has created a token.
-const CREATED_BY: &str = "tollgate.dev/created-by";
 /// The same as the max number of keys of a Consumer.
 const MAX_TOKENS_PER_USER: usize = 32;
-
-/// Who has created a token.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Creator {
-    /// An admin, with their user if it is known. The token does not depend on them.
-    Admin(Option<String>),
-    /// A team admin or member, for whom the token acts.
-    Person(Box<Person>),
-    Unreadable,
-}
 
 pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList> {
     let config = admin.gateway.config.latest();
@@ -92,36 +76,6 @@ pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) 
     let token = found
         .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
     change(&admin, &ChangeRequest::Delete(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
-}
-
-impl Creator {
-    pub(super) fn of(config: &ActiveConfig, token: &AdminToken) -> Self {
-        let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
-        let annotation = |name: &str| loaded?.json()["metadata"]["annotations"][name].as_str();
-        match annotation(CREATOR) {
-            Some(claims) => serde_json::from_str(claims).map_or(Self::Unreadable, Self::Person),
-            None => Self::Admin(annotation(CREATED_BY).map(str::to_owned)),
-        }
-    }
-
-    /// Whether the SignIn's current rules give the creator the token's role.
-    pub(super) fn still_has_role(&self, snapshot: &Snapshot, token: &AdminToken) -> bool {
-        let current = match self {
-            Self::Admin(_) => return true,
-            Self::Person(person) => {
-                snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.authorize(person).ok())
-            }
-            Self::Unreadable => None,
-        };
-        current.is_some_and(|current| {
-            current.grant.role >= token.grant.role && current.grant.team == token.grant.team
-        })
-    }
-}
-
-/// A token's name, without the default namespace.
-pub(super) fn short_name(name: &ResourceName) -> String {
-    if name.namespace == person::NAMESPACE { name.name.clone() } else { name.to_string() }
 }
 
 /// Limits a token to what its creator may do.
@@ -185,9 +139,4 @@ fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterato
         let is_in_scope = principal.is_user(user) || principal.sees(grant.team.as_deref(), user);
         principal.scope().is_none() || is_in_scope && grant.role <= Role::TeamAdmin
     })
-}
-
-pub(super) fn key(name: &ResourceName) -> ResourceKey {
-    let ResourceName { namespace, name } = name.clone();
-    ResourceKey { group: "tollgate.dev".to_owned(), kind: KIND.to_owned(), namespace, name }
 }

@@ -12,9 +12,9 @@ use tollgate_admin_types::doctor::{self, Check, Report};
 use tollgate_pipeline::peer::PeerRequest;
 
 pub use self::nodes::Exposure;
+use super::admin_request::Call;
 use super::reply::Json;
 use super::revocation::peers;
-use super::route::Call;
 
 /// How many names a finding lists.
 const MAX_NAMES: usize = 20;

@@ -11,9 +11,9 @@ use tollgate_ratelimit::quota_state::rows::{Column, Granularity, TimePeriod};
 
 use super::short_name;
 use crate::Admin;
+use crate::admin_request::Call;
 use crate::listing::Listing;
 use crate::reply::{Json, JsonResult};
-use crate::route::Call;
 
 /// The search for each key's last use goes back through the newest segments until it has covered this many rows.
 const SEARCHED_ROWS: u64 = 1_000_000;

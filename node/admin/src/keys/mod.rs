@@ -23,11 +23,11 @@ use tollgate_runtime::clock;
 
 use self::target::Target;
 use super::Admin;
+use super::admin_request::Call;
 use super::principal::{Credential, Principal};
 use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::revocation::{self, LocalRevocation};
-use super::route::Call;
 use crate::keys::edit::Current;
 
 pub(super) use self::list::list;

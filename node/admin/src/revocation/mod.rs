@@ -3,14 +3,14 @@
 //! ```text
 //! key delete ─┬─ leader reachable ──▶ commit ─▶ ask every node whether it serves the new revision ─▶ 200
 //!             └─ leader unreachable ─▶ add to the local list of every reachable node ──────────────▶ 503
-//!                                        └─ reconcile: spread the list, commit it later, then drop it
+//!                                        └─ local_revocations: spread the list, commit it later, then drop it
 //! ```
 //!
 //! A local revocation has an error status, so that no client mistakes it for a complete one.
 
 pub mod peers;
-pub(super) mod reconcile;
-pub(super) mod report;
+
+mod report;
 
 use std::time::Duration;
 

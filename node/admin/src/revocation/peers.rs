@@ -12,7 +12,7 @@ use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::peer::PeerRequest;
 
-use crate::nodes::{ClusterError, on_cluster_runtime};
+use crate::consensus::{ClusterError, on_cluster_runtime};
 
 /// How long a node waits for a change to become active before it responds.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,7 +71,7 @@ pub fn fetch_at_startup(gateway: &Gateway) {
 
 /// Exchanges revocations with one random live node. Repeated on every node that has any, this reaches all nodes in a
 /// few rounds.
-pub(super) async fn exchange(member: &Member, config: &Config) {
+pub(crate) async fn exchange(member: &Member, config: &Config) {
     let mut peers = others(member);
     peers.retain(|peer| is_live(member, peer));
     if peers.is_empty() {
@@ -114,7 +114,7 @@ pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), 
 }
 
 /// Whether the key has been deleted from the configuration, so that its revocation is no longer needed.
-pub(super) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
+pub(crate) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
     active.view.revision >= revocation.revision
         && (active.snapshot.quota.consumers.by_hash(&revocation.hash).is_none()
             || tollgate_config::revoked_keys::hashes(&active.view.resources)

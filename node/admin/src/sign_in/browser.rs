@@ -10,10 +10,10 @@ use tollgate_identity::extract::CredentialFinder;
 use tollgate_identity::session::{TokenCipher, TokenKind};
 
 use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
-use crate::params::pairs;
+use crate::admin_request::Call;
+use crate::params::{Parameter, Values, pairs};
 use crate::principal::SESSION_COOKIE;
 use crate::reply::{Content, Json, Reply, TEXT, response};
-use crate::route::{Call, Parameter, Values};
 
 pub(crate) const LOGIN_PATH: &str = "/auth/login";
 pub(crate) const LOGIN_PARAMETERS: [Parameter; 2] = [

@@ -11,8 +11,8 @@ use tollgate_runtime::clock;
 use super::provider::Provider;
 use super::{Client, admit, begin, expiry_ms, finish, read_state, settings};
 use crate::Admin;
+use crate::admin_request::Call;
 use crate::reply::{Json, JsonResult};
-use crate::route::Call;
 
 /// The time after which a person must sign in again, even if the provider would still refresh.
 const MAX_SESSION_MS: u64 = 30 * DAY_MS;

@@ -4,8 +4,7 @@ use jiff::Zoned;
 use tollgate_ledger::query::{Field, Filter, Period, Query, time};
 use tollgate_ratelimit::quota_state::rows::Column;
 
-use crate::params::{self, ParamError, pairs};
-use crate::route::{Parameter, Values};
+use crate::params::{self, ParamError, Parameter, Values, pairs};
 
 const DEFAULT_GROUP_BY: &str = "consumer,model,backend,day";
 /// The maximum number of filters and group-by fields combined.

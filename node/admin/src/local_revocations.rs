@@ -12,7 +12,7 @@ use tollgate_config::revocation::Revocation;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_runtime::clock;
 
-use super::peers;
+use crate::revocation::peers;
 use crate::{Admin, keys};
 
 const INTERVAL: Duration = Duration::from_secs(1);
