@@ -23,7 +23,7 @@ use tollgate_ratelimit::quota_state::{AppliedAdjustment, BucketView};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, QuotaState};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::{catch_up, write_idempotent};
 use super::principal::Principal;
 use super::reply::{JSON, Json, JsonResult};
@@ -43,7 +43,9 @@ struct Adjuster<'a> {
 }
 
 /// Records the requested adjustment and returns the quota state entry.
-pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
+pub(super) async fn adjust(
+    AdminRequest { admin, principal, uri, body, .. }: AdminRequest,
+) -> JsonResult<AdjustmentRecord> {
     // Prevents CSRF: browsers cannot send this content type cross-origin without a preflight.
     if body.media_type != JSON {
         let reason = format!("expected the content type {JSON}, got `{}`", body.media_type);
@@ -277,7 +279,7 @@ fn check_applied(applied: &Applied) -> Result<(), ApiError> {
 }
 
 /// Lists the manual adjustments, oldest first.
-pub(super) async fn log(Call { admin, principal, .. }: Call) -> JsonResult<AdjustmentLog> {
+pub(super) async fn log(AdminRequest { admin, principal, .. }: AdminRequest) -> JsonResult<AdjustmentLog> {
     let member = &admin.gateway.member;
     catch_up(member)
         .await

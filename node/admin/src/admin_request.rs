@@ -19,7 +19,7 @@ const MAX_JSON_BYTES: usize = 64 << 10;
 const PART_BYTES: usize = 4 << 20;
 
 /// A request that its route's `Access` allows.
-pub(super) struct Call {
+pub(super) struct AdminRequest {
     pub(super) admin: Arc<Admin>,
     pub(super) principal: Principal,
     pub(super) headers: HeaderMap,

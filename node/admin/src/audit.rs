@@ -18,7 +18,7 @@ use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Unit;
 
 use super::Admin;
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::params::{self, ParamError, Parameter, Values, decoded, pairs, parse_time_ms};
 use super::principal::Principal;
 use super::reply::{Json, JsonResult};
@@ -58,7 +58,7 @@ pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
 }
 
 /// Handles `/v1/audit`.
-pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> {
+pub(super) async fn list(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<AuditLog> {
     let cluster = &admin.gateway.history.cluster;
     cluster
         .catch_up()

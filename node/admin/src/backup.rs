@@ -12,7 +12,7 @@ use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::{Content, Reply, response};
 
 const OCTET_STREAM: &str = "application/octet-stream";
@@ -31,7 +31,9 @@ impl Reply for Binary {
 }
 
 /// Returns the current state. The audit entry is written first, so no copy leaves the cluster without one.
-pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Binary, ApiError> {
+pub(super) async fn state(
+    AdminRequest { admin, operator, body, .. }: AdminRequest,
+) -> Result<Binary, ApiError> {
     let BackupRequest { key } = body.json().await?;
     let key = key.parse::<BackupKey>().map_err(ApiError::bad_request)?;
     let cluster = &admin.gateway.history.cluster;
@@ -53,7 +55,7 @@ pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Bi
 }
 
 /// Returns one part of a segment, from this node or from another.
-pub(super) async fn segment(Call { admin, path, .. }: Call) -> Result<Binary, ApiError> {
+pub(super) async fn segment(AdminRequest { admin, path, .. }: AdminRequest) -> Result<Binary, ApiError> {
     let [digest, part] = &path[..] else { return Err(ApiError::bad_request("expected a digest and a part")) };
     let digest = digest.parse::<Digest>().map_err(ApiError::bad_request)?;
     let index = part

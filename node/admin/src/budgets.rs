@@ -12,7 +12,7 @@ use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::listing::Listing;
 use super::missing_regions;
 use super::reply::{Json, JsonResult};
@@ -33,7 +33,7 @@ struct SizedBudget<'a> {
 }
 
 /// Handles `/v1/budgets`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<BudgetList> {
+pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<BudgetList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let replica = admin.gateway.member.node.replica();

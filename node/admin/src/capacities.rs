@@ -9,13 +9,13 @@ use tollgate_pipeline::capacity::overview::{self, QueueState};
 use tollgate_pipeline::peer::PeerRequest;
 use tollgate_ratelimit::capacity::Meter;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::Json;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handles `/v1/capacities`.
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<QueueList> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<QueueList> {
     let gateway = &admin.gateway;
     let config = admin.gateway.config.latest();
     let asked =

@@ -11,7 +11,7 @@ use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::content::{self, Direction, Header};
 use tollgate_pipeline::history::{CONTENT_CHUNK_BYTES, History};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::params;
 use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
@@ -24,7 +24,9 @@ const MAX_FETCHED_BYTES: usize = 96 << 20;
 const PAGE: (usize, usize) = (100, 16 << 20);
 
 /// Handles `/v1/requests/{id}/content`.
-pub(super) async fn read(Call { admin, principal, operator, uri, path, .. }: Call) -> JsonResult<Content> {
+pub(super) async fn read(
+    AdminRequest { admin, principal, operator, uri, path, .. }: AdminRequest,
+) -> JsonResult<Content> {
     if !principal.grant.read_content {
         return Err(ApiError::forbidden(
             "reading content needs `readContent` in your rule of the SignIn, or a token from `tollgate token create --read-content`",

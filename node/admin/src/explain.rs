@@ -23,7 +23,7 @@ use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::capacity::Meter;
 use tollgate_ratelimit::unit::Unit;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::forecast;
 use super::reply::{Json, JsonResult};
 
@@ -41,7 +41,7 @@ enum CallerError {
 }
 
 /// Handles `/v1/explain`.
-pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
+pub(super) async fn explain(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<Explanation> {
     let request: ExplainRequest = body.json().await?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let gateway = &admin.gateway;

@@ -13,7 +13,7 @@ use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::listing::{self, Listing};
 use super::params::{Parameter, Values, pairs};
 use super::reply::{Json, JsonResult};
@@ -28,7 +28,7 @@ pub(super) fn parameters() -> Vec<Parameter> {
 }
 
 /// Handles `/v1/budgets/forecast`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<Forecast> {
+pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<Forecast> {
     let cluster = &admin.gateway.history.cluster;
     let listing = Listing::parse(uri.query(), DEFAULT_LIMIT)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;

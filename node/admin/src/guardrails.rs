@@ -10,7 +10,7 @@ use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
 use tollgate_ratelimit::selector::matches;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::{Json, JsonResult};
 
 /// No Guardrail has the name.
@@ -18,7 +18,7 @@ use super::reply::{Json, JsonResult};
 #[error("no Guardrail matches `{0}`")]
 pub struct NoGuardrail(String);
 
-pub(super) async fn test(Call { admin, body, .. }: Call) -> JsonResult<TestReport> {
+pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<TestReport> {
     let request = body.json().await?;
     let config = admin.gateway.config.latest();
     let report = run(&config.snapshot, &request, Some((&admin.gateway, &config))).await;

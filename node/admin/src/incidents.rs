@@ -11,7 +11,7 @@ use tollgate_ledger::query::{Field, Filter};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
 use super::principal::Principal;
 use super::reply::{Json, JsonResult};
@@ -31,7 +31,9 @@ pub(super) fn parameters() -> Vec<Parameter> {
 }
 
 /// Handles `/v1/incidents`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<IncidentList> {
+pub(super) async fn list(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> JsonResult<IncidentList> {
     let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_scope(&admin, &principal, &search)?;
     let suspects =

@@ -11,7 +11,7 @@ use tollgate_kubernetes::DifferenceError;
 use tollgate_pipeline::peer::PeerRequest;
 
 use super::Admin;
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::{ClusterError, on_cluster_runtime};
 use super::reply::{Json, JsonResult};
 
@@ -19,15 +19,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the watcher's own timeout.
 const DIFFERENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn list(Call { admin, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<Vec<ClusterSummary>> {
     Ok(Json(summaries(&admin, &admin.store.view().registry)))
 }
 
-pub(super) async fn difference(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
+pub(super) async fn difference(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Promotion> {
     preview(&admin, &*current_view(&admin).await?, &path[0]).await.map(Json)
 }
 
-pub(super) async fn promote(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
+pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Promotion> {
     let view = current_view(&admin).await?;
     let promotion = preview(&admin, &view, &path[0]).await?;
     let mut registry = view.registry.clone();
@@ -37,7 +37,9 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> JsonResult<Promot
 }
 
 /// Returns the remaining clusters.
-pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
+pub(super) async fn forget(
+    AdminRequest { admin, path, .. }: AdminRequest,
+) -> JsonResult<Vec<ClusterSummary>> {
     let view = current_view(&admin).await?;
     let name = &path[0];
     let (number, cluster) = find(&view.registry, name)?;

@@ -2,12 +2,12 @@
 
 use tollgate_admin_types::tokens::Me;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::principal::Credential;
 use super::reply::Json;
 
 /// Handles `/v1/me`.
-pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
+pub(super) async fn me(AdminRequest { principal, .. }: AdminRequest) -> Json<Me> {
     let name = principal.verified_name();
     let (teams, expires_ms) = match principal.credential {
         Credential::Session { teams, expires_ms, .. } => (teams, Some(expires_ms)),

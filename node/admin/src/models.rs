@@ -21,7 +21,7 @@ use tollgate_runtime::workers::Workers;
 use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::principal::Credential;
 use super::reply::{Json, JsonResult};
 
@@ -39,7 +39,7 @@ pub struct ClientPort {
 }
 
 /// Handles `/v1/models`.
-pub(super) async fn list(request: Call) -> JsonResult<ModelList> {
+pub(super) async fn list(request: AdminRequest) -> JsonResult<ModelList> {
     let (call, url) = console_call(&request, "any".to_owned(), String::new())?;
     let (mut anonymous, _) = console_call(&request, "any".to_owned(), String::new())?;
     anonymous.sample.headers.remove(header::AUTHORIZATION);
@@ -57,7 +57,7 @@ pub(super) async fn list(request: Call) -> JsonResult<ModelList> {
 }
 
 /// Handles `/v1/models/try`.
-pub(super) async fn trial(mut request: Call) -> JsonResult<Trial> {
+pub(super) async fn trial(mut request: AdminRequest) -> JsonResult<Trial> {
     let TrialRequest { model, prompt } = request.body.take().json().await?;
     let (call, _) = console_call(&request, model, prompt)?;
     let started = Instant::now();
@@ -76,7 +76,7 @@ pub(super) async fn trial(mut request: Call) -> JsonResult<Trial> {
 
 /// The workers own the connections to backends and to authorization services.
 fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
-    request: &Call,
+    request: &AdminRequest,
     task: F,
 ) -> impl Future<Output = Result<T, ApiError>> + use<T, F> {
     let spawned =
@@ -88,8 +88,12 @@ fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 }
 
 /// The call as it would arrive at the address for clients, and that address.
-fn console_call(request: &Call, model: String, prompt: String) -> Result<(ConsoleCall, String), ApiError> {
-    let Call { admin, principal, headers, uri, .. } = request;
+fn console_call(
+    request: &AdminRequest,
+    model: String,
+    prompt: String,
+) -> Result<(ConsoleCall, String), ApiError> {
+    let AdminRequest { admin, principal, headers, uri, .. } = request;
     let ClientPort { url, port, .. } = &admin.client_port;
     let config = admin.gateway.config.latest();
     let host = call::host_of(url.as_ref().unwrap_or(uri), headers);

@@ -15,7 +15,7 @@ use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::{catch_up, wait_until, write, write_idempotent};
 use super::reply::{Accepted, Json, JsonResult};
 
@@ -26,7 +26,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 
 type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
 
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<NodeStatus>> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<NodeStatus>> {
     Json(nodes(&admin.gateway.member))
 }
 
@@ -101,7 +101,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
 }
 
 /// Permanently removes a stopped node.
-pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
+pub(super) async fn forget(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Forgotten> {
     let member = &admin.gateway.member;
     let node = node_id(&path[0])?;
     if is_serving(member, node) {
@@ -121,7 +121,7 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
 }
 
 /// Makes a node a voter, replacing another voter if necessary. After a timeout, the promotion stays pending.
-pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
+pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> Result<Promotion, ApiError> {
     let member = &admin.gateway.member;
     let node = node_id(&path[0])?;
     catch_up(member).await.map_err(ApiError::unavailable)?;
@@ -156,14 +156,14 @@ fn node_id(text: &str) -> Result<u64, ApiError> {
 }
 
 /// Permanently removes this node from the cluster.
-pub(super) async fn leave(Call { admin, .. }: Call) -> Result<Accepted<Leaving>, ApiError> {
+pub(super) async fn leave(AdminRequest { admin, .. }: AdminRequest) -> Result<Accepted<Leaving>, ApiError> {
     admin.gateway.history.archiver.check_can_leave().map_err(ApiError::conflict)?;
     admin.gateway.member.request_leave().map_err(ApiError::conflict)?;
     Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
 }
 
 /// Writes a Raft snapshot of the applied state. The node loads it on its next start.
-pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWritten> {
+pub(super) async fn snapshot(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<SnapshotWritten> {
     let member = &admin.gateway.member;
     let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
     let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);

@@ -18,7 +18,7 @@ use tollgate_crds::{ResourceSource, Snapshot};
 use tollgate_identity::person;
 use tollgate_runtime::clock;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
 use super::stored_token::{self, Creator};
@@ -29,7 +29,9 @@ const MAX_USER_BYTES: usize = 256;
 /// The data format from which every node reads the record.
 const SINCE_FORMAT: u32 = 8;
 
-pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonResult<OffboardResult> {
+pub(super) async fn offboard(
+    AdminRequest { admin, operator, body, .. }: AdminRequest,
+) -> JsonResult<OffboardResult> {
     let mut request: OffboardRequest = body.json().await?;
     request.user = request.user.trim().to_lowercase();
     let user = &request.user;

@@ -15,7 +15,7 @@ use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_pipeline::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::missing_regions;
 use super::reply::{Json, JsonResult};
 
@@ -36,7 +36,9 @@ const OUT_OF_SCOPE: [&str; 10] = [
 ];
 
 /// Handles `/v1/ledger/pseudonymize`.
-pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> JsonResult<PseudonymizeReport> {
+pub(super) async fn pseudonymize(
+    AdminRequest { admin, operator, body, .. }: AdminRequest,
+) -> JsonResult<PseudonymizeReport> {
     let PseudonymizeRequest { names, confirm } = body.json().await?;
     let is_valid = |name: &String| (1..=MAX_KEY_BYTES).contains(&name.len());
     if !(1..=MAX_NAMES).contains(&names.len()) || !names.iter().all(is_valid) {

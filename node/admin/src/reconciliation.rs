@@ -14,7 +14,7 @@ use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today}
 use tollgate_ledger::reconcile::report::AccountReport;
 use tollgate_ledger::reconcile::{MAX_DAYS, Reconciler};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::catch_up;
 use super::params::{self, ParamError, Parameter, Values};
 use super::reply::{Json, JsonResult};
@@ -48,7 +48,9 @@ struct Selection {
     names: Option<String>,
 }
 
-pub(super) async fn with_reports(Call { admin, uri, .. }: Call) -> JsonResult<Reconciliation> {
+pub(super) async fn with_reports(
+    AdminRequest { admin, uri, .. }: AdminRequest,
+) -> JsonResult<Reconciliation> {
     let selection = Selection::parse(uri.query(), "account").map_err(ApiError::bad_request)?;
     let until = selection.until.unwrap_or(Day::MAX).min(today() + 1);
     let days = checked(selection.since.unwrap_or(until.saturating_sub(DEFAULT_DAYS))..until)?;
@@ -78,7 +80,9 @@ pub(super) async fn with_reports(Call { admin, uri, .. }: Call) -> JsonResult<Re
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
-pub(super) async fn with_exports(Call { admin, uri, body, .. }: Call) -> JsonResult<Reconciliation> {
+pub(super) async fn with_exports(
+    AdminRequest { admin, uri, body, .. }: AdminRequest,
+) -> JsonResult<Reconciliation> {
     let Selection { since, until, names } =
         Selection::parse(uri.query(), "backend").map_err(ApiError::bad_request)?;
     let Exports { exports } =
@@ -161,7 +165,7 @@ impl Selection {
 }
 
 /// Handles `/v1/reconciliation/daily`. It asks no provider.
-pub(super) async fn daily(Call { admin, .. }: Call) -> JsonResult<DailyChecks> {
+pub(super) async fn daily(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<DailyChecks> {
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
     let mut all = history.checks.summaries();

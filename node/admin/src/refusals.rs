@@ -7,7 +7,7 @@ use tollgate_admin_types::incidents::NodeIncident;
 use tollgate_admin_types::refusals::{NodeRefusal, Refusal, RefusalList};
 use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::incidents::search_scope;
 use super::params::{ParamError, Parameter, filter, only, pattern};
 use super::reply::{Json, JsonResult};
@@ -15,7 +15,9 @@ use super::reply::{Json, JsonResult};
 pub(super) const PARAMETERS: [Parameter; 1] = [filter("consumer")];
 
 /// Handles `/v1/refusals`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<RefusalList> {
+pub(super) async fn list(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> JsonResult<RefusalList> {
     let [refused, truncated] = searches(consumer(uri.query()).map_err(ApiError::bad_request)?.as_deref());
     // In parallel, so that an unreachable node costs one timeout.
     let (refused, truncated) = std::thread::scope(|scope| {

@@ -16,7 +16,7 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::write_idempotent;
 use super::params::{Parameter, Values};
 use super::reply::{Json, JsonResult};
@@ -28,7 +28,7 @@ pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
     [Parameter { is_required: true, ..Parameter::new("region", Values::Text, "The region's name.") }];
 
 /// Handles `/v1/regions`.
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<RegionStatus>> {
     let node = &admin.gateway.member.node;
     let metrics = node.metrics();
     let seen = node.gossip().peers().borrow().clone();
@@ -69,7 +69,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
 }
 
 /// Runs [`recover_node`] on the cluster's runtime.
-pub(super) async fn recover(Call { admin, uri, .. }: Call) -> JsonResult<Recovery> {
+pub(super) async fn recover(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<Recovery> {
     let runtime = admin.gateway.member.runtime().clone();
     let task = runtime.spawn(async move { recover_node(&admin.gateway.member.node, uri.query()).await });
     task.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
@@ -105,7 +105,7 @@ pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult
 }
 
 /// Releases the advances of a region's lost groups.
-pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Released> {
+pub(super) async fn release(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<Released> {
     let member = &admin.gateway.member;
     let region = super::params::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
     let (_, region) = region.ok_or_else(|| ApiError::bad_request("expected ?region=NAME"))?;

@@ -11,7 +11,7 @@ use tollgate_ledger::requests::{COLUMNS, Found, MAX_RESULTS, Position, Request, 
 use tollgate_pipeline::history::History;
 use tollgate_runtime::clock;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::incidents::KINDS;
 use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
 use super::reply::{Json, JsonResult};
@@ -44,7 +44,9 @@ pub(super) fn parameters() -> Vec<Parameter> {
 }
 
 /// Handles `/v1/requests`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<RequestList> {
+pub(super) async fn list(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> JsonResult<RequestList> {
     let mut search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     search.filters.extend(principal.scope().map(|Filter { field, pattern }| (field.to_string(), pattern)));
     Ok(Json(merge(search_cluster(&admin.gateway.history, &search)?, search.limit)))

@@ -21,7 +21,7 @@ use tollgate_config::{ActiveConfig, created_keys, records};
 use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
-use super::admin_request::{Call, RequestBody};
+use super::admin_request::{AdminRequest, RequestBody};
 use super::listing::Listing;
 use super::params::{Parameter, Values, only, pairs};
 use super::principal::{Credential, Principal, has_self_service};
@@ -61,7 +61,7 @@ pub(super) fn manifests() -> [Content; 4] {
 }
 
 pub(super) async fn put(
-    Call { admin, principal, operator, uri, body, .. }: Call,
+    AdminRequest { admin, principal, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let manifests = read(body, uri.query()).await?;
@@ -76,13 +76,17 @@ pub(super) async fn put(
     change(&admin, &ChangeRequest::Apply(manifests), options, &operator).await
 }
 
-pub(super) async fn delete_listed(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn delete_listed(
+    AdminRequest { admin, operator, uri, body, .. }: AdminRequest,
+) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let keys = read(body, uri.query()).await?.load()?.loaded.iter().map(key_of).collect();
     change(&admin, &ChangeRequest::Delete(keys), options, &operator).await
 }
 
-pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn delete_one(
+    AdminRequest { admin, operator, uri, path, .. }: AdminRequest,
+) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let (key, _) = find(&admin.gateway.config.latest(), &path)?;
     change(&admin, &ChangeRequest::Delete(vec![key]), options, &operator).await
@@ -288,7 +292,9 @@ fn rejected(problems: &[Problem]) -> ApiError {
         .with_problems(problems)
 }
 
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<ResourceList> {
+pub(super) async fn list(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
     let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
@@ -315,7 +321,9 @@ fn known_kinds(requested: &str) -> impl Iterator<Item = &'static Kind> {
     tollgate_crds::kinds().iter().filter(move |known| is_kind(requested, known.kind))
 }
 
-pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult<ResourceStatus> {
+pub(super) async fn get(
+    AdminRequest { admin, principal, path, .. }: AdminRequest,
+) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
     let (key, stored) = find(&active, &path)?;
     let name = name_of(&key);

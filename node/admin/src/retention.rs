@@ -9,7 +9,7 @@ use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 use tollgate_ratelimit::time::Timestamp;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::JsonResult;
 use super::segments;
 
@@ -20,7 +20,7 @@ struct InvalidRetention {
 }
 
 /// Handles `/v1/volumes/retention`.
-pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<SegmentList> {
+pub(super) async fn set(AdminRequest { admin, operator, body, .. }: AdminRequest) -> JsonResult<SegmentList> {
     let RetentionChange { keep, confirm } = body.json().await?;
     let days = parse(&keep).map_err(ApiError::bad_request)?;
     let history = &admin.gateway.history;

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
 use tollgate_crds::Role;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::params::Parameter;
 use super::reply::{Content, Reply};
 
@@ -24,7 +24,7 @@ pub(super) struct Route {
     pub(super) query: Vec<Parameter>,
     pub(super) body: Vec<Content>,
     pub(super) responses: Vec<(StatusCode, Content)>,
-    pub(super) handler: Box<dyn Fn(Call) -> BoxFuture<'static, Response> + Send + Sync>,
+    pub(super) handler: Box<dyn Fn(AdminRequest) -> BoxFuture<'static, Response> + Send + Sync>,
 }
 
 /// Who may call a route. Where team admins or members may, the handler limits them to their scope.
@@ -61,7 +61,7 @@ impl Route {
         method: Method,
         path: &'static str,
         access: Access,
-        handler: fn(Call) -> F,
+        handler: fn(AdminRequest) -> F,
         summary: &'static str,
     ) -> Self {
         Self {
@@ -74,7 +74,7 @@ impl Route {
             query: Vec::new(),
             body: Vec::new(),
             responses: R::responses(),
-            handler: Box::new(move |call| handler(call).map(R::into_response).boxed()),
+            handler: Box::new(move |request| handler(request).map(R::into_response).boxed()),
         }
     }
 

@@ -17,7 +17,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::resources;
 use tower_service::Service as _;
 
-use super::admin_request::{Call, RequestBody};
+use super::admin_request::{AdminRequest, RequestBody};
 use super::port::Link;
 use super::principal::{self, Principal};
 use super::reply::Reply as _;
@@ -81,30 +81,34 @@ async fn dispatch(
     request: Request,
 ) -> Result<Response, ApiError> {
     let principal = authorize(&admin, route, &request)?;
-    let mut call = call(Arc::clone(&admin), principal, path, request)?;
+    let mut request = admin_request(Arc::clone(&admin), principal, path, request)?;
     let limit = match route.kind {
-        Kind::Probe => return Ok((route.handler)(call).await),
+        Kind::Probe => return Ok((route.handler)(request).await),
         Kind::SignIn => {
             let _permit = admin
                 .limits
                 .sign_ins
                 .try_acquire()
                 .map_err(|_| ApiError::unavailable("too many concurrent sign-ins"))?;
-            let response = tokio::time::timeout(SIGN_IN_TIMEOUT, (route.handler)(call)).await;
+            let response = tokio::time::timeout(SIGN_IN_TIMEOUT, (route.handler)(request)).await;
             return response.map_err(|_| ApiError::unavailable("the sign-in timed out"));
         }
         Kind::Standard => &admin.limits.requests,
         Kind::LedgerQuery => &admin.limits.queries,
     };
-    call.body.receive_start().await.map_err(|reason| ApiError::new(StatusCode::REQUEST_TIMEOUT, reason))?;
-    let permit = limit.acquire(&call.principal).await;
+    request
+        .body
+        .receive_start()
+        .await
+        .map_err(|reason| ApiError::new(StatusCode::REQUEST_TIMEOUT, reason))?;
+    let permit = limit.acquire(&request.principal).await;
     let runtime = Handle::current();
     // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
     let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let uri = call.uri.clone();
-        let operator = call.operator.clone();
-        let response = runtime.block_on((route.handler)(call));
+        let uri = request.uri.clone();
+        let operator = request.operator.clone();
+        let response = runtime.block_on((route.handler)(request));
         if route.is_audited && response.status().is_success() {
             audit::record_operation(&admin, uri.path(), operator);
         }
@@ -133,12 +137,12 @@ fn authorize(admin: &Admin, route: &Route, request: &Request) -> Result<Principa
     Ok(principal)
 }
 
-fn call(
+fn admin_request(
     admin: Arc<Admin>,
     principal: Principal,
     path: PathParameters,
     request: Request,
-) -> Result<Call, ApiError> {
+) -> Result<AdminRequest, ApiError> {
     let path = path.map_err(|rejection| ApiError::bad_request(rejection.body_text()))?;
     let (parts, stream) = request.into_parts();
     let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
@@ -147,7 +151,7 @@ fn call(
     let peer = parts.extensions.get::<SocketAddr>().expect("`respond` adds the client's address").ip();
     let client = admin.gateway.reverse_proxy.address_detection.client(peer, &parts.headers).unwrap_or(peer);
     let body = RequestBody::new(media_type, stream, admin.gateway.limits.client_timeout);
-    Ok(Call {
+    Ok(AdminRequest {
         admin,
         operator: audit::operator(&principal, &parts.headers, client),
         client,

@@ -17,7 +17,7 @@ use tollgate_admin_types::segments::RetentionChange;
 use tollgate_admin_types::sign_in::{StartRequest, TokenRequest};
 use tollgate_admin_types::tokens::TokenSpec;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::openapi::OpenApi;
 use super::reply::{Content, JSON, Json};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
@@ -32,11 +32,11 @@ pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     [node(), authentication(), usage(), configuration(), cluster()].into_iter().flatten().collect()
 });
 
-async fn index(_: Call) -> String {
+async fn index(_: AdminRequest) -> String {
     openapi::index(&ROUTES)
 }
 
-async fn openapi_document(_: Call) -> Json<OpenApi> {
+async fn openapi_document(_: AdminRequest) -> Json<OpenApi> {
     Json(openapi::document(&ROUTES))
 }
 

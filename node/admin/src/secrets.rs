@@ -10,7 +10,7 @@ use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::{Applied, Proposal, Refused};
 use tollgate_member::Member;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::{ClusterError, catch_up, wait_until, write};
 use super::params;
 use super::params::{Parameter, Values};
@@ -27,7 +27,7 @@ pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
 )];
 
 /// Rotates the join token. The previous token becomes invalid.
-pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
+pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
     let hours = params::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
     let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
@@ -47,7 +47,7 @@ pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJ
 
 /// Rotates the gossip key in three steps: accept both keys, send with the new key, then drop the old key. All nodes can
 /// communicate at every step.
-pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKeyRotated> {
+pub(super) async fn gossip_key(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<GossipKeyRotated> {
     let member = &admin.gateway.member;
     let (old, new) = {
         let home = member.node.identity();

@@ -7,10 +7,10 @@ use tollgate_admin_types::segments::{SegmentList, SegmentStatus};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::{Json, JsonResult};
 
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<SegmentList> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<SegmentList> {
     describe(&admin.gateway.history)
 }
 
@@ -38,9 +38,9 @@ pub(super) fn describe(history: &History) -> Json<SegmentList> {
     })
 }
 
-pub(super) async fn close(call: Call) -> JsonResult<SegmentList> {
-    call.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
-    Ok(list(call).await)
+pub(super) async fn close(request: AdminRequest) -> JsonResult<SegmentList> {
+    request.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
+    Ok(list(request).await)
 }
 
 pub(super) fn format_hour(hour: u32) -> String {

@@ -16,7 +16,7 @@ use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 
 use self::request::Format;
 pub(super) use self::request::parameters;
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::consensus::catch_up;
 use super::reply::{Content, JSON, Reply, response};
 use super::segments::format_hour;
@@ -53,7 +53,9 @@ impl Reply for LedgerReply {
 }
 
 /// Handles `/v1/ledger`.
-pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
+pub(super) async fn ledger(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> Result<LedgerReply, ApiError> {
     let mut request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
     request.query.filters.extend(principal.scope());
     let history = &admin.gateway.history;

@@ -17,7 +17,7 @@ use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::{Content, Json, Reply, response};
 
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -36,7 +36,7 @@ impl Reply for Metrics {
 }
 
 /// The readiness probe. Succeeds if the node is serving and can admit requests.
-pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> {
+pub(super) async fn ready(AdminRequest { admin, .. }: AdminRequest) -> Result<String, ApiError> {
     let config = admin.gateway.config.latest();
 
     let reason = if *admin.draining.borrow() {
@@ -56,7 +56,7 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
 }
 
 /// The liveness probe. Fails only if the node needs a restart.
-pub(super) async fn healthy(Call { admin, .. }: Call) -> Result<String, ApiError> {
+pub(super) async fn healthy(AdminRequest { admin, .. }: AdminRequest) -> Result<String, ApiError> {
     match admin.gateway.member.restart_reason() {
         Some(failure) => Err(ApiError::unavailable(format!("this node must be restarted: {failure}"))),
         None => Ok("ok\n".to_owned()),
@@ -86,7 +86,7 @@ fn warnings(config: &ActiveConfig) -> String {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "running requests are far below 2^52")]
-pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
+pub(super) async fn metrics(AdminRequest { admin, .. }: AdminRequest) -> Metrics {
     admin.gauges.in_flight.set(admin.gateway.slots.used() as f64);
     let member = &admin.gateway.member;
     cluster_metrics::observe(&member.node, &member.wallet);
@@ -96,7 +96,7 @@ pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
     )
 }
 
-pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
+pub(super) async fn status(AdminRequest { admin, .. }: AdminRequest) -> Json<Status> {
     let config = admin.gateway.config.latest();
     let now_ms = admin.gateway.elapsed_ms();
     let backends = config.snapshot.backends.iter().map(|backend| {

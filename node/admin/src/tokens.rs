@@ -9,7 +9,7 @@ use tollgate_config::entry::ResourceMap;
 use tollgate_crds::{AdminToken, Grant, ResourceName, ResourceSource, Role, Snapshot};
 use tollgate_identity::{person, secret};
 
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::principal::{Credential, Principal, TOKEN_PREFIX};
 use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
@@ -18,7 +18,7 @@ use super::stored_token::{CREATED_BY, CREATOR, KIND, key, short_name};
 /// The same as the max number of keys of a Consumer.
 const MAX_TOKENS_PER_USER: usize = 32;
 
-pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList> {
+pub(super) async fn list(AdminRequest { admin, principal, .. }: AdminRequest) -> Json<TokenList> {
     let config = admin.gateway.config.latest();
     let status = |token: &AdminToken| TokenStatus {
         name: short_name(&token.name),
@@ -30,7 +30,9 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList>
     Json(TokenList { tokens })
 }
 
-pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) -> JsonResult<NewToken> {
+pub(super) async fn create(
+    AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
+) -> JsonResult<NewToken> {
     let spec = limit(body.json().await?, &principal, &admin.gateway.config.latest().snapshot)?;
     let TokenSpec { name, role, organization, team, user, read_content, not_after } = spec;
     let (token, hash) = secret::generate(TOKEN_PREFIX);
@@ -66,7 +68,9 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
     Ok(Json(NewToken { name, token, not_after }))
 }
 
-pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn delete(
+    AdminRequest { admin, principal, operator, path, .. }: AdminRequest,
+) -> JsonResult<ChangeResult> {
     let config = admin.gateway.config.latest();
     let name = &path[0];
     let names = [name.clone(), personal_name(&principal, name)];

@@ -12,7 +12,7 @@ use tollgate_admin_types::doctor::{self, Check, Report};
 use tollgate_pipeline::peer::PeerRequest;
 
 pub use self::nodes::Exposure;
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::reply::Json;
 use super::revocation::peers;
 
@@ -29,7 +29,7 @@ struct Finding {
     action: String,
 }
 
-pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
+pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Report> {
     let member = &admin.gateway.member;
     let config = admin.gateway.config.latest();
     let others = peers::others(member);

@@ -11,7 +11,7 @@ use tollgate_ratelimit::quota_state::rows::{Column, Granularity, TimePeriod};
 
 use super::short_name;
 use crate::Admin;
-use crate::admin_request::Call;
+use crate::admin_request::AdminRequest;
 use crate::listing::Listing;
 use crate::reply::{Json, JsonResult};
 
@@ -19,7 +19,7 @@ use crate::reply::{Json, JsonResult};
 const SEARCHED_ROWS: u64 = 1_000_000;
 
 /// Lists the keys in the caller's scope.
-pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<KeyList> {
+pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<KeyList> {
     let config = admin.gateway.config.latest();
     let listing = Listing::parse(uri.query(), usize::MAX)?;
     let consumers = &config.snapshot.quota.consumers;

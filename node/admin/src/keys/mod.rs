@@ -23,7 +23,7 @@ use tollgate_runtime::clock;
 
 use self::target::Target;
 use super::Admin;
-use super::admin_request::Call;
+use super::admin_request::AdminRequest;
 use super::principal::{Credential, Principal};
 use super::reply::{Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, change};
@@ -33,7 +33,9 @@ use crate::keys::edit::Current;
 pub(super) use self::list::list;
 
 /// Adds, expires or removes a key.
-pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) -> JsonResult<KeyChangeResult> {
+pub(super) async fn edit(
+    AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
+) -> JsonResult<KeyChangeResult> {
     let mut request: KeyChange = body.json().await?;
     let removal = local_revocation(&request, &admin, &principal, &operator)?;
     if let Some((key, fallback)) = &removal

@@ -10,7 +10,7 @@ use tollgate_identity::extract::CredentialFinder;
 use tollgate_identity::session::{TokenCipher, TokenKind};
 
 use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
-use crate::admin_request::Call;
+use crate::admin_request::AdminRequest;
 use crate::params::{Parameter, Values, pairs};
 use crate::principal::SESSION_COOKIE;
 use crate::reply::{Content, Json, Reply, TEXT, response};
@@ -32,11 +32,11 @@ pub(crate) struct Page {
     headers: Vec<(header::HeaderName, String)>,
 }
 
-pub(crate) async fn config(Call { admin, .. }: Call) -> Json<SignInConfig> {
+pub(crate) async fn config(AdminRequest { admin, .. }: AdminRequest) -> Json<SignInConfig> {
     Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url.clone() + LOGIN_PATH) })
 }
 
-pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {
+pub(crate) async fn login(AdminRequest { admin, uri, .. }: AdminRequest) -> Page {
     let redirect = async {
         let sign_in = settings(&admin)?;
         let bounded = |name| parameter(uri.query(), name).filter(|value| value.len() <= MAX_PARAMETER_BYTES);
@@ -56,11 +56,13 @@ pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {
     redirect.await.unwrap_or_else(|error| Page::failure(&error))
 }
 
-pub(crate) async fn callback(call: Call) -> Page {
-    respond_to_provider(call).await.unwrap_or_else(|error| Page::failure(&error))
+pub(crate) async fn callback(request: AdminRequest) -> Page {
+    respond_to_provider(request).await.unwrap_or_else(|error| Page::failure(&error))
 }
 
-async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<Page, ApiError> {
+async fn respond_to_provider(
+    AdminRequest { admin, uri, headers, .. }: AdminRequest,
+) -> Result<Page, ApiError> {
     let sign_in = settings(&admin)?;
     let query = uri.query();
     let state = read_state(&admin, &sign_in, &parameter(query, "state").unwrap_or_default())?;
@@ -95,7 +97,7 @@ async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<P
         .with_cookie(&sign_in, VERIFIER_COOKIE, "", 0))
 }
 
-pub(crate) async fn logout(Call { admin, .. }: Call) -> Page {
+pub(crate) async fn logout(AdminRequest { admin, .. }: AdminRequest) -> Page {
     let page = Page { status: StatusCode::OK, text: "Signed out.\n".to_owned(), headers: Vec::new() };
     settings(&admin).map_or_else(
         |error| Page::failure(&error),

@@ -11,7 +11,7 @@ use tollgate_runtime::clock;
 use super::provider::Provider;
 use super::{Client, admit, begin, expiry_ms, finish, read_state, settings};
 use crate::Admin;
-use crate::admin_request::Call;
+use crate::admin_request::AdminRequest;
 use crate::reply::{Json, JsonResult};
 
 /// The time after which a person must sign in again, even if the provider would still refresh.
@@ -27,7 +27,7 @@ struct Refresh {
     team: Option<String>,
 }
 
-pub(crate) async fn start(Call { admin, body, .. }: Call) -> JsonResult<Started> {
+pub(crate) async fn start(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<Started> {
     let StartRequest { challenge, port, team } = body.json().await?;
     if challenge.len() != CHALLENGE_BYTES {
         return Err(ApiError::bad_request("challenge: expected a PKCE challenge with the method S256"));
@@ -36,7 +36,7 @@ pub(crate) async fn start(Call { admin, body, .. }: Call) -> JsonResult<Started>
     Ok(Json(Started { url, state }))
 }
 
-pub(crate) async fn token(Call { admin, body, .. }: Call) -> JsonResult<Tokens> {
+pub(crate) async fn token(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<Tokens> {
     let TokenRequest { code, state, verifier, refresh_token } = body.json().await?;
     let sign_in = settings(&admin)?;
     let (person, provider_token, team, end_ms) = if let Some(token) = refresh_token {
