@@ -136,7 +136,7 @@ async fn exchange(
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     if let Some(name) = operator_name() {
-        request = request.header(OPERATOR_HEADER, super::inspect::escape_query(&name));
+        request = request.header(OPERATOR_HEADER, super::output::escape_query(&name));
     }
     if let Some(payload) = &payload {
         request = request.header(header::CONTENT_TYPE, payload.content_type);

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde_json::json;
 use tollgate_admin_types::audit::{AuditLog, AuditRecord};
 
-use super::inspect::{align, show};
+use super::output::{align, show};
 use crate::settings::AuditArgs;
 
 pub(crate) fn run(AuditArgs { resource, query_args, times, by, limit }: &AuditArgs) -> ExitCode {

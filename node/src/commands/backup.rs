@@ -10,7 +10,7 @@ use tollgate_cluster::state::archive::Digest;
 use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
 
 use super::admin_client::{RequestBody, operator_name, send_request};
-use super::inspect::{fetch, print_result, warn_of_missing_regions};
+use super::output::{fetch, print_result, warn_of_missing_regions};
 use crate::settings::{BackupArgs, RestoreArgs};
 
 pub(crate) fn backup(args: &BackupArgs) -> ExitCode {

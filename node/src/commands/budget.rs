@@ -12,7 +12,7 @@ use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::money::format_usd;
 
 use super::admin_client::{RequestBody, call_admin, send_request};
-use super::inspect::{
+use super::output::{
     align, cell, escape_query, parse_response, print_result, received_list, render, show,
     warn_of_missing_regions,
 };

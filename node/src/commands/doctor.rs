@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollgate_admin_types::doctor::{Finding, Report};
 
 use super::admin_client::call_admin;
-use super::inspect::{parse_response, received_list};
+use super::output::{parse_response, received_list};
 use super::{fail, print};
 use crate::settings::DoctorArgs;
 

@@ -12,7 +12,7 @@ use tollgate_admin_types::incidents::{IncidentList, NodeIncident};
 
 use super::admin_client::{call_admin, post_json};
 use super::budget::format_forecasts;
-use super::inspect::{cell, join_lines};
+use super::output::{cell, join_lines};
 use super::{fail, print};
 use crate::settings::{Explain, TimeRange};
 

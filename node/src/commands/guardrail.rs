@@ -9,7 +9,7 @@ use tollgate_admin::guardrails;
 use tollgate_admin_types::guardrails::{Found, GuardrailReport, PATH, TestReport, TestRequest};
 
 use super::admin_client::post_json;
-use super::inspect::{cell, join_lines};
+use super::output::{cell, join_lines};
 use super::{fail, print, validate};
 use crate::settings::{GuardrailCommand, GuardrailTestArgs};
 

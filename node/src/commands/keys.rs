@@ -12,7 +12,7 @@ use tollgate_identity::secret;
 
 use super::admin_client::{RequestBody, post_json, send_request};
 use super::fail;
-use super::inspect::{align, parse_response, print_result, print_warning, show};
+use super::output::{align, parse_response, print_result, print_warning, show};
 use super::times::format_time;
 use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 

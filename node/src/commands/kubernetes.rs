@@ -8,7 +8,7 @@ use serde_json::json;
 use tollgate_admin_types::kubernetes::{ClusterSummary, Promotion};
 
 use super::admin_client::call_admin;
-use super::inspect::{align, cell, escape_query, fetch, print_result, render, show};
+use super::output::{align, cell, escape_query, fetch, print_result, render, show};
 use crate::settings::{AdminArgs, KubernetesCommand};
 
 const LIST_PATH: &str = "/v1/kubernetes";

@@ -8,7 +8,7 @@ use tollgate_admin_types::ledger::LedgerReport;
 use tollgate_admin_types::segments::{RetentionChange, SegmentList, SegmentStatus};
 
 use super::admin_client::{call_admin, post_json};
-use super::inspect::{align, cell, escape_query, show, usd, warn_of_missing_regions};
+use super::output::{align, cell, escape_query, show, usd, warn_of_missing_regions};
 use super::{fail, print};
 use crate::settings::{LedgerArgs, SegmentCommand};
 

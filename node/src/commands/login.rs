@@ -15,7 +15,7 @@ use tollgate_admin_types::tokens::Me;
 use tollgate_crds::Role;
 
 use super::admin_client::{RequestBody, send_with_token};
-use super::inspect::{cell, fetch, join_lines, parse_response, print_result, sanitize};
+use super::output::{cell, fetch, join_lines, parse_response, print_result, sanitize};
 use super::sessions;
 use crate::settings::{AdminArgs, LoginArgs};
 

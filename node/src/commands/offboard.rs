@@ -6,8 +6,8 @@ use tollgate_admin_types::offboard::{OffboardRequest, OffboardResult};
 use tollgate_admin_types::revocation::UnconfirmedNode;
 
 use super::admin_client::post_json;
-use super::inspect::{parse_response, print_warning};
 use super::keys::PARTLY_REVOKED;
+use super::output::{parse_response, print_warning};
 use super::terminal::report;
 use super::{fail, print};
 use crate::settings::OffboardArgs;

@@ -15,7 +15,7 @@ use tollgate_crds::catalog::{Catalog, Changes, Import};
 use tollgate_runtime::clock;
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::inspect::{parse_response_of, print_result};
+use super::output::{parse_response_of, print_result};
 use super::resources::print_changes;
 use crate::settings::{AdminArgs, FallbackArgs, ImportArgs, PricesCommand};
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use tollgate_admin_types::pseudonymize::{PseudonymizeReport, PseudonymizeRequest};
 
 use super::admin_client::post_json;
-use super::inspect::{cell, join_lines, print_warning};
+use super::output::{cell, join_lines, print_warning};
 use super::{fail, print};
 use crate::settings::PseudonymizeArgs;
 

@@ -12,7 +12,7 @@ use tollgate_ledger::reconcile::invoice::{Item, format_dollars};
 use tollgate_ledger::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
 
 use super::admin_client::{call_admin, post_json};
-use super::inspect::{align, sanitize, warn_of_missing_regions};
+use super::output::{align, sanitize, warn_of_missing_regions};
 use super::{fail, print, report};
 use crate::settings::{AdminArgs, InvoiceArgs, ReconcileArgs, TimeRange};
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use tollgate_admin_types::incidents::UnansweredNode;
 use tollgate_admin_types::refusals::{NodeRefusal, Refusal, RefusalList};
 
-use super::inspect::{align, cell, escape_query, show};
+use super::output::{align, cell, escape_query, show};
 use super::times::format_time;
 use crate::settings::RefusalsArgs;
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use tollgate_admin_types::regions::{BudgetAmount, Recovery, RegionStatus, Released};
 
 use super::admin_client::call_admin;
-use super::inspect::{align, cell, escape_query, fetch, parse_response, print_result, show};
+use super::output::{align, cell, escape_query, fetch, parse_response, print_result, show};
 use super::{fail, print};
 use crate::settings::{AdminArgs, QueryArgs, RegionCommand};
 

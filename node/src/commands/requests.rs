@@ -10,7 +10,7 @@ use tollgate_ledger::requests::{FailedAttempt, GuardrailResult, Request, Tokens}
 use tollgate_ratelimit::money::format_dollars;
 
 use super::admin_client::call_admin;
-use super::inspect::{
+use super::output::{
     align, cell, escape_query, join_lines, parse_response, print_result, received_list, sanitize,
 };
 use super::terminal::report;

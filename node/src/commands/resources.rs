@@ -14,7 +14,7 @@ use tollgate_config::{self as config, batches};
 use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::inspect::{align, cell, fetch, parse_response, print_result};
+use super::output::{align, cell, fetch, parse_response, print_result};
 use super::{fail, print};
 use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 

@@ -14,7 +14,7 @@ use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
 use tollgate_ledger::reconcile::report::TeamUsage;
 use tollgate_ledger::spreadsheet::quoted;
 
-use super::inspect::{align, fetch, warn_of_missing_regions};
+use super::output::{align, fetch, warn_of_missing_regions};
 use super::{fail, print, reconcile, report};
 use crate::settings::{AdminArgs, StatementArgs, TimeRange};
 

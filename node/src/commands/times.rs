@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use tollgate_ledger::query::time;
 
-use super::inspect::escape_query;
+use super::output::escape_query;
 use crate::settings::TimeRange;
 
 impl TimeRange {

@@ -8,7 +8,7 @@ use serde_json::json;
 use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
 
 use super::admin_client::{call_admin, post_json};
-use super::inspect::{align, parse_response, print_result, show};
+use super::output::{align, parse_response, print_result, show};
 use super::sessions;
 use super::times::format_time;
 use crate::settings::{AdminArgs, CreateTokenArgs, DEFAULT_ADMIN, TokenArgs, TokenCommand};

@@ -17,7 +17,8 @@ use tollgate_admin_types::status::Status;
 
 use super::admin_client::call_admin;
 use super::budget::remaining;
-use super::inspect::{align, cell, format_nodes, parse_response_of, usd};
+use super::nodes::format_nodes;
+use super::output::{align, cell, parse_response_of, usd};
 use super::{fail, print};
 use crate::settings::{AdminArgs, Top};
 

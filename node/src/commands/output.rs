@@ -1,6 +1,5 @@
-//! The `status`, `node`, `rotate` and `snapshot` commands, and the output formatting that all commands share.
+//! Parses the admin API's responses, and formats them as the tables that all commands share.
 
-use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use http::Method;
@@ -9,115 +8,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tollgate_admin_types::ledger::LedgerRow;
-use tollgate_admin_types::nodes::{ClusterStatus, NodeStatus, WalletStatus};
 use tollgate_admin_types::regions::MissingRegion;
-use tollgate_admin_types::resources::Location;
-use tollgate_admin_types::status::Status;
 
 use super::admin_client::call_admin;
-use super::{fail, print, regions};
-use crate::settings::{AdminArgs, NodeCommand, QueryArgs, RotateCommand};
-
-pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
-    let mut is_healthy = true;
-    let shown = show(query_args, "/v1/status", |status: &Status| {
-        is_healthy = status.cluster.failure.is_none();
-        format_status(status, &query_args.target)
-    });
-    if is_healthy { shown } else { ExitCode::FAILURE }
-}
-
-fn format_status(status: &Status, target: &AdminArgs) -> String {
-    let ClusterStatus { id, node, term, applied, lag, wallet, .. } = &status.cluster;
-    let name = cell(&status.cluster.name);
-    let leader = cell(&status.cluster.leader);
-    let version = cell(&status.version);
-    let commit = cell(&status.commit);
-    let format = cell(&status.data_format);
-    let mut text = format!(
-        "cluster {id}\nnode {node} ({name}), leader {leader}, term {term}, entry {applied} applied, {lag} behind\n\
-         version {version}, commit {commit}, data format {format}\n\n"
-    );
-    if let Some(failure) = &status.cluster.failure {
-        let _infallible = writeln!(text, "{failure}\n");
-    }
-
-    text += &format_nodes(&status.cluster.nodes);
-    text += &regions::status_table(target);
-    text += &super::kubernetes::status_table(target);
-
-    let WalletStatus { leases, waiting, .. } = wallet;
-    let running = status.running_requests;
-    let _infallible =
-        writeln!(text, "\nleases {leases}, requests running {running}, waiting for leases {waiting}");
-
-    for problem in &status.config.problems {
-        let at = match &problem.at {
-            Some(Location { file, line }) => format!("{}:{line}: ", cell(file)),
-            None => String::new(),
-        };
-        let resource = cell(&problem.resource);
-        let field = cell(&problem.field);
-        let expected = cell(&problem.expected);
-        let _infallible = writeln!(text, "problem: {at}{resource} {field}: expected {expected}");
-    }
-    text
-}
-
-pub(crate) fn nodes(command: &NodeCommand) -> ExitCode {
-    match command {
-        NodeCommand::List(query_args) => {
-            show(query_args, "/v1/nodes", |nodes: &Vec<NodeStatus>| format_nodes(nodes))
-        }
-        NodeCommand::Leave(target) => print_result(call_admin(target, Method::POST, "/v1/nodes/leave")),
-        NodeCommand::Promote { node, target } => print_result(node_action(target, node, "promote")),
-        NodeCommand::Forget { node, target } => print_result(node_action(target, node, "forget")),
-        NodeCommand::Recover { confirm, query_args } => {
-            regions::recover(query_args, &format!("/v1/cluster/recover?confirm={confirm}"))
-        }
-    }
-}
-
-/// Posts an action for the node with this name or ID.
-fn node_action(target: &AdminArgs, node: &str, action: &str) -> Result<String, String> {
-    let ids = if node.parse::<u64>().is_ok() {
-        vec![node.to_owned()]
-    } else {
-        let all: Vec<NodeStatus> = fetch(target, "/v1/nodes")?;
-        all.iter().filter(|one| one.name == node).map(|one| one.id.to_string()).collect()
-    };
-    match &*ids {
-        [id] => call_admin(target, Method::POST, &format!("/v1/nodes/{id}/{action}")),
-        [] => Err(format!("no node is named `{node}`; see `tollgate node list`")),
-        several => {
-            Err(format!("several nodes are named `{node}`; use one of these IDs: {}", several.join(", ")))
-        }
-    }
-}
-
-pub(crate) fn rotate(command: &RotateCommand) -> ExitCode {
-    match command {
-        RotateCommand::JoinToken { valid_hours, target } => {
-            let query = valid_hours.map(|hours| format!("?valid_hours={hours}")).unwrap_or_default();
-            print_result(call_admin(target, Method::POST, &format!("/v1/cluster/join-token{query}")))
-        }
-        RotateCommand::GossipKey(target) => {
-            print_result(call_admin(target, Method::POST, "/v1/cluster/gossip-key"))
-        }
-    }
-}
-
-pub(crate) fn snapshot(target: &AdminArgs) -> ExitCode {
-    print_result(call_admin(target, Method::POST, "/v1/snapshot"))
-}
-
-pub(super) fn format_nodes(nodes: &[NodeStatus]) -> String {
-    let rows = nodes.iter().map(|node| {
-        let NodeStatus { id, name, address, region, zone, role, leader, duty, applied, version, .. } = node;
-        json!([id, name, address, region, zone, role, leader, duty, applied, version])
-    });
-    align(&["ID", "NAME", "ADDRESS", "REGION", "ZONE", "ROLE", "LEADER", "STATE", "APPLIED", "VERSION"], rows)
-}
+use super::{fail, print};
+use crate::settings::{AdminArgs, QueryArgs};
 
 pub(super) fn print_result(result: Result<String, String>) -> ExitCode {
     result.map_or_else(|message| fail(&message), |text| print(&text))
