@@ -16,7 +16,9 @@ use tollgate_harness::{WAIT_TIMEOUT, manifest};
 
 use super::*;
 use crate::listen::connection::Client;
+use crate::listen::{self, Address};
 use crate::settings::{Cli, Command};
+use crate::startup;
 
 /// A plain request makes 52 allocations of 35 KiB in total. Raise these only for a feature that every request needs.
 const MAX_ALLOCATIONS: u64 = 55;

@@ -1,0 +1,202 @@
+//! A running node: builds its components in dependency order, and drains them at the end.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+use tollgate_admin::{self as admin, Admin};
+use tollgate_config::{self as config, Config, Reloader, Store};
+use tollgate_crds::Locality;
+use tollgate_kubernetes::{self as kubernetes, DifferenceRequests, JoinSecret};
+use tollgate_mcp::{self as mcp, McpGateway, McpState};
+use tollgate_member::Member;
+use tollgate_pipeline::gateway::{Gateway, GatewaySetup, Limits};
+use tollgate_pipeline::history::History;
+use tollgate_pipeline::{capacity, jobs, shared_health};
+use tollgate_runtime::files;
+use tollgate_runtime::tasks::Tasks;
+use tollgate_runtime::workers::Workers;
+use tollgate_telemetry::Telemetry;
+use tollgate_upstream::Upstreams;
+
+use super::peer_queries::peer_handler;
+use super::ports::{BoundListeners, client_port, exposure, serve_admin, serve_clients};
+use super::sources::{require_usable_config, start_sources};
+use super::telemetry::{metrics, telemetry};
+use crate::listen::ListenerContext;
+use crate::settings::Run;
+
+/// Time between two checks for in-flight requests while draining.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A running node.
+pub(super) struct Node {
+    tasks: Tasks,
+    gateway: Arc<McpGateway>,
+    workers: Workers,
+    telemetry: Arc<Telemetry>,
+    drain: watch::Sender<bool>,
+    _reloader: Reloader,
+    /// Tasks that run until the process exits and are not drained.
+    _background: Tasks,
+}
+
+impl Node {
+    pub(super) fn start(
+        settings: &Run,
+        listeners: BoundListeners,
+        member: Arc<Member>,
+        join_secret: Option<JoinSecret>,
+        started: Instant,
+    ) -> Result<Self, Box<dyn Error>> {
+        let BoundListeners { clients: listener, admin: admin_listener, admin_port } = listeners;
+        let metrics = metrics(settings)?;
+        let tasks = Tasks::default();
+        let background = Tasks::default();
+        let prometheus = metrics.0.handle();
+        let gauges = metrics.0.gauges();
+        let count = std::thread::available_parallelism().map_or(1, usize::from);
+        let workers =
+            Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
+        let config = Config::open(&settings.data()?)?;
+        let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
+        let store = Arc::new(store);
+        let differences = DifferenceRequests::default();
+        member.runtime().spawn(Arc::clone(&store).encrypt_old_entries());
+        let upstreams = upstreams(settings, count, &member);
+        let breakers = upstreams.breakers();
+        let kubernetes = kubernetes::Setup {
+            store: Arc::clone(&store),
+            config: config.clone(),
+            member: Arc::clone(&member),
+            differences: differences.clone(),
+        };
+        let sources = start_sources(settings, kubernetes, &metrics.0, &background.spawner())?;
+        let setup = config::Setup {
+            sources,
+            store: Arc::clone(&store),
+            config: config.clone(),
+            gauges: gauges.clone(),
+            upstreams,
+        };
+        let history = History::start(settings.history_setup()?, &member, config.clone());
+        let history = Arc::new(history.map_err(|error| error.to_string())?);
+        let telemetry = telemetry(settings, metrics, &history)?;
+        let limits = limits(settings)?;
+        let mcp = McpState::new(&member, settings.files());
+        let parts = GatewaySetup {
+            config: config.clone(),
+            member,
+            history,
+            telemetry: Arc::clone(&telemetry),
+            limits,
+            reverse_proxy: settings.network.reverse_proxy(),
+            started,
+        };
+        let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
+        let exposure = exposure(settings, &admin_port);
+        spawn_background_tasks(&gateway, &workers, breakers);
+        let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
+        gateway.member.node.peer_query().set_handler(handler);
+        let (drain, draining) = watch::channel(false);
+        let (serving, is_serving) = watch::channel(false);
+        let admin_state = Admin {
+            commit: crate::settings::COMMIT,
+
+            gateway: Arc::clone(&gateway.pipeline),
+            prometheus,
+            metric_names: settings.metrics.metric_names,
+            gauges,
+            is_serving,
+            draining: draining.clone(),
+            store,
+            token: settings.admin_token.clone().filter(|token| !token.is_empty()),
+            port: admin_port,
+            exposure,
+            join_secret,
+            differences,
+            client_port: client_port(settings, &listener, &workers)?,
+            limits: admin::ConcurrencyLimits::default(),
+            caches: admin::Caches::default(),
+        };
+        // The admin API reports "not ready" until startup finishes.
+        serve_admin(admin_listener, admin_state)?;
+        let reloader = setup.start()?;
+        require_usable_config(settings, &config)?;
+        let spawner = tasks.spawner();
+        let files = files::raise_limit();
+        let context = ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, files);
+        serve_clients(settings, listener, context, &serving)?;
+        Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
+    }
+
+    /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
+    pub(super) async fn drain(self, limit: Duration) {
+        tracing::info!(
+            limit_s = limit.as_secs(),
+            "draining: finishing in-flight requests and accepting no new ones"
+        );
+        let _receivers_may_be_gone = self.drain.send(true);
+        self.gateway.mcp.start_drain();
+        let finished = async {
+            self.tasks.wait_for_all().await;
+            // A request can outlive its connection, for example to read the usage of an abandoned response.
+            while self.gateway.slots.used() > 0 || self.gateway.mcp.pool.serves_peers() {
+                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(limit, finished).await.is_err() {
+            tracing::warn!("drain timeout expired; aborting the remaining requests");
+        }
+        self.gateway.mcp.pool.shut_down().await;
+        self.workers.stop();
+        self.telemetry.flush();
+        if let Err(error) = self.gateway.history.content.write(tollgate_runtime::clock::unix_ms()) {
+            tracing::warn!("content log: {error}");
+        }
+    }
+}
+
+fn spawn_background_tasks(
+    gateway: &Arc<McpGateway>,
+    workers: &Workers,
+    breakers: tollgate_upstream::Breakers,
+) {
+    let Gateway { config, member, .. } = &*gateway.pipeline;
+    member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
+    member.runtime().spawn(config::expiry::log_warnings(config.clone()));
+    member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
+    member.node.peer_query().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
+    member.runtime().spawn(shared_health::run(Arc::clone(&gateway.pipeline), breakers));
+    member.runtime().spawn(capacity::reports::run(Arc::clone(&gateway.pipeline.queues)));
+    // Reading the results of a batch takes CPU, which must not delay consensus.
+    workers.next().spawn(jobs::poller::run(Arc::clone(&gateway.pipeline)));
+}
+
+fn upstreams(settings: &Run, workers: usize, member: &Member) -> Upstreams {
+    let locality = Locality { region: settings.region.clone(), zone: settings.zone.clone() };
+    let peers = member.node.gossip().peers();
+    Upstreams::new(workers, member.runtime().clone(), locality, Arc::new(move || peers.borrow().len() as u64))
+}
+
+fn limits(settings: &Run) -> Result<Limits, String> {
+    let Run { max_body, body_memory, .. } = *settings;
+    if body_memory < max_body {
+        return Err(format!(
+            "--body-memory {body_memory} is less than --max-body {max_body}: a body of that size could never be buffered"
+        ));
+    }
+    Ok(Limits {
+        body_bytes: max_body,
+        body_memory,
+        requests: usize::try_from(settings.max_running).unwrap_or(usize::MAX),
+        client_timeout: settings.client_timeout,
+        admission_wait: settings.admission_wait,
+        contention_wait: settings.reserved_budget_wait(),
+    })
+}
+
+#[cfg(test)]
+#[path = "allocations_test.rs"]
+mod tests;

@@ -1,0 +1,40 @@
+//! Sets up a node's metrics and access log.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tollgate_pipeline::history::History;
+use tollgate_telemetry::attributes::HeaderAttributes;
+use tollgate_telemetry::extra_labels::ExtraLabels;
+use tollgate_telemetry::metrics::{Gauges, Metrics};
+use tollgate_telemetry::{AccessLog, Sink, Telemetry};
+
+use crate::settings::Run;
+
+pub(super) fn metrics(settings: &Run) -> Result<(Metrics, HeaderAttributes), Box<dyn Error>> {
+    let attributes = HeaderAttributes::from_variables(&|name| std::env::var(name).ok());
+    let metrics = Metrics::new(ExtraLabels::new(&settings.metrics.metric_labels, &attributes))?;
+    metrics.install()?;
+    Ok((metrics, attributes))
+}
+
+pub(super) fn telemetry(
+    settings: &Run,
+    metrics: (Metrics, HeaderAttributes),
+    history: &History,
+) -> Result<Arc<Telemetry>, String> {
+    let log = access_log(settings, &metrics.0.gauges())?;
+    let stores = (Arc::clone(&history.requests), Arc::clone(&history.incidents));
+    Ok(Telemetry::new(metrics, log, stores, history.sessions.clone())?)
+}
+
+fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {
+    let sink = match settings.access_log.as_str() {
+        "off" => Sink::Off,
+        "stdout" => Sink::Stdout,
+        path => Sink::File(PathBuf::from(path)),
+    };
+    AccessLog::open(&sink, gauges.log_lines_dropped.clone())
+        .map_err(|error| format!("--access-log {}: {error}", settings.access_log))
+}
