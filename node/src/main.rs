@@ -1,7 +1,7 @@
 //! The `tollgate` binary. This file only dispatches to the subcommands.
 //!
-//! See [`tollgate_pipeline`] for request handling, [`tollgate_config`] for configuration loading, and [`wiring`] for how a
-//! node combines them.
+//! See [`tollgate_pipeline`] for request handling, [`tollgate_config`] for configuration loading, and [`wiring`] for
+//! how a node combines them.
 
 mod commands;
 mod dispatch;

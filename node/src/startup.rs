@@ -1,6 +1,7 @@
 //! Starts this node's cluster membership: it creates a cluster, joins one, or resumes from its data directory.
 //!
-//! This is separate from [`tollgate_member`] because it needs the admin API and Kubernetes, which both depend on the member.
+//! This is separate from [`tollgate_member`] because it needs the admin API and Kubernetes, which both depend on the
+//! member.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,18 +33,22 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(THREADS).thread_name("cluster").enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
+
     let data = run.data()?;
     let is_pod = run.in_kubernetes.pod.is_some();
     if is_pod {
         pod::archive_removed_node(&data).map_err(|error| error.to_string())?;
     }
+
     let mut token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
     let mut join = run.join.clone();
     let secret = run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::connect(name)));
     let secret = secret.transpose().map_err(|error| error.to_string())?;
     // An existing member skips the Secret, because the API server may be down. A new node reads it before opening the
     // cluster port, so that it does not look like a running member while it waits.
-    if let Some(secret) = secret.as_ref().filter(|_| !NodeIdentity::exists_in(&data)) {
+    if let Some(secret) = &secret
+        && !NodeIdentity::exists_in(&data)
+    {
         let action =
             async { secret.start_action(&run.join_settings()).await.map_err(|error| error.to_string()) };
         match runtime.block_on(unless_stopped(action))? {
@@ -51,6 +56,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
             StartAction::Join(found) => token = Some(found),
         }
     }
+
     let settings = Settings {
         data: data.clone(),
         listener: bind_cluster_port(run)?,
@@ -66,6 +72,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         admin: admin.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
+
     let (node, wallet) = runtime.block_on(unless_stopped(async {
         starting.during(WaitingFor::DiskSpace, wait_for_disk_space(&data)).await;
         let node = starting
@@ -73,7 +80,9 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
             .await
             .map_err(|error| error.to_string())?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
-        run.partition_timeout.inspect(|rules| node.set_region_rules(*rules));
+        if let Some(rules) = run.partition_timeout {
+            node.set_region_rules(rules);
+        }
         let wallet = tokio::select! {
             wallet = starting.during(WaitingFor::Leader(&node), Wallets::start(&node, &data)) => {
                 wallet.map_err(|error| error.to_string())?
@@ -82,6 +91,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         };
         Ok::<_, String>((node, wallet))
     }))?;
+
     let bootstrap_token = node.identity().token().map_err(|error| error.to_string())?;
     if let (Some(secret), Some(token)) = (&secret, bootstrap_token) {
         runtime.spawn(secret.clone().publish(token));

@@ -1,5 +1,5 @@
-//! Manual budget adjustments: top-ups for the current window, and resets. Each is a quota state entry with a reason and an
-//! operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
+//! Manual budget adjustments: top-ups for the current window, and resets. Each is a quota state entry with a reason and
+//! an operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
 //! adjustments. Requests with the same ID are idempotent.
 
 mod delegation;
@@ -51,6 +51,7 @@ pub(super) async fn adjust(
         let reason = format!("expected the content type {JSON}, got `{}`", body.media_type);
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
     }
+
     let member = &admin.gateway.member;
     let is_top_up = uri.path() == GIVE_PATH;
     let mut request: AdjustmentRequest = body.json().await?;
@@ -59,6 +60,7 @@ pub(super) async fn adjust(
     if is_top_up != request.amount.is_some() {
         return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
     }
+
     let id = request.id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
     let outcome_unknown = |reason: &dyn Display| {
         ApiError::unavailable(format!(
@@ -67,12 +69,14 @@ pub(super) async fn adjust(
     };
     catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
     wait_until_reconciled(&admin.gateway.config, member).await;
+
     let selection = Selection::new(&admin, &principal, Vec::new());
     let config = admin.gateway.config.latest();
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     let entries = member.node.replica().with_state(|state| {
         entries(Adjuster { quota_state: state.quota(), operator }, &request, &id, clock::stamp())
     })?;
+
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
@@ -80,6 +84,7 @@ pub(super) async fn adjust(
         catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
         wait_until_reconciled(&admin.gateway.config, member).await;
     }
+
     member.node.replica().with_state(|state| {
         let quota_state = state.quota();
         let recorded = quota_state.adjustments().find(|recorded| recorded.entry.id == id);
@@ -120,6 +125,7 @@ fn entries(
         }
         return Ok(Vec::new());
     }
+
     let texts = [("reason", Some(&request.reason)), ("by", request.by.as_ref()), ("id", request.id.as_ref())];
     for (field, text) in texts {
         if text.is_some_and(|text| text.chars().any(char::is_control)) {
@@ -128,12 +134,14 @@ fn entries(
             )));
         }
     }
+
     let (budget_id, budget) = find(quota_state, operator, &request.budget)?;
     let context = BudgetContext { quota_state, operator, budget_id, budget, now: now.max(quota_state.now()) };
     let changes = match &request.amount {
         Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
         None => reset(context, request.whom.as_deref())?,
     };
+
     let adjustments = changes.chunks(MAX_ADJUSTMENT_CHANGES).enumerate().map(|(index, changes)| Adjustment {
         id: if index == 0 { id.to_owned() } else { format!("{id}/{index}") },
         by: request.by.clone().unwrap_or_else(|| DEFAULT_OPERATOR.to_owned()),
@@ -144,6 +152,7 @@ fn entries(
     Ok(adjustments.collect())
 }
 
+/// Finds a budget that the operator can see. The namespace may be omitted if the name is unique.
 fn find<'l>(
     quota_state: &'l QuotaState,
     operator: Operator<'_>,
@@ -155,6 +164,7 @@ fn find<'l>(
     if let Some(found) = all().find(|(_, budget)| budget.name == name) {
         return Ok(found);
     }
+
     let short = |budget: &Budget| budget.name.split_once('/').is_some_and(|(_, short)| short == name);
     let found: Vec<_> = all().filter(|(_, budget)| short(budget)).collect();
     match found.as_slice() {
@@ -180,12 +190,11 @@ fn top_up(
     let amount = tollgate_crds::read_amount(&text, &budget.unit)
         .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
         .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
+
     let window = budget.window.span_at(now).map(|span| span.start);
-    let hint = context
-        .operator
-        .principal
-        .scope()
-        .map_or("", |_| "; people count as part of your team after their first key or request");
+    let is_scoped = context.operator.principal.scope().is_some();
+    let hint =
+        if is_scoped { "; people count as part of your team after their first key or request" } else { "" };
     let key = match (budget.per.is_empty(), selector) {
         (true, None) => Key::default(),
         (_, selector) => match select_buckets(context, selector).as_deref() {
@@ -196,6 +205,7 @@ fn top_up(
                 .ok_or_else(|| ApiError::bad_request(unknown.message.clone() + hint))?,
         },
     };
+
     delegation::check(context, &key, amount)?;
     let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
     Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
@@ -227,9 +237,10 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
             && now < bucket.window.end
             && operator.selection.has_bucket(budget, &bucket.name.key)
     };
-    let all: Vec<BucketView> =
-        quota_state.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
+    let (open, _) = quota_state.buckets_at(now, 0..u32::MAX);
+    let all: Vec<BucketView> = open.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
+
     let named = new_bucket::key(context, selector);
     let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
         let key = &bucket.name.key;
@@ -259,6 +270,7 @@ fn selector_error(budget: &Budget, selector: Option<&str>, buckets: &[BucketView
     ApiError::bad_request(format!("for: expected {expected}"))
 }
 
+/// Converts a rejection by the quota state to an error response.
 fn check_applied(applied: &Applied) -> Result<(), ApiError> {
     let Applied::Quota(outcomes) = applied else {
         return Err(ApiError::conflict(format!("the ledger rejected the adjustment: {applied:?}")));
@@ -295,7 +307,7 @@ pub(super) async fn log(AdminRequest { admin, principal, .. }: AdminRequest) -> 
                     .budget_by_id(bucket.budget)
                     .is_some_and(|budget| selection.has_bucket(budget, &bucket.key))
             });
-            Some(recorded).filter(|recorded| !recorded.entry.buckets.is_empty())
+            if recorded.entry.buckets.is_empty() { None } else { Some(recorded) }
         });
         records.map(|recorded| adjustment_record(quota_state, &recorded)).collect()
     });

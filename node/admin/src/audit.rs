@@ -63,12 +63,14 @@ pub(super) async fn list(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonR
     cluster
         .catch_up()
         .map_err(|error| ApiError::unavailable(format!("cannot read the latest state: {error}")))?;
+
     let mut all: Vec<Arc<AuditEntry>> = cluster.with_state(|state| {
         let adjustments =
             state.quota().adjustments().filter_map(|recorded| audit_record(state.quota(), recorded));
         state.history().audit.iter().cloned().chain(adjustments.map(Arc::new)).collect()
     });
     all.sort_by_key(|item| item.at);
+
     let limit = filter(&mut all, uri.query()).map_err(ApiError::bad_request)?;
     let records = all.iter().rev().take(limit).map(|item| {
         let AuditEntry { at, by, action, resource, detail } = AuditEntry::clone(item);
@@ -87,9 +89,13 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
         match name.as_str() {
             "resource" => all.retain(|item| matches(&pattern, &item.resource.to_lowercase())),
             "by" => all.retain(|item| matches(&pattern, &item.by.to_lowercase())),
-            "since" | "until" => {
+            "since" => {
                 let at = parse_time_ms(name, value, &now)?;
-                all.retain(|item| (item.at.0 >= at) == (name == "since"));
+                all.retain(|item| item.at.0 >= at);
+            }
+            "until" => {
+                let at = parse_time_ms(name, value, &now)?;
+                all.retain(|item| item.at.0 < at);
             }
             "limit" => limit = params::count(name, value)?,
             "time_zone" => {}
@@ -101,6 +107,7 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
     Ok(limit)
 }
 
+/// Describes a budget adjustment as an audit entry. Returns `None` if it has no bucket or its budget is gone.
 fn audit_record(
     quota_state: &QuotaState,
     AppliedAdjustment { at, entry }: &AppliedAdjustment,
@@ -115,6 +122,7 @@ fn audit_record(
     } else {
         format!("{} buckets", entry.buckets.len())
     };
+
     Some(AuditEntry {
         at: *at,
         by: entry.by.clone(),

@@ -36,6 +36,7 @@ pub(super) async fn state(
 ) -> Result<Binary, ApiError> {
     let BackupRequest { key } = body.json().await?;
     let key = key.parse::<BackupKey>().map_err(ApiError::bad_request)?;
+
     let cluster = &admin.gateway.history.cluster;
     let node = cluster.node();
     let no_quorum =
@@ -47,6 +48,7 @@ pub(super) async fn state(
         let entry = AuditEntry { at: clock::stamp(), by: operator, action, resource, detail };
         cluster.record(Record::Audit(entry)).map_err(no_quorum)?;
     }
+
     cluster.catch_up().map_err(no_quorum)?;
     let secret = node.identity().secret().clone();
     let bytes = backup::encrypt(node.replica(), &secret, &key)

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 
 use tollgate_admin_types::resources::{BucketEffect, BudgetEffect};
 use tollgate_config::edit::Edits;
+use tollgate_crds::CompiledBudget;
 use tollgate_ledger::survey::{self, BucketUsage};
+use tollgate_ratelimit::budget::Key;
 use tollgate_ratelimit::overrides::BucketLimit;
 
 use super::Admin;
@@ -13,7 +15,7 @@ use super::Admin;
 const MAX_BUDGETS: usize = 10;
 const MAX_LISTED_BUCKETS: usize = 10;
 
-/// Blocks.
+/// Returns the effect on each Budget that `edits` change. Blocks while it reads the buckets.
 pub(super) fn of(admin: &Admin, edits: &Edits) -> Vec<BudgetEffect> {
     let keys = edits.changes.iter().map(|change| &change.key).filter(|key| key.kind == "Budget");
     let changed: Vec<_> =
@@ -21,43 +23,50 @@ pub(super) fn of(admin: &Admin, edits: &Edits) -> Vec<BudgetEffect> {
     if changed.is_empty() || changed.len() > MAX_BUDGETS {
         return Vec::new();
     }
-    let cluster = &admin.gateway.history.cluster;
+
     let config = admin.gateway.config.latest();
     let mut used = Vec::new();
-    survey::for_each(cluster, |usage| {
-        used.extend(changed.iter().any(|new| new.budget.name == usage.budget.name).then_some(usage));
+    survey::for_each(&admin.gateway.history.cluster, |usage| {
+        if changed.iter().any(|new| new.budget.name == usage.budget.name) {
+            used.push(usage);
+        }
     });
+
     let effects = changed.into_iter().map(|new| {
         let old = config.snapshot.quota.budgets.get(&new.budget.name);
-        let bucket = |BucketUsage { budget, bucket: (_, name), spent, allowed, .. }: &BucketUsage| {
-            let [before, after] = [old.unwrap_or(new), new].map(|version| {
-                version
-                    .overrides
-                    .get(&name.key)
-                    .copied()
-                    .unwrap_or_else(|| BucketLimit::of(&version.budget))
-                    .capacity
-            });
-            let r#for = name.key.describe(&budget.per);
-            BucketEffect {
-                r#for,
-                spent: *spent,
-                allowed_before: *allowed,
-                allowed: allowed.saturating_add(after).saturating_sub(before),
-            }
-        };
-        let mut all: Vec<_> =
-            used.iter().filter(|usage| usage.budget.name == new.budget.name).map(bucket).collect();
-        all.sort_by_key(|one| Reverse(i128::from(one.spent) - i128::from(one.allowed)));
+        let own = used.iter().filter(|usage| usage.budget.name == new.budget.name);
+        let mut buckets: Vec<_> = own.map(|usage| bucket_effect(usage, old.unwrap_or(new), new)).collect();
+        buckets.sort_by_key(|bucket| Reverse(i128::from(bucket.spent) - i128::from(bucket.allowed)));
         BudgetEffect {
             budget: new.budget.name.clone(),
             counts: new.budget.unit.name().to_owned(),
             limit_before: old.map(|old| old.budget.limit),
             limit: new.budget.limit,
-            buckets: all.len(),
-            exhausted: all.iter().filter(|one| one.spent >= one.allowed).count(),
-            fullest: all.into_iter().take(MAX_LISTED_BUCKETS).collect(),
+            buckets: buckets.len(),
+            exhausted: buckets.iter().filter(|bucket| bucket.spent >= bucket.allowed).count(),
+            fullest: buckets.into_iter().take(MAX_LISTED_BUCKETS).collect(),
         }
     });
     effects.collect()
+}
+
+/// A bucket keeps its adjustments, so its allowance changes by as much as its capacity.
+fn bucket_effect(usage: &BucketUsage, old: &CompiledBudget, new: &CompiledBudget) -> BucketEffect {
+    let BucketUsage { budget, bucket: (_, name), spent, allowed, .. } = usage;
+    let before = capacity(old, &name.key);
+    let after = capacity(new, &name.key);
+    BucketEffect {
+        r#for: name.key.describe(&budget.per),
+        spent: *spent,
+        allowed_before: *allowed,
+        allowed: allowed.saturating_add(after).saturating_sub(before),
+    }
+}
+
+/// The capacity of a bucket: that of its override, or else that of the budget.
+fn capacity(configured: &CompiledBudget, key: &Key) -> u64 {
+    match configured.overrides.get(key) {
+        Some(limit) => limit.capacity,
+        None => BucketLimit::of(&configured.budget).capacity,
+    }
 }

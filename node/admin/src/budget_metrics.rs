@@ -1,12 +1,12 @@
-//! Budget, segment and reconciliation metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
-//! among the most used.
+//! Budget, segment and reconciliation metrics. Each scrape uses a new recorder, so a bucket's series ends when the
+//! bucket is no longer among the most used.
 
 #![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 
 use std::sync::atomic::Ordering;
 
 use metrics::{Key, Label, Recorder as _};
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::unit::Unit;
@@ -18,14 +18,27 @@ use tollgate_telemetry::metrics::{
 };
 
 /// Renders the metrics in the Prometheus text format.
-pub(crate) fn render(
-    History { cluster, archiver, requests, incidents, content, exported, checks, .. }: &History,
-) -> String {
+pub(crate) fn render(history: &History) -> String {
     let recorder = PrometheusBuilder::new().with_recommended_naming(true).build_recorder();
-    let set = |(name, help): (&'static str, &'static str), labels: &[Label], value: f64| {
-        recorder.describe_gauge(name.into(), None, help.into());
-        recorder.register_gauge(&Key::from_parts(name, labels.to_vec()), &METADATA).set(value);
-    };
+    record_buckets(&recorder, history);
+    record_reconciliations(&recorder, history);
+    record_segments(&recorder, history);
+    record_losses(&recorder, history);
+    recorder.handle().render()
+}
+
+fn set_gauge(
+    recorder: &PrometheusRecorder,
+    (name, help): (&'static str, &'static str),
+    labels: &[Label],
+    value: f64,
+) {
+    recorder.describe_gauge(name.into(), None, help.into());
+    recorder.register_gauge(&Key::from_parts(name, labels.to_vec()), &METADATA).set(value);
+}
+
+/// Records the balances of the most used buckets.
+fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &History) {
     for status in survey::most_used(cluster, |_| {}) {
         let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
         let (unit, scale) = if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) };
@@ -35,22 +48,28 @@ pub(crate) fn render(
             Label::new("unit", unit.to_owned()),
             Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
         ];
+
         let forecast =
             status.forecast(cluster, &status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
         let amounts =
             [(BUDGET_LIMIT, *allowed), (BUDGET_SPENT, *spent), (BUDGET_LEFT, allowed.saturating_sub(*spent))];
         for (metric, amount) in amounts.into_iter().chain(forecast) {
-            set(metric, &labels, amount as f64 / scale);
+            set_gauge(recorder, metric, &labels, amount as f64 / scale);
         }
     }
+}
+
+/// Records the latest daily comparison of each provider account.
+fn record_reconciliations(recorder: &PrometheusRecorder, History { checks, .. }: &History) {
     for check in checks.all() {
         let account = [Label::new("account", check.report.account.clone())];
         let comparison = check.report.comparison.as_ref();
-        set(RECONCILIATION_SUCCESS, &account, f64::from(u8::from(comparison.is_some())));
+        set_gauge(recorder, RECONCILIATION_SUCCESS, &account, f64::from(u8::from(comparison.is_some())));
         if let Some(amounts) = comparison.map(|comparison| comparison.amounts) {
-            set(RECONCILIATION_BILLED, &account, amounts.provider_nano_usd as f64 / 1e9);
+            set_gauge(recorder, RECONCILIATION_BILLED, &account, amounts.provider_nano_usd as f64 / 1e9);
             for (cause, amount) in amounts.difference_nano_usd.named() {
-                set(
+                set_gauge(
+                    recorder,
                     RECONCILIATION_DIFFERENCE,
                     &[account[0].clone(), Label::new("cause", cause)],
                     amount as f64 / 1e9,
@@ -58,6 +77,10 @@ pub(crate) fn render(
             }
         }
     }
+}
+
+/// Records the size of the ledger, and the alerts that wait to be sent.
+fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, exported, .. }: &History) {
     let archive = archiver.archive();
     let setup = &archiver.setup;
     let (rows, waiting) =
@@ -67,6 +90,7 @@ pub(crate) fn render(
         .iter()
         .filter(|segment| !setup.is_lazy && setup.directory.find(segment.digest).is_none());
     let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
+
     for (metric, count) in [
         (WARNINGS_WAITING, waiting),
         (LEDGER_ROWS, rows + archive.closing.map_or(0, |closing| closing.rows.count())),
@@ -74,16 +98,20 @@ pub(crate) fn render(
         (SEGMENTS_MISSING, missing.count()),
         (SEGMENTS_UNEXPORTED, archive.segments.len().saturating_sub(exported)),
     ] {
-        set(metric, &[], count as f64);
+        set_gauge(recorder, metric, &[], count as f64);
     }
+}
+
+/// Records what the logs have dropped, and the damaged files.
+fn record_losses(recorder: &PrometheusRecorder, history: &History) {
+    let History { archiver, requests, incidents, content, .. } = history;
     for ((name, help), count) in [
         (REQUESTS_DROPPED, requests.dropped()),
         (CONTENT_DROPPED, content.dropped()),
         (INCIDENTS_DROPPED, incidents.dropped()),
-        (FILES_DAMAGED, setup.directory.damaged_count()),
+        (FILES_DAMAGED, archiver.setup.directory.damaged_count()),
     ] {
         recorder.describe_counter(name.into(), None, help.into());
         recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);
     }
-    recorder.handle().render()
 }

@@ -6,7 +6,8 @@ use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::survey;
-use tollgate_ratelimit::budget::{BucketName, Budget};
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::time::Timestamp;
@@ -36,22 +37,13 @@ struct SizedBudget<'a> {
 pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<BudgetList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+
     let replica = admin.gateway.member.node.replica();
     let mut budgets = survey::active_budgets(&admin.gateway.history.cluster);
     budgets.retain(|(_, budget)| listing.matches_search(|| budget.name.clone()));
     let now = replica.with_state(|state| clock::stamp().max(state.quota().now()));
-    let mut buckets: BTreeMap<_, Vec<BucketView>> = BTreeMap::new();
-    let mut next = Some(0_u32);
-    while let Some(index) = next {
-        let range = index..index.saturating_add(BUCKETS_PER_READ);
-        let (page, next_index) = replica.with_state(|state| state.quota().buckets_at(now, range));
-        // Nodes lease from the next window in advance, and return the leases of the last one after it has ended.
-        for bucket in page.into_iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end)
-        {
-            buckets.entry(bucket.name.budget).or_default().push(bucket);
-        }
-        next = next_index;
-    }
+    let mut buckets = current_buckets(&admin.gateway.member, now);
+
     let is_filtered = principal.scope().is_some() || !listing.filters.is_empty();
     let selection = is_filtered.then(|| Selection::new(&admin, &principal, listing.filters.clone()));
     let all = budgets.iter().filter_map(|(id, budget)| {
@@ -60,6 +52,7 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
         if let Some(selection) = &selection {
             buckets.retain(|bucket| selection.has_bucket(budget, &bucket.name.key));
             if buckets.is_empty() {
+                // Without usage, a budget is listed only if the selection would have a bucket in it.
                 let names =
                     selection.expected_keys(budget).into_iter().map(|key| BucketName { budget: *id, key });
                 capacity = replica.with_state(|state| {
@@ -70,12 +63,32 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
         Some((*id, SizedBudget { budget, capacity }, buckets))
     });
     let all: Vec<_> = all.collect();
+
     let page = listing.page(&all).map(|(id, budget, buckets)| {
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
         budget_status(*budget, buckets, reserved, now)
     });
     let missing_regions = missing_regions::in_replica(&admin.gateway.member);
     Ok(Json(BudgetList { budgets: page.collect(), total: all.len(), missing_regions }))
+}
+
+/// Reads the buckets of the current window, by budget.
+fn current_buckets(member: &Member, now: Timestamp) -> BTreeMap<BudgetId, Vec<BucketView>> {
+    let mut buckets: BTreeMap<BudgetId, Vec<BucketView>> = BTreeMap::new();
+    let mut next = Some(0_u32);
+    while let Some(index) = next {
+        let range = index..index.saturating_add(BUCKETS_PER_READ);
+        let (page, next_index) =
+            member.node.replica().with_state(|state| state.quota().buckets_at(now, range));
+        for bucket in page {
+            // Nodes lease from the next window in advance, and return the leases of the last one after it has ended.
+            if bucket.window.start <= now && now < bucket.window.end {
+                buckets.entry(bucket.name.budget).or_default().push(bucket);
+            }
+        }
+        next = next_index;
+    }
+    buckets
 }
 
 /// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,

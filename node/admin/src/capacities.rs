@@ -17,12 +17,13 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Handles `/v1/capacities`.
 pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<QueueList> {
     let gateway = &admin.gateway;
-    let config = admin.gateway.config.latest();
-    let asked =
+    let config = gateway.config.latest();
+    let query =
         gateway.member.node.peer_query().clone().query_all(PeerRequest::Queues.encode(), PEER_TIMEOUT);
     let mut states = overview::of(&gateway.queues);
+
     let mut unanswered = Vec::new();
-    for result in gateway.member.runtime().spawn(asked).await.unwrap_or_default() {
+    for result in gateway.member.runtime().spawn(query).await.unwrap_or_default() {
         let parsed = result.response.map_err(|error| error.to_string()).and_then(|bytes| {
             serde_json::from_slice::<Vec<QueueState>>(&bytes)
                 .map_err(|_| "the node runs another version".to_owned())
@@ -32,29 +33,37 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Queue
             Err(why) => unanswered.push(UnansweredNode { node: result.node, name: result.name, why }),
         }
     }
+
     let mut queues = Vec::new();
     for capacity in config.snapshot.quota.capacities.iter() {
-        let declared = Meter::ALL.map(Meter::name).into_iter().zip(capacity.settings.per_minute);
-        let declared = declared.chain([("concurrency", capacity.settings.concurrency)]);
-        let limits: BTreeMap<_, _> =
-            declared.filter_map(|(name, limit)| Some((name.to_owned(), limit?))).collect();
-        let empty = |[backend, model]: [String; 2]| Queue {
-            capacity: capacity.name.to_string(),
-            backend,
-            model,
-            limits: limits.clone(),
-            ..Queue::default()
-        };
-        let mut own = BTreeMap::new();
-        for state in states.extract_if(.., |state| *state.capacity == *capacity.name) {
-            let queue = own.entry(state.subject.clone()).or_insert_with(|| empty(state.subject));
-            queue.limits.extend(state.limits);
-            queue.waiting += state.waiting;
-            queue.clears_in_ms = queue.clears_in_ms.max(state.clears_in_ms);
-            queue.waits_for = queue.waits_for.take().or(state.waits_for);
-        }
-        queues.extend(own.is_empty().then(|| empty(Default::default())));
-        queues.extend(own.into_values());
+        let per_minute = Meter::ALL.map(Meter::name).into_iter().zip(capacity.settings.per_minute);
+        let declared = per_minute.chain([("concurrency", capacity.settings.concurrency)]);
+        let limits = declared.filter_map(|(name, limit)| Some((name.to_owned(), limit?))).collect();
+
+        let own_states = states.extract_if(.., |state| *state.capacity == *capacity.name);
+        queues.extend(add_up(&capacity.name, &limits, own_states));
     }
     Json(QueueList { queues, unanswered })
+}
+
+/// Adds up what the nodes report about the queues of one Capacity. Without a report, it has one empty queue.
+fn add_up(
+    capacity: &str,
+    declared_limits: &BTreeMap<String, u64>,
+    states: impl Iterator<Item = QueueState>,
+) -> Vec<Queue> {
+    let empty_queue =
+        || Queue { capacity: capacity.to_owned(), limits: declared_limits.clone(), ..Queue::default() };
+    let mut queues = BTreeMap::new();
+    for state in states {
+        let [backend, model] = state.subject.clone();
+        let queue = queues.entry(state.subject).or_insert_with(|| Queue { backend, model, ..empty_queue() });
+        queue.limits.extend(state.limits);
+        queue.waiting += state.waiting;
+        queue.clears_in_ms = queue.clears_in_ms.max(state.clears_in_ms);
+        if queue.waits_for.is_none() {
+            queue.waits_for = state.waits_for;
+        }
+    }
+    if queues.is_empty() { vec![empty_queue()] } else { queues.into_values().collect() }
 }

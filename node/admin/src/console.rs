@@ -14,12 +14,14 @@ macro_rules! modules {
     ($($name:literal)*) => { [$((concat!("/console/", $name, ".mjs"), include_str!(concat!("console/", $name, ".mjs")))),*] };
 }
 
+/// The path and the source of each JavaScript module.
 const MODULES: &[(&str, &str)] = &modules! {
     "api" "audit" "budget_editor" "budgets" "charts" "cluster" "content" "dialog" "dom" "filters" "format" "incidents" "keys"
     "location" "main" "models" "overview" "panel" "request" "requests" "session" "snippets" "start" "trial" "usage" "yaml"
 };
 const STYLE: &str = include_str!("console/style.css");
-/// A reverse proxy may publish the page under a path, with or without a final slash, so no relative URL finds the modules.
+/// A reverse proxy may publish the page under a path, with or without a final slash, so no relative URL finds the
+/// modules.
 const LOADER: &str =
     r#"import(location.origin + location.pathname.replace(/\/+$/, "") + "/console/main.mjs");"#;
 
@@ -30,8 +32,9 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
 
 /// The page may load from and connect to only this node, and may insert no markup.
 static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
-    let [script, style] =
-        [LOADER, STYLE].map(|text| BASE64_STANDARD.encode(digest(&SHA256, text.as_bytes())));
+    let hash = |text: &str| BASE64_STANDARD.encode(digest(&SHA256, text.as_bytes()));
+    let script = hash(LOADER);
+    let style = hash(STYLE);
     let policy = format!(
         "default-src 'none'; script-src 'self' 'sha256-{script}'; style-src 'sha256-{style}'; connect-src 'self'; img-src data:; \
          frame-ancestors 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'"
@@ -41,11 +44,16 @@ static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
 
 /// The page or module that a request asks for. They contain no data, and so need no credential.
 pub(super) fn file<B>(request: &Request<B>) -> Option<Response> {
-    let path = (request.method() == Method::GET).then(|| request.uri().path())?;
+    if request.method() != Method::GET {
+        return None;
+    }
+
+    let path = request.uri().path();
     if path != "/" || !is_browser(request.headers()) {
         let (_, module) = MODULES.iter().find(|(known, _)| *known == path)?;
         return Some(response(StatusCode::OK, "text/javascript; charset=utf-8", *module));
     }
+
     let mut page = response(StatusCode::OK, "text/html; charset=utf-8", PAGE.as_str());
     let headers = page.headers_mut();
     headers.insert(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY.clone());

@@ -1,5 +1,5 @@
-//! Reads the prompts and responses that ContentLogs have stored. That needs a permission of its own, and is audited before
-//! anything is returned.
+//! Reads the prompts and responses that ContentLogs have stored. That needs a permission of its own, and is audited
+//! before anything is returned.
 
 use tollgate_admin_types::content::{Content, Entry, Message, Part};
 use tollgate_admin_types::error::ApiError;
@@ -20,8 +20,19 @@ pub(super) const PARAMETERS: [Parameter; 1] =
     [Parameter::new("skip", Values::PositiveInteger, "The `next` of the previous page.")];
 /// A batch or a session can have more encrypted content than this, which only its export shows.
 const MAX_FETCHED_BYTES: usize = 96 << 20;
-/// A page ends after this many entries, or after the one that makes it this large.
-const PAGE: (usize, usize) = (100, 16 << 20);
+/// A page ends after this many entries.
+const MAX_PAGE_ENTRIES: usize = 100;
+/// A page also ends after the entry that makes it this large.
+const MAX_PAGE_BYTES: usize = 16 << 20;
+
+/// The result of asking the nodes for a request's content.
+#[derive(Default)]
+struct Fetched {
+    /// The encrypted entries. Empty if no node has any.
+    bytes: Vec<u8>,
+    /// If nothing was found, a message for each node that did not respond.
+    unanswered: Vec<String>,
+}
 
 /// Handles `/v1/requests/{id}/content`.
 pub(super) async fn read(
@@ -32,10 +43,13 @@ pub(super) async fn read(
             "reading content needs `readContent` in your rule of the SignIn, or a token from `tollgate token create --read-content`",
         ));
     }
+
     let skip = params::only(uri.query(), "skip", params::count).map_err(ApiError::bad_request)?.unwrap_or(0);
+
     let history = &admin.gateway.history;
     let id = params::pattern("id", path[0].trim()).map_err(ApiError::bad_request)?;
-    let (fetched, unanswered) = fetch(history, &id)?;
+    let Fetched { bytes: fetched, unanswered } = fetch(history, &id)?;
+
     let cipher = history.content.cipher();
     let mut all: Vec<_> =
         content::split(&fetched).filter_map(|entry| Some((cipher.header(entry)?, entry))).collect();
@@ -52,6 +66,7 @@ pub(super) async fn read(
             unanswered.join("; ")
         )));
     }
+
     let audit = AuditEntry {
         at: clock::stamp(),
         by: operator,
@@ -63,49 +78,63 @@ pub(super) async fn read(
         ApiError::unavailable(format!("content is not shown, because the audit log cannot be written: {why}"))
     };
     history.cluster.record(Record::Audit(audit)).map_err(unaudited)?;
+
     all.sort_by_key(|(header, _)| header.time_ms);
     let count = all.len();
     let mut entries = Vec::new();
     let mut bytes = 0;
-    for (header, entry) in all.into_iter().skip(skip).take(PAGE.0) {
+    for (header, entry) in all.into_iter().skip(skip).take(MAX_PAGE_ENTRIES) {
         let body =
             cipher.body(entry).ok_or_else(|| ApiError::unavailable("the stored content is damaged"))?;
         entries.push(readable_entry(header, &body));
         bytes += body.len();
-        if bytes >= PAGE.1 {
+        if bytes >= MAX_PAGE_BYTES {
             break;
         }
     }
-    let next = Some(skip.saturating_add(entries.len())).filter(|next| *next < count);
+
+    let end = skip.saturating_add(entries.len());
+    let next = (end < count).then_some(end);
     Ok(Json(Content { entries, next, is_incomplete: fetched.len() >= MAX_FETCHED_BYTES }))
 }
 
-/// The request's encrypted entries from the node that has them, or else a message for each node that did not respond.
-fn fetch(history: &History, id: &str) -> Result<(Vec<u8>, Vec<String>), ApiError> {
+/// Fetches a request's encrypted entries from this node, or else from the first other node that has them.
+fn fetch(history: &History, id: &str) -> Result<Fetched, ApiError> {
     let local = gather(|offset| history.content_chunk(id, offset).map_err(ApiError::unavailable))?;
     if !local.is_empty() {
-        return Ok((local, Vec::new()));
+        return Ok(Fetched { bytes: local, ..Fetched::default() });
     }
-    let cluster = &history.cluster;
+
     let mut unanswered = Vec::new();
-    let others = cluster.broadcast::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
+    let others = history.cluster.broadcast::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
     for PeerResponse { node, name, response } in others.map_err(ApiError::unavailable)? {
-        if response.flatten().map_err(|why| unanswered.push(format!("node {name} did not respond: {why}")))
-            == Ok(true)
-        {
-            let address = cluster.with_state(|state| {
-                Some(state.nodes().all().find(|(known, _)| *known == node)?.1.member.address.clone())
-            });
-            let chunk = |offset| {
-                cluster.fetch((node, address.clone()?), &LedgerRequest::Content(id.to_owned(), offset))
-            };
-            let lost = || ApiError::unavailable(format!("node {name} stopped responding"));
-            return Ok((gather(|offset| chunk(offset).map(Vec::from).ok_or_else(lost))?, Vec::new()));
+        match response.flatten() {
+            Ok(true) => {
+                return Ok(Fetched { bytes: fetch_from(history, node, &name, id)?, ..Fetched::default() });
+            }
+            Ok(false) => {}
+            Err(why) => unanswered.push(format!("node {name} did not respond: {why}")),
         }
     }
-    Ok((Vec::new(), unanswered))
+    Ok(Fetched { unanswered, ..Fetched::default() })
 }
 
+fn fetch_from(history: &History, node: u64, name: &str, id: &str) -> Result<Vec<u8>, ApiError> {
+    let cluster = &history.cluster;
+    let lost = || ApiError::unavailable(format!("node {name} stopped responding"));
+    let address = cluster.with_state(|state| {
+        let (_, known) = state.nodes().all().find(|(id, _)| *id == node)?;
+        Some(known.member.address.clone())
+    });
+    let address = address.ok_or_else(lost)?;
+
+    gather(|offset| {
+        let request = LedgerRequest::Content(id.to_owned(), offset);
+        cluster.fetch((node, address.clone()), &request).map(Vec::from).ok_or_else(lost)
+    })
+}
+
+/// Concatenates chunks until a short one ends the content, or `MAX_FETCHED_BYTES` is reached.
 fn gather(chunk_at: impl Fn(usize) -> Result<Vec<u8>, ApiError>) -> Result<Vec<u8>, ApiError> {
     let mut all = Vec::new();
     loop {
@@ -117,6 +146,7 @@ fn gather(chunk_at: impl Fn(usize) -> Result<Vec<u8>, ApiError>) -> Result<Vec<u
     }
 }
 
+/// Converts a decrypted body to an entry, with the messages that can be read from it.
 fn readable_entry(header: Header, body: &[u8]) -> Entry {
     let endpoint = Endpoint::ALL.into_iter().find(|endpoint| endpoint.path() == header.endpoint);
     let messages = match header.direction {

@@ -51,8 +51,12 @@ pub(super) async fn explain(AdminRequest { admin, body, .. }: AdminRequest) -> J
         Ok(named) => named,
         Err(reason) => return Ok(Json(Explanation { refused: Some(reason.to_string()), ..explanation })),
     };
-    let sample = sample(&request, request.key.as_deref().filter(|_| named.is_none()))?;
+
+    // A `key` that names no caller is a secret.
+    let secret = if named.is_none() { request.key.as_deref() } else { None };
+    let sample = sample(&request, secret)?;
     let run = DryRun::of(gateway, &config, &sample, named.as_ref()).await;
+
     explanation.route = run.rule.as_deref().map(|rule| matched_route(rule, &run, named.as_ref()));
     explanation.caller = run.caller.as_ref().map(|(consumer, key)| Caller {
         consumer: consumer.name().to_owned(),
@@ -68,20 +72,21 @@ pub(super) async fn explain(AdminRequest { admin, body, .. }: AdminRequest) -> J
     Ok(Json(explanation))
 }
 
+/// Builds the model request for the dry run.
 fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiError> {
     let bearer = secret.map(|secret| (header::AUTHORIZATION.to_string(), format!("Bearer {secret}")));
     let host = request.host.clone().map(|host| (header::HOST.to_string(), host));
     let mut headers = HeaderMap::new();
     for (name, value) in request.headers.clone().into_iter().chain(bearer).chain(host) {
-        let (name, value) = header::HeaderName::try_from(name)
-            .ok()
-            .zip(HeaderValue::try_from(value).ok())
-            .ok_or_else(|| {
-                ApiError::bad_request("headers, key and host: expected valid HTTP header names and values")
-            })?;
+        let (Ok(name), Ok(value)) = (header::HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+            return Err(ApiError::bad_request(
+                "headers, key and host: expected valid HTTP header names and values",
+            ));
+        };
         headers.insert(name, value);
     }
     headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
+
     Ok(Sample {
         model: request.model.clone(),
         prompt: "Hello!".to_owned(),
@@ -126,7 +131,8 @@ fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRou
 /// The client's error message, preceded by the cause where an operator may know more than the client.
 fn describe(refusal: &Refusal) -> String {
     let cause = if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = refusal {
-        let lack = if state.requested_and_left().1 == 0 { "nothing" } else { "too little" };
+        let (_, left) = state.requested_and_left();
+        let lack = if left == 0 { "nothing" } else { "too little" };
         format!("{} has {lack} left", state.budget())
     } else if let Refusal::UnknownModel { model } = refusal {
         format!("no route serves the model `{model}` for this host and these headers")
@@ -138,6 +144,7 @@ fn describe(refusal: &Refusal) -> String {
     format!("{cause} ({refusal})")
 }
 
+/// Describes each backend of the matched rule, with the budgets and Capacities that would apply to it.
 fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRun) -> Vec<BackendVerdict> {
     let Some((rule, (consumer, api_key))) = run.rule.as_ref().zip(run.caller.as_ref()) else {
         return Vec::new();
@@ -158,17 +165,24 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
             };
             let price =
                 snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
+            let is_free = price.as_deref().is_some_and(quota::is_free);
+
             let mut budgets = Vec::new();
             snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
-                if configured.budget.unit != Unit::Cost || !price.as_deref().is_some_and(quota::is_free) {
-                    let status = key.ok().and_then(|key| bucket_status(gateway, configured, key));
-                    budgets.extend(
-                        status.map(|status| forecast::bucket_forecast(&gateway.history.cluster, &status)),
-                    );
+                if is_free && configured.budget.unit == Unit::Cost {
+                    return;
+                }
+                if let Ok(key) = key
+                    && let Some(status) = bucket_status(gateway, configured, key)
+                {
+                    budgets.push(forecast::bucket_forecast(&gateway.history.cluster, &status));
                 }
             });
-            let (unpaid, then) =
-                verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), (*then).into())).unzip();
+
+            let (unpaid, then) = match verdict {
+                Ok(()) => (None, None),
+                Err((refusal, then)) => (Some(describe(refusal)), Some((*then).into())),
+            };
             BackendVerdict {
                 backend: candidate.backend.name.to_string(),
                 served_model: facts.upstream_model().into_owned(),
@@ -190,9 +204,9 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
 fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
     let budget_status = quota::budget_status_of_key(&gateway.member, configured, key)?;
     gateway.history.cluster.with_state(|state| {
-        let ledger = state.quota();
-        let now = clock::stamp().max(state.quota().now());
-        let (id, budget) = ledger.budget(&configured.budget.name)?;
+        let quota_state = state.quota();
+        let now = clock::stamp().max(quota_state.now());
+        let (id, budget) = quota_state.budget(&configured.budget.name)?;
         let name = BucketName { budget: id, key: Key(key.into()) };
         let window = budget.window.span_at(now)?;
         let budget = Arc::new(budget.clone());

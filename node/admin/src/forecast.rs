@@ -1,6 +1,5 @@
 //! Budget forecasts: spending history and projection for each bucket.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -32,35 +31,43 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     let cluster = &admin.gateway.history.cluster;
     let listing = Listing::parse(uri.query(), DEFAULT_LIMIT)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+
     let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
     let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
         Selection::new(&admin, &principal, listing.filters.clone())
     } else {
         Selection::default()
     };
+
     let mut all = Vec::new();
     survey::for_each(cluster, |usage| {
-        if selection.has_bucket(&usage.budget, &usage.bucket.1.key) {
+        if selection.has_bucket(&usage.budget, &bucket_name(&usage).key) {
             all.push(usage);
         }
     });
     if lists_unused {
         all.extend(unused(cluster, &selection, &all));
     }
+
     all.retain(|BucketUsage { budget, bucket: (_, name), .. }| {
         listing.matches_search(|| format!("{} {}", budget.name, name.key.describe(&budget.per)))
     });
     all.sort_by(|one, other| {
-        (Reverse(one.spent_millionths()), &one.bucket.1)
-            .cmp(&(Reverse(other.spent_millionths()), &other.bucket.1))
+        let most_used_first = other.spent_millionths().cmp(&one.spent_millionths());
+        most_used_first.then_with(|| bucket_name(one).cmp(bucket_name(other)))
     });
+
     let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one)).collect();
     Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), buckets }))
 }
 
-/// The selected buckets that the ledger has not opened yet.
+fn bucket_name(BucketUsage { bucket: (_, name), .. }: &BucketUsage) -> &BucketName {
+    name
+}
+
+/// The selected buckets that the quota state has not opened yet.
 fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec<BucketUsage> {
-    let used: BTreeSet<&BucketName> = used.iter().map(|usage| &usage.bucket.1).collect();
+    let used: BTreeSet<&BucketName> = used.iter().map(bucket_name).collect();
     let mut unused = Vec::new();
     for (id, budget) in survey::active_budgets(cluster) {
         let budget = Arc::new(budget);
@@ -92,6 +99,7 @@ pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> Bucket
         }
         Window::Fixed(_) | Window::Lifetime => None,
     };
+
     BucketForecast {
         budget: budget.name.clone(),
         r#for: bucket.key.describe(&budget.per),

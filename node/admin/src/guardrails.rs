@@ -18,6 +18,7 @@ use super::reply::{Json, JsonResult};
 #[error("no Guardrail matches `{0}`")]
 pub struct NoGuardrail(String);
 
+/// Handles `/v1/guardrails/test`.
 pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<TestReport> {
     let request = body.json().await?;
     let config = admin.gateway.config.latest();
@@ -35,20 +36,21 @@ pub async fn run(
     let mut guardrails = Vec::new();
     let phase = if *response { Phase::Response } else { Phase::Request };
     let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
+
     for guardrail in snapshot.quota.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
         let mut report = describe(guardrail, text, trial::run(guardrail, (phase, text), node).await);
-        let skipped = guardrail
-            .rules
-            .iter()
-            .filter(|rule| node.is_none() && rule.service.is_some() && rule.applies_to(phase));
-        report.notes.extend(
-            skipped.map(|rule| format!("{}: not asked, because only a node calls services", rule.name)),
-        );
+        if node.is_none() {
+            for rule in guardrail.rules.iter().filter(|rule| rule.service.is_some() && rule.applies_to(phase))
+            {
+                report.notes.push(format!("{}: not asked, because only a node calls services", rule.name));
+            }
+        }
         guardrails.push(report);
     }
     if guardrails.is_empty() { Err(NoGuardrail(pattern.to_owned())) } else { Ok(TestReport { guardrails }) }
 }
 
+/// Converts a trial to its report. A rule's result without a place in the text becomes a note.
 fn describe(
     guardrail: &Guardrail,
     text: &str,
@@ -61,16 +63,18 @@ fn describe(
         .filter(|one| !is_located(&one.rule))
         .map(|one| format!("{}: {}", one.rule, one.result));
     let notes = notes.collect();
+
+    // The findings are in the order of the text, so each line break is counted once.
     let mut line = 1;
     let mut counted = 0;
     let findings = findings.into_iter().map(|(rule, finding)| {
-        line += text[std::mem::replace(&mut counted, finding.range.start)..finding.range.start]
-            .matches('\n')
-            .count();
+        line += text[counted..finding.range.start].matches('\n').count();
+        counted = finding.range.start;
         let action = format!("{:?}", rule.action);
         let label = finding.label.into();
         Found { rule: rule.name.to_string(), action, label, line, text: text[finding.range].to_owned() }
     });
+
     GuardrailReport {
         name: guardrail.name.to_string(),
         findings: findings.collect(),

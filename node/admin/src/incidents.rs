@@ -36,16 +36,18 @@ pub(super) async fn list(
 ) -> JsonResult<IncidentList> {
     let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_scope(&admin, &principal, &search)?;
-    let suspects =
-        search.filters.iter().filter(|_| result.incidents.is_empty() && principal.scope().is_none());
-    let unmatched = suspects.filter_map(|(name, pattern)| {
-        spending::unmatched(&admin, &Filter { field: Field::parse(name)?, pattern: pattern.clone() })
-    });
+
+    // Telling a typo from a quiet team would reveal which teams exist, so scoped callers get no hints.
+    let mut unmatched = Vec::new();
+    if result.incidents.is_empty() && principal.scope().is_none() {
+        unmatched.extend(ledger_filters(&search).filter_map(|filter| spending::unmatched(&admin, &filter)));
+    }
+
     Ok(Json(IncidentList {
         more: result.incidents.len() == MAX_RESULTS,
         since_ms: search.since_ms,
         until_ms: search.until_ms,
-        unmatched: unmatched.collect(),
+        unmatched,
         result,
     }))
 }
@@ -62,10 +64,8 @@ pub(super) fn search_scope(
     if search.filters.iter().all(|(field, _)| field != USER) {
         return search_cluster(history, &search);
     }
-    let filters = search.filters.iter().filter_map(|(field, pattern)| {
-        Some(Filter { field: Field::parse(field)?, pattern: pattern.clone() })
-    });
-    let selection = Selection::new(admin, principal, filters.collect());
+
+    let selection = Selection::new(admin, principal, ledger_filters(&search).collect());
     let consumers: BTreeSet<&String> =
         selection.callers.iter().map(|caller| &caller.consumer).filter(|name| !name.is_empty()).collect();
     if consumers.len() > MAX_CONSUMERS {
@@ -73,6 +73,7 @@ pub(super) fn search_scope(
             "the user has more than {MAX_CONSUMERS} consumers; filter by consumer"
         )));
     }
+
     search.filters.retain(|(field, _)| field != USER);
     let mut all = SearchResult::default();
     for consumer in consumers {
@@ -82,9 +83,18 @@ pub(super) fn search_scope(
         all.incidents.extend(incidents.into_iter().filter(|one| one.incident.consumer == *consumer));
         all.unanswered.extend(unanswered);
     }
+
     all.unanswered.sort_by_key(|one| one.node);
     all.unanswered.dedup_by_key(|one| one.node);
     Ok(best_matches(all, &search))
+}
+
+/// The filters of a search whose fields the ledger has too.
+fn ledger_filters(search: &Search) -> impl Iterator<Item = Filter> {
+    search
+        .filters
+        .iter()
+        .filter_map(|(field, pattern)| Some(Filter { field: Field::parse(field)?, pattern: pattern.clone() }))
 }
 
 /// Searches the incidents of every node. Blocks.
@@ -99,6 +109,7 @@ fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Ap
         name: node.member().name.clone(),
         response: Ok(history.incidents.search(search)),
     };
+
     let mut result = SearchResult::default();
     for PeerResponse { node, name, response } in others.into_iter().chain([local]) {
         let SearchResults { incidents, incomplete } = response
@@ -129,11 +140,15 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
             "at" => {
                 let at = parse_time_ms(name, value, &now)?;
                 let is_day = !value.contains(':') && (value.contains('-') || value.ends_with("day"));
-                (search.since_ms, search.until_ms, search.near_ms) = if is_day {
-                    (at, Some(at + DAY_MS), None)
+                if is_day {
+                    search.since_ms = at;
+                    search.until_ms = Some(at + DAY_MS);
+                    search.near_ms = None;
                 } else {
-                    (at.saturating_sub(HOUR_MS), Some(at + HOUR_MS), Some(at))
-                };
+                    search.since_ms = at.saturating_sub(HOUR_MS);
+                    search.until_ms = Some(at + HOUR_MS);
+                    search.near_ms = Some(at);
+                }
             }
             "time_zone" => {}
             "kind" if !KINDS.contains(&value.as_str()) => {

@@ -31,12 +31,13 @@ pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> J
     let view = current_view(&admin).await?;
     let promotion = preview(&admin, &view, &path[0]).await?;
     let mut registry = view.registry.clone();
-    registry.promote(find(&view.registry, &path[0])?.0);
+    let (number, _) = find(&view.registry, &path[0])?;
+    registry.promote(number);
     write(&admin, view, registry).await?;
     Ok(Json(Promotion { promoted: true, ..promotion }))
 }
 
-/// Returns the remaining clusters.
+/// Removes a standby cluster. Returns the remaining clusters.
 pub(super) async fn forget(
     AdminRequest { admin, path, .. }: AdminRequest,
 ) -> JsonResult<Vec<ClusterSummary>> {
@@ -104,7 +105,8 @@ enum CompareError {
 
 /// Says what a promotion would change.
 async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotion, ApiError> {
-    let difference = ask_watcher(admin, find(&view.registry, name)?.1).await;
+    let (_, cluster) = find(&view.registry, name)?;
+    let difference = ask_watcher(admin, cluster).await;
     Ok(Promotion {
         config_cluster: view.registry.config_name().to_owned(),
         platform_namespaces: view.registry.platform_namespaces.iter().cloned().collect(),
@@ -114,6 +116,7 @@ async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotio
     })
 }
 
+/// Asks the node that watches a cluster how its resources differ from the stored ones.
 async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Difference, CompareError> {
     let member = &admin.gateway.member;
     let watcher = cluster.watcher.ok_or(CompareError::NoWatcher)?;
@@ -124,6 +127,7 @@ async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Diffe
         // The watcher's type has private fields, and the same JSON as the API's type.
         return Ok(serde_json::from_value(serde_json::to_value(difference)?)?);
     }
+
     let address =
         member.node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
     let peer_query = member.node.peer_query().clone();
@@ -136,6 +140,7 @@ async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Diffe
     result.map_err(|message| CompareError::Remote { message })
 }
 
+/// Catches up with the leader, and returns the latest view of the store.
 async fn current_view(admin: &Admin) -> Result<Arc<StoreView>, ApiError> {
     let store = Arc::clone(&admin.store);
     let caught_up = admin.store.runtime().spawn(async move { store.catch_up(TIMEOUT).await }).await;

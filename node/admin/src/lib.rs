@@ -1,7 +1,8 @@
 //! The admin API: probes, metrics, status and management operations. It has its own thread and runtime, so it stays
 //! responsive when the data plane is overloaded.
 //!
-//! [`routes`] lists every operation. [`router`] and [`openapi`] are built from that table.
+//! [`routes`] lists every operation. [`router`] and [`openapi`] are built from that table. The requests
+//! and responses are in [`tollgate_admin_types`], which the CLI uses too.
 
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
@@ -73,7 +74,6 @@ use tokio::sync::watch;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::gateway::Gateway;
-
 use tollgate_telemetry::metrics::Gauges;
 
 pub use self::limits::ConcurrencyLimits;

@@ -61,11 +61,13 @@ impl Workers {
 
     fn share(&self, name: String) -> Arc<Semaphore> {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
-        shares.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let share = Arc::new(Semaphore::new(max_share(self.count)));
-            shares.retain(|_, other| other.strong_count() > 0);
-            shares.insert(name, Arc::downgrade(&share));
-            share
-        })
+        if let Some(share) = shares.get(&name).and_then(Weak::upgrade) {
+            return share;
+        }
+
+        let share = Arc::new(Semaphore::new(max_share(self.count)));
+        shares.retain(|_, other| other.strong_count() > 0);
+        shares.insert(name, Arc::downgrade(&share));
+        share
     }
 }

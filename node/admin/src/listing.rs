@@ -8,6 +8,7 @@ use super::params::{self, ParamError, Parameter, Values, pairs};
 
 const FILTERS: [Column; 4] = [Column::Team, Column::User, Column::Consumer, Column::Model];
 
+/// The parsed query of a list.
 pub(super) struct Listing {
     pub(super) filters: Vec<Filter>,
     /// In lower case.

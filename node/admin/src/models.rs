@@ -1,7 +1,7 @@
 //! The models that a caller may use, the address at which to call them, and a call to try one.
 //!
-//! Both use a credential for the client port: the key in `x-tollgate-key`, or else one for the person who has signed in. A
-//! role in the admin API gives no access to a model.
+//! Both use a credential for the client port: the key in `x-tollgate-key`, or else one for the person who has signed
+//! in. A role in the admin API gives no access to a model.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Uri, header};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::models::{Model, ModelList, Prices, Trial, TrialRequest};
 use tollgate_api::models::ListedModel;
-use tollgate_crds::{InboundPort, Protocol, Rule};
+use tollgate_crds::{InboundPort, Listener, ListenerAddress, Protocol, Rule, Snapshot};
 use tollgate_identity::session::{TokenCipher, TokenKind};
 use tollgate_pipeline::call;
 use tollgate_pipeline::driver::Sample;
@@ -26,6 +26,7 @@ use super::principal::Credential;
 use super::reply::{Json, JsonResult};
 
 const KEY_HEADER: &str = "x-tollgate-key";
+const MODEL_TOKEN_LIFETIME_MS: u64 = 60_000;
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// How clients reach the gateway.
@@ -45,6 +46,7 @@ pub(super) async fn list(request: AdminRequest) -> JsonResult<ModelList> {
     anonymous.sample.headers.remove(header::AUTHORIZATION);
     let sees_all = request.principal.scope().is_none() && !request.headers.contains_key(KEY_HEADER);
     let is_url_configured = request.admin.client_port.url.is_some();
+
     let list = on_worker(&request, async move {
         let needs_key = anonymous.models().await.is_err();
         let listed = call.models().await;
@@ -62,6 +64,7 @@ pub(super) async fn trial(mut request: AdminRequest) -> JsonResult<Trial> {
     let (call, _) = console_call(&request, model, prompt)?;
     let started = Instant::now();
     let response = on_worker(&request, async move { call.chat().await }).await?;
+
     let text = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let body =
         response.body().as_ref().ok_or_else(|| ApiError::unavailable("the model's response broke off"))?;
@@ -74,7 +77,7 @@ pub(super) async fn trial(mut request: AdminRequest) -> JsonResult<Trial> {
     }))
 }
 
-/// The workers own the connections to backends and to authorization services.
+/// Runs a task on a worker thread, because the workers own the connections to backends and to authorization services.
 fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     request: &AdminRequest,
     task: F,
@@ -93,58 +96,56 @@ fn console_call(
     model: String,
     prompt: String,
 ) -> Result<(ConsoleCall, String), ApiError> {
-    let AdminRequest { admin, principal, headers, uri, .. } = request;
+    let AdminRequest { admin, headers, uri, .. } = request;
     let ClientPort { url, port, .. } = &admin.client_port;
     let config = admin.gateway.config.latest();
     let host = call::host_of(url.as_ref().unwrap_or(uri), headers);
+    let inbound = inbound_port(&admin.client_port, &config.snapshot, &host);
+    let scheme = if inbound.protocol == Protocol::Https { "https" } else { "http" };
+    let address = match url {
+        Some(url) => url.to_string().trim_end_matches('/').to_owned(),
+        None => format!("{scheme}://{host}:{port}{}", admin.gateway.reverse_proxy.path_prefix),
+    };
+
+    let invalid = |_| ApiError::bad_request(format!("{KEY_HEADER}: expected an API key"));
+    let mut headers = HeaderMap::new();
+    headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(invalid)?);
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if let Some(key) = model_key(request, &config.snapshot) {
+        headers
+            .insert(header::AUTHORIZATION, HeaderValue::try_from(format!("Bearer {key}")).map_err(invalid)?);
+    }
+
+    let sample = Sample { model, prompt, host, headers, source: request.client };
+    Ok((ConsoleCall { gateway: Arc::clone(&admin.gateway), config, port: inbound, sample }, address))
+}
+
+/// The first port at which a listener serves `host`. It tries the port of `--client-url`, then that of `--listen`, and
+/// then those of Gateways with an address of their own.
+fn inbound_port(ClientPort { url, port, .. }: &ClientPort, snapshot: &Snapshot, host: &str) -> InboundPort {
     let of_url = url.as_ref().map(|url| {
         let (protocol, default) =
             if url.scheme_str() == Some("https") { (Protocol::Https, 443) } else { (Protocol::Http, 80) };
         InboundPort { port: url.port_u16().unwrap_or(default), protocol, is_node_address: false }
     });
-    let of_node = [Protocol::Http, Protocol::Https].map(|protocol| InboundPort {
-        port: *port,
-        protocol,
-        is_node_address: true,
-    });
-    let with_own_service =
-        config.snapshot.listeners.iter().filter(|one| one.address != tollgate_crds::ListenerAddress::Shared);
-    let of_gateways = with_own_service.filter_map(tollgate_crds::Listener::inbound);
-    let served = of_url
-        .into_iter()
-        .chain(of_node)
-        .chain(of_gateways)
-        .find(|port| config.snapshot.find_listener(*port, &host).is_some());
-    let inbound = served.unwrap_or(of_node[0]);
-    let scheme = if inbound.protocol == Protocol::Https { "https" } else { "http" };
-    let address = url.as_ref().map_or_else(
-        || format!("{scheme}://{host}:{port}{}", admin.gateway.reverse_proxy.path_prefix),
-        |url| url.to_string().trim_end_matches('/').to_owned(),
-    );
-    let key = match (headers.get(KEY_HEADER), &principal.credential, &config.snapshot.sign_in) {
-        (Some(key), ..) => Some(key.to_str().unwrap_or_default().trim().to_owned()),
-        (None, Credential::Session { person, .. }, Some(sign_in)) => {
-            Some(TokenCipher::new(&admin.gateway.member, sign_in).encrypt(
-                TokenKind::Model,
-                person,
-                clock::unix_ms() + 60_000,
-            ))
-        }
-        (None, ..) => None,
-    };
-    let fields = [
-        (header::HOST, Some(host.clone())),
-        (header::CONTENT_TYPE, Some("application/json".to_owned())),
-        (header::AUTHORIZATION, key.map(|key| format!("Bearer {key}"))),
-    ];
-    let fields = fields
-        .into_iter()
-        .filter_map(|(name, value)| Some(HeaderValue::try_from(value?).map(|value| (name, value))));
-    let headers = fields
-        .collect::<Result<_, _>>()
-        .map_err(|_| ApiError::bad_request(format!("{KEY_HEADER}: expected an API key")))?;
-    let sample = Sample { model, prompt, host, headers, source: request.client };
-    Ok((ConsoleCall { gateway: Arc::clone(&admin.gateway), config, port: inbound, sample }, address))
+    let plain = InboundPort { port: *port, protocol: Protocol::Http, is_node_address: true };
+    let with_tls = InboundPort { protocol: Protocol::Https, ..plain };
+    let with_own_address =
+        snapshot.listeners.iter().filter(|listener| listener.address != ListenerAddress::Shared);
+    let of_gateways = with_own_address.filter_map(Listener::inbound);
+
+    let mut candidates = of_url.into_iter().chain([plain, with_tls]).chain(of_gateways);
+    candidates.find(|port| snapshot.find_listener(*port, host).is_some()).unwrap_or(plain)
+}
+
+/// The credential for the client port: the key that the caller has sent, or else a short-lived token for their session.
+fn model_key(request: &AdminRequest, snapshot: &Snapshot) -> Option<String> {
+    if let Some(key) = request.headers.get(KEY_HEADER) {
+        return Some(key.to_str().unwrap_or_default().trim().to_owned());
+    }
+    let Credential::Session { person, .. } = &request.principal.credential else { return None };
+    let cipher = TokenCipher::new(&request.admin.gateway.member, snapshot.sign_in.as_ref()?);
+    Some(cipher.encrypt(TokenKind::Model, person, clock::unix_ms() + MODEL_TOKEN_LIFETIME_MS))
 }
 
 /// The models of the address, whoever may use them.
@@ -154,18 +155,22 @@ fn all_models(call: &ConsoleCall) -> Vec<ListedModel> {
     let Some(listener) = call.ingress().listener else { return Vec::new() };
     let mut models = snapshot.routes.models(listener, host);
     let mut seen: BTreeSet<String> = models.iter().map(|model| model.id.clone()).collect();
+
+    // A rule with a wildcard adds the known models that it would serve.
     for rule in snapshot
         .routes
         .rules_of_host(listener, host, None)
         .iter()
         .filter(|rule| snapshot.routes.is_listed(rule))
     {
-        let ids = snapshot
-            .wildcard_models(rule, |id| rule_of(call, id).is_some_and(|found| found.index == rule.index));
-        models.extend(
-            ids.into_iter().filter(|id| seen.insert(id.clone())).map(|id| snapshot.routes.model(rule, id)),
-        );
+        let is_served = |id: &str| rule_of(call, id).is_some_and(|found| found.index == rule.index);
+        for id in snapshot.wildcard_models(rule, is_served) {
+            if seen.insert(id.clone()) {
+                models.push(snapshot.routes.model(rule, id));
+            }
+        }
     }
+
     for model in &mut models {
         if let Some(rule) = rule_of(call, &model.id) {
             model.details =
@@ -182,6 +187,7 @@ fn rule_of<'c>(call: &'c ConsoleCall, model: &str) -> Option<&'c Rule> {
         .map(|rule| &**rule)
 }
 
+/// Describes a model, with the health of its backends.
 fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Model {
     let candidates = rule_of(call, &id).map_or(&[][..], |rule| &rule.candidates);
     let usable = candidates.iter().filter(|candidate| {
@@ -195,6 +201,7 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
         count if count < candidates.len() => "degraded",
         _ => "available",
     };
+
     Model {
         mode: details.mode.name().to_owned(),
         context_window: details.context_window,

@@ -110,6 +110,7 @@ pub(super) async fn forget(AdminRequest { admin, path, .. }: AdminRequest) -> Js
         );
         return Err(ApiError::conflict(reason));
     }
+
     let proposal = Proposal::Forget(NodeRemoval { node, at: clock::stamp() });
     if let Applied::Refused(reason) =
         write_idempotent(member, proposal).await.map_err(ApiError::unavailable)?
@@ -125,6 +126,7 @@ pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> R
     let member = &admin.gateway.member;
     let node = node_id(&path[0])?;
     catch_up(member).await.map_err(ApiError::unavailable)?;
+
     let known = member.node.replica().with_state(|state| {
         state.nodes().check_registered(node).map_err(|refused| refused.to_string())?;
         let cluster = state.cluster().ok_or("there is no cluster yet")?;
@@ -133,6 +135,7 @@ pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> R
         Ok::<_, String>(Change { expects: cluster.revision, setting: Setting::Preferred(preferred) })
     });
     let change = Proposal::Change(Box::new(known.map_err(ApiError::not_found)?));
+
     if !is_serving(member, node) {
         let reason = format!("node {node} is unreachable or leaving: only a serving node can vote");
         return Err(ApiError::conflict(reason));
@@ -141,6 +144,7 @@ pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> R
         let reason = format!("node {node} was started with --learner and cannot vote");
         return Err(ApiError::conflict(reason));
     }
+
     if let Applied::Refused(reason) = write(member, change).await.map_err(ApiError::unavailable)? {
         return Err(ApiError::conflict(reason.to_string()));
     }
@@ -170,6 +174,7 @@ pub(super) async fn snapshot(AdminRequest { admin, .. }: AdminRequest) -> JsonRe
     let raft = member.node.raft().clone();
     let triggered = member.runtime().spawn(async move { raft.trigger().snapshot().await }).await;
     triggered.map_err(ApiError::unavailable)?.map_err(ApiError::unavailable)?;
+
     if !wait_until(SNAPSHOT_TIMEOUT, || written() >= applied).await {
         let timeout_s = SNAPSHOT_TIMEOUT.as_secs();
         let reason = format!("no snapshot includes entry {applied} after {timeout_s} s; see the node's log");

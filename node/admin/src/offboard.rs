@@ -1,7 +1,7 @@
 //! Ends a person's access.
 //!
-//! One record makes every node refuse all of the user's credentials. Their keys and tokens are then deleted too, so that
-//! none works again if the user is admitted again.
+//! One record makes every node refuse all of the user's credentials. Their keys and tokens are then deleted too, so
+//! that none works again if the user is admitted again.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -29,6 +29,7 @@ const MAX_USER_BYTES: usize = 256;
 /// The data format from which every node reads the record.
 const SINCE_FORMAT: u32 = 8;
 
+/// Handles `/v1/users/offboard`.
 pub(super) async fn offboard(
     AdminRequest { admin, operator, body, .. }: AdminRequest,
 ) -> JsonResult<OffboardResult> {
@@ -41,42 +42,39 @@ pub(super) async fn offboard(
             "user: expected one name of up to {MAX_USER_BYTES} bytes, without `*`"
         )));
     }
+
     let record = |_: &ResourceMap, _: &Snapshot| {
         let people = &admin.gateway.config.latest().people;
         let is_offboarded = people.check_user(user).is_err();
-        let manifest = if undo {
-            people.readmission(user).filter(|_| is_offboarded)
-        } else {
-            Some(people.offboarding(user, clock::unix_ms()))
+        let manifest = match (undo, is_offboarded) {
+            (false, _) => Some(people.offboarding(user, clock::unix_ms())),
+            (true, true) => people.readmission(user),
+            (true, false) => None,
         };
         manifest
             .map(|manifest| vec![manifest])
             .ok_or_else(|| ApiError::not_found(format!("{user} is not offboarded")))
     };
     let write = async || {
-        change(&admin, &ChangeRequest::Edit(&record), ChangeOptions::DEFAULT, &operator).await.map_err(|error| {
-            if !error.has_status(http::StatusCode::SERVICE_UNAVAILABLE) {
-                return error;
-            }
-            ApiError::unavailable(format!(
-                "{}. Offboarding needs the cluster leader, so repeat it. Until then, `tollgate key delete` revokes keys \
-                 on the reachable nodes, and sessions end within the SignIn's tokenLifetime",
-                error.message
-            ))
-        })
+        let result = change(&admin, &ChangeRequest::Edit(&record), ChangeOptions::DEFAULT, &operator).await;
+        result.map_err(with_advice)
     };
+
+    // An offboarding is recorded first and an undo last, so the user is refused while their credentials are deleted.
     if undo {
         // Fails for a user who is not offboarded, whose keys must stay.
         record(&ResourceMap::new(), &admin.gateway.config.latest().snapshot)?;
     } else {
         write().await?;
     }
+
     let mut credentials = revoke_keys(&request, &admin, &operator).await?;
     let mut warnings = Vec::new();
     delete_tokens(&request, &admin, &operator, &mut credentials, &mut warnings).await?;
     if undo {
         write().await?;
     }
+
     if !admin.store.has_format(SINCE_FORMAT) {
         warnings.push(
             "nodes of an earlier release accept the user's sessions and JWTs until they are upgraded"
@@ -87,10 +85,23 @@ pub(super) async fn offboard(
     Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
 }
 
+/// Tells the operator what to do while the leader is unreachable.
+fn with_advice(error: ApiError) -> ApiError {
+    if !error.has_status(http::StatusCode::SERVICE_UNAVAILABLE) {
+        return error;
+    }
+    ApiError::unavailable(format!(
+        "{}. Offboarding needs the cluster leader, so repeat it. Until then, `tollgate key delete` revokes keys \
+         on the reachable nodes, and sessions end within the SignIn's tokenLifetime",
+        error.message
+    ))
+}
+
 fn is_user(request: &OffboardRequest, name: Option<&str>) -> bool {
     name.is_some_and(|name| name.to_lowercase() == request.user)
 }
 
+/// Revokes the user's keys, and lists the service keys that stay.
 async fn revoke_keys(request: &OffboardRequest, admin: &Admin, by: &str) -> Result<Credentials, ApiError> {
     let found = Mutex::new(Credentials::default());
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
@@ -120,18 +131,19 @@ fn key_changes(
         if !is_own && !stored.entry.written.contains(ORIGINS) {
             continue;
         }
-        let editable =
-            stored.written.as_deref().filter(|_| stored.is_valid() && stored.entry.source == Source::Api);
-        let mut manifest = editable.and_then(ConsumerManifest::read);
+
+        let is_editable = stored.is_valid() && stored.entry.source == Source::Api;
+        let mut manifest =
+            if is_editable { stored.written.as_deref().and_then(ConsumerManifest::read) } else { None };
         let mut is_changed = false;
         for record in consumers.keys_of(consumer) {
             let name = keys::short_name(record);
             let key = record.key.to_string();
             let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
-            let is_personal = match origin.filter(|origin| is_user(request, origin.by.as_deref())) {
+            let is_personal = match origin {
                 _ if is_own => true,
-                Some(origin) => origin.is_personal,
-                None => continue,
+                Some(origin) if is_user(request, origin.by.as_deref()) => origin.is_personal,
+                Some(_) | None => continue,
             };
             // The keys that an admin has created for other people are theirs.
             if !is_personal && person::is_own_consumer(consumer) {
@@ -141,8 +153,11 @@ fn key_changes(
                 found.service_keys.push(key);
                 continue;
             }
+
             let Some(hash) = consumers.hash_of(&key) else { continue };
-            if let Some(manifest) = manifest.as_mut().filter(|manifest| manifest.created.contains(name)) {
+            if let Some(manifest) = &mut manifest
+                && manifest.created.contains(name)
+            {
                 manifest.keys.retain(|key| key["name"] != name);
                 manifests.push(Record::DeletedKey.manifest(&hash, &json!({"key": key})));
                 is_changed = true;
@@ -151,11 +166,14 @@ fn key_changes(
             }
             found.revoked_keys.push(key);
         }
-        manifests.extend(manifest.filter(|_| is_changed).map(ConsumerManifest::into_source));
+        if is_changed && let Some(manifest) = manifest {
+            manifests.push(manifest.into_source());
+        }
     }
     manifests
 }
 
+/// Deletes the user's tokens, and lists the service tokens that stay. A token from a file or Kubernetes gets a warning.
 async fn delete_tokens(
     request: &OffboardRequest,
     admin: &Admin,
@@ -174,15 +192,20 @@ async fn delete_tokens(
         {
             continue;
         }
+
         if !is_own && !request.revoke_service_keys {
             found.service_tokens.push(name);
         } else if config.view.resources.get(&key).is_some_and(|stored| stored.entry.source == Source::Api) {
             found.deleted_tokens.push(name);
             deleted.push(key);
         } else {
-            warnings.push(format!("remove the AdminToken {name} from its file or from Kubernetes; it works unless its user is offboarded"));
+            warnings.push(format!(
+                "remove the AdminToken {name} from its file or from Kubernetes; \
+                 it works unless its user is offboarded"
+            ));
         }
     }
+
     found.deleted_tokens.sort();
     found.service_tokens.sort();
     if !deleted.is_empty() {

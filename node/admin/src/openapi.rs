@@ -51,12 +51,15 @@ pub(super) fn document(routes: &[Route]) -> OpenApi {
     for route in routes {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut generators);
     }
-    let token = json!({"type": "http", "scheme": "bearer", "description": "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`."});
+
+    let description = "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`.";
+    let token = json!({"type": "http", "scheme": "bearer", "description": description});
+    let schemas = generators.response.take_definitions(true);
     OpenApi {
         openapi: "3.1.0",
         info: json!({"title": "Tollgate admin API", "version": env!("CARGO_PKG_VERSION")}),
         paths,
-        components: json!({"schemas": generators.response.take_definitions(true), "securitySchemes": {"adminToken": token}}),
+        components: json!({"schemas": schemas, "securitySchemes": {"adminToken": token}}),
         security: json!([{"adminToken": []}]),
     }
 }
@@ -97,15 +100,28 @@ fn parameters(route: &Route) -> Vec<Value> {
     let path =
         names.map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}));
     let query = route.query.iter().map(|Parameter { name, description, values, is_required }| {
-        let schema = match values {
-            Values::Text => json!({"type": "string"}),
-            Values::PositiveInteger => json!({"type": "integer", "minimum": 1}),
-            Values::Boolean => json!({"type": "boolean"}),
-            Values::OneOf(values) => json!({"type": "string", "enum": values}),
-            // OpenAPI sends each property of an object as a query parameter of its own.
-            Values::Prefixed => json!({"type": "object", "propertyNames": {"pattern": format!("^{name}.")}, "additionalProperties": {"type": "string"}}),
-        };
-        json!({"name": name, "in": "query", "description": description, "required": is_required, "schema": schema})
+        json!({
+            "name": name,
+            "in": "query",
+            "description": description,
+            "required": is_required,
+            "schema": parameter_schema(name, *values),
+        })
     });
     path.chain(query).collect()
+}
+
+fn parameter_schema(name: &str, values: Values) -> Value {
+    match values {
+        Values::Text => json!({"type": "string"}),
+        Values::PositiveInteger => json!({"type": "integer", "minimum": 1}),
+        Values::Boolean => json!({"type": "boolean"}),
+        Values::OneOf(values) => json!({"type": "string", "enum": values}),
+        // OpenAPI sends each property of an object as a query parameter of its own.
+        Values::Prefixed => json!({
+            "type": "object",
+            "propertyNames": {"pattern": format!("^{name}.")},
+            "additionalProperties": {"type": "string"},
+        }),
+    }
 }

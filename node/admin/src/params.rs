@@ -99,11 +99,10 @@ pub(super) fn pattern(name: &str, value: &str) -> Result<String, ParamError> {
 
 /// Parses a positive integer.
 pub(super) fn count(name: &str, value: &str) -> Result<usize, ParamError> {
-    value
-        .parse()
-        .ok()
-        .filter(|count| *count > 0)
-        .ok_or_else(|| ParamError::invalid_value(name, value, "a positive integer"))
+    match value.parse() {
+        Ok(count) if count > 0 => Ok(count),
+        Ok(_) | Err(_) => Err(ParamError::invalid_value(name, value, "a positive integer")),
+    }
 }
 
 /// Parses a join token's lifetime in hours. `None` means no expiry.
@@ -120,12 +119,14 @@ pub(super) fn only<T>(
     expected: &str,
     parse: impl Fn(&str, &str) -> Result<T, ParamError>,
 ) -> Result<Option<T>, ParamError> {
-    pairs(query).into_iter().try_fold(None, |_, (name, value)| {
+    let mut parsed = None;
+    for (name, value) in pairs(query) {
         if name != expected {
             return Err(ParamError::unknown_name(&name, expected));
         }
-        parse(&name, &value).map(Some)
-    })
+        parsed = Some(parse(&name, &value)?);
+    }
+    Ok(parsed)
 }
 
 /// Returns the decoded name-value pairs.

@@ -16,7 +16,7 @@ use super::tls::CertificateFiles;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
-/// They need no credential, and many probes cannot verify a certificate.
+/// The paths that are served without TLS too. They need no credential, and many probes cannot verify a certificate.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

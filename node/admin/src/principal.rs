@@ -47,12 +47,14 @@ pub(super) enum Credential {
     },
 }
 
+/// Identifies the caller, and checks that they have not been offboarded and have not lapsed.
 pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let principal = identify(admin, request)?;
     principal.check_active(&admin.gateway.config.latest())?;
     Ok(principal)
 }
 
+/// Tries the shared token, a bearer token, and the session cookie, in this order.
 fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let config = admin.gateway.config.latest();
     let shared = admin.token.as_deref();
@@ -64,8 +66,12 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
     if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config, text)) {
         return principal;
     }
+
     let cookie = finder.find(&KeySource::Cookie(SESSION_COOKIE.to_owned()));
-    if let Some(cookie) = cookie.filter(|_| bearer.is_none() && config.snapshot.sign_in.is_some()) {
+    if let Some(cookie) = cookie
+        && bearer.is_none()
+        && config.snapshot.sign_in.is_some()
+    {
         if request.method() != Method::GET && !request.headers().contains_key(CSRF_HEADER) {
             return Err(ApiError::forbidden(format!(
                 "a change with a session cookie needs the header {CSRF_HEADER}"
@@ -73,6 +79,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
         }
         return authenticate_session(admin, &config.snapshot, &cookie);
     }
+
     // A SignIn counts even if it is invalid or not compiled yet.
     let replica = admin.gateway.member.node.replica();
     if replica.with_state(|state| state.resources().has_kind("tollgate.dev", "SignIn")) {
@@ -93,6 +100,7 @@ fn authenticate_bearer(
     if text.starts_with(TokenKind::Session.prefix()) {
         return Some(authenticate_session(admin, snapshot, text));
     }
+
     let message = match snapshot.admin_tokens.find(text) {
         Some(token) if token.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) => {
             "the token has expired"
@@ -182,7 +190,10 @@ impl Principal {
     ) -> Result<(), ApiError> {
         let check = || {
             let Some(user) = &self.grant.user else { return Ok(()) };
-            self.person().map_or_else(|| people.check_user(user), |person| people.check_session(person))?;
+            match self.person() {
+                Some(person) => people.check_session(person)?,
+                None => people.check_user(user)?,
+            }
             match (&self.credential, &snapshot.sign_in) {
                 (Credential::Token { .. }, Some(sign_in)) => {
                     people.check_confirmed(sign_in, user, clock::unix_ms(), || self.person().is_some())

@@ -46,6 +46,7 @@ pub(super) async fn pseudonymize(
             "names: expected 1 to {MAX_NAMES} names of 1 to {MAX_KEY_BYTES} bytes"
         )));
     }
+
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
@@ -56,9 +57,13 @@ pub(super) async fn pseudonymize(
         person.claim_consumer(&full_consumer_name(name), name);
     }
     let consumers = config.snapshot.quota.consumers.all();
-    let own = consumers
-        .filter(|one| person.claim_consumer(&one.full_name, one.user.as_deref().unwrap_or_default()));
-    let configured = own.map(|one| one.full_name.clone()).collect();
+    let mut configured = Vec::new();
+    for consumer in consumers {
+        if person.claim_consumer(&consumer.full_name, consumer.user.as_deref().unwrap_or_default()) {
+            configured.push(consumer.full_name.clone());
+        }
+    }
+
     let Findings { rows, segments, unreadable } = if confirm {
         audit(history, operator, &pseudonyms)?;
         history.archiver.pseudonymize(&mut person)
@@ -66,12 +71,19 @@ pub(super) async fn pseudonymize(
         history.archiver.find_person(&mut person)
     }
     .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
+
     let mut unreached: Vec<_> =
         unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
-    let incidents = confirm.then(|| change_files(history, &person, &mut unreached)).transpose()?;
-    let logs = confirm.then(|| change_logs(history, &person, &mut unreached)).transpose()?;
+
+    let mut incidents = None;
+    let mut logs = None;
+    if confirm {
+        incidents = Some(change_files(history, &person, &mut unreached)?);
+        logs = Some(change_logs(history, &person, &mut unreached)?);
+    }
+
     Ok(Json(PseudonymizeReport {
         confirmed: confirm,
         pseudonyms,
@@ -79,8 +91,8 @@ pub(super) async fn pseudonymize(
         rows,
         segments,
         incidents,
-        requests: logs.map(|[requests, _]| requests),
-        content: logs.map(|[_, content]| content),
+        requests: logs.map(|logs| logs.requests),
+        content: logs.map(|logs| logs.content),
         unreached,
         configured,
         out_of_scope: OUT_OF_SCOPE.map(str::to_owned).into(),
@@ -114,16 +126,31 @@ fn change_files(
     Ok(on_all_nodes(history, (&request, local), "the incidents and segment files", unreached)?.iter().sum())
 }
 
-/// Has every node change its request log and erase the person's content. Returns the numbers of both.
+/// What was changed in the logs of all nodes.
+#[derive(Clone, Copy, Default)]
+struct LogChanges {
+    /// The records of the request log that named the person.
+    requests: u64,
+    /// The prompts and responses that were erased.
+    content: u64,
+}
+
+/// Has every node change its request log and erase the person's content.
 fn change_logs(
     history: &History,
     person: &Pseudonymizer,
     unreached: &mut Vec<String>,
-) -> Result<[u64; 2], ApiError> {
+) -> Result<LogChanges, ApiError> {
     let request = LedgerRequest::PseudonymizeLogs(person.person.clone());
     let local = history.pseudonymize_logs(person);
     let all = on_all_nodes(history, (&request, local), "the request log and the content", unreached)?;
-    Ok([0, 1].map(|index| all.iter().map(|counts| counts[index]).sum()))
+
+    let mut changes = LogChanges::default();
+    for [requests, content] in all {
+        changes.requests += requests;
+        changes.content += content;
+    }
+    Ok(changes)
 }
 
 /// The results of this node and of the others. `what` names the data of a node that fails.
@@ -136,8 +163,13 @@ fn on_all_nodes<T: DeserializeOwned>(
     let others = history.cluster.broadcast::<Result<T, String>>(request).map_err(ApiError::unavailable)?;
     let others = others.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
     let local = (history.cluster.node().member().name.clone(), local.map_err(|error| error.to_string()));
-    let results = others.chain([local]).filter_map(|(name, response)| {
-        response.map_err(|why| unreached.push(format!("{what} of node {name}: {why}"))).ok()
-    });
-    Ok(results.collect())
+
+    let mut results = Vec::new();
+    for (name, response) in others.chain([local]) {
+        match response {
+            Ok(result) => results.push(result),
+            Err(why) => unreached.push(format!("{what} of node {name}: {why}")),
+        }
+    }
+    Ok(results)
 }

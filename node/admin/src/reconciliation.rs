@@ -37,7 +37,7 @@ pub(super) const EXPORT_PARAMETERS: [Parameter; 3] = [
 ];
 const DEFAULT_DAYS: Day = 30;
 const MAX_BODY_BYTES: usize = 128 << 20;
-/// Each takes a query of the ledger.
+/// Each export needs a query of the ledger.
 const MAX_EXPORTS: usize = 20;
 
 /// The query parameters. Times are widened to whole UTC days.
@@ -48,31 +48,36 @@ struct Selection {
     names: Option<String>,
 }
 
+/// Compares the ledger with the reports that the providers' billing APIs return.
 pub(super) async fn with_reports(
     AdminRequest { admin, uri, .. }: AdminRequest,
 ) -> JsonResult<Reconciliation> {
     let selection = Selection::parse(uri.query(), "account").map_err(ApiError::bad_request)?;
     let until = selection.until.unwrap_or(Day::MAX).min(today() + 1);
     let days = checked(selection.since.unwrap_or(until.saturating_sub(DEFAULT_DAYS))..until)?;
+
     let missing_regions = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
     let pattern = selection.names.as_deref().unwrap_or("*");
     let all = config.snapshot.billing_accounts.iter();
     let accounts: Vec<_> = all.filter(|account| matches_name(pattern, &account.name.to_string())).collect();
-    let invalid = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected).filter_map(
-        |problem| {
-            let name = problem.resource.strip_prefix("BillingAccount ")?.to_owned();
-            let is_selected = matches_name(pattern, &name)
-                && !accounts.iter().any(|account| account.name.to_string() == name);
-            is_selected.then(|| (name, problem.to_string()))
-        },
-    );
-    let invalid: BTreeMap<String, String> = invalid.collect();
+
+    // A BillingAccount that is rejected, and has no good version, is reported with its problem.
+    let mut invalid = BTreeMap::new();
+    for problem in config.problems.iter().filter(|problem| problem.severity == Severity::Rejected) {
+        if let Some(name) = problem.resource.strip_prefix("BillingAccount ")
+            && matches_name(pattern, name)
+            && !accounts.iter().any(|account| account.name.to_string() == name)
+        {
+            invalid.insert(name.to_owned(), problem.to_string());
+        }
+    }
     if accounts.is_empty() && invalid.is_empty() {
         return Err(ApiError::not_found(format!(
             "no BillingAccount matches `{pattern}`; apply one, or compare with a billing export"
         )));
     }
+
     let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
     let mut accounts =
         join_all(accounts.into_iter().map(|account| reconciler.check_account(account, days.clone()))).await;
@@ -80,27 +85,31 @@ pub(super) async fn with_reports(
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
+/// Compares the ledger with the billing exports in the request body.
 pub(super) async fn with_exports(
     AdminRequest { admin, uri, body, .. }: AdminRequest,
 ) -> JsonResult<Reconciliation> {
     let Selection { since, until, names } =
         Selection::parse(uri.query(), "backend").map_err(ApiError::bad_request)?;
-    let Exports { exports } =
-        serde_json::from_slice(&body.bytes(MAX_BODY_BYTES).await.map_err(ApiError::bad_request)?)
-            .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
-    if exports.len() > if names.is_some() { 1 } else { MAX_EXPORTS } {
+    let bytes = body.bytes(MAX_BODY_BYTES).await.map_err(ApiError::bad_request)?;
+    let Exports { exports } = serde_json::from_slice(&bytes)
+        .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
+    let max_exports = if names.is_some() { 1 } else { MAX_EXPORTS };
+    if exports.len() > max_exports {
         let message = format!(
             "the exports are from {} providers; expected at most {MAX_EXPORTS}, or one if backends are named",
             exports.len()
         );
         return Err(ApiError::bad_request(message));
     }
+
     let missing_regions = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
     let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
     let qualified =
         |name: &str| if name.contains('/') { name.trim().to_owned() } else { format!("*/{}", name.trim()) };
     let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
+
     let accounts = exports.into_iter().map(|mut export| {
         let [first, end] = export.days;
         let scope = named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors()));
@@ -109,15 +118,20 @@ pub(super) async fn with_exports(
         if days.is_empty() {
             return Err(ApiError::bad_request(format!("the period has no day of the export: {covered}")));
         }
+
         let is_shortened = since.is_some_and(|since| since < first)
             || until.is_some_and(|until| end < until.min(today() + 1));
-        export.invoice.notes.extend(is_shortened.then_some(covered));
+        if is_shortened {
+            export.invoice.notes.push(covered);
+        }
+
         let name = format!("{} {}", export.provider, export.accounts.join(", "));
         Ok(reconciler.check(name.trim(), &scope, &checked(days)?, Ok(export.invoice)))
     });
     Ok(Json(Reconciliation { accounts: accounts.collect::<Result<_, _>>()?, missing_regions }))
 }
 
+/// Says which days an export covers.
 fn coverage(days: Range<Day>) -> String {
     format!(
         "the export covers only the days from {} to {}",
@@ -126,9 +140,11 @@ fn coverage(days: Range<Day>) -> String {
     )
 }
 
+/// Checks that a period is neither empty nor too long.
 fn checked(days: Range<Day>) -> Result<Range<Day>, ApiError> {
     if days.is_empty() || days.end - days.start > MAX_DAYS {
-        let [since, until] = [days.start, days.end].map(date_of);
+        let since = date_of(days.start);
+        let until = date_of(days.end);
         return Err(ApiError::bad_request(format!(
             "expected a period of 1 to {MAX_DAYS} days that has begun, got {since} until {until}"
         )));
@@ -136,6 +152,7 @@ fn checked(days: Range<Day>) -> Result<Range<Day>, ApiError> {
     Ok(days)
 }
 
+/// Catches up with the leader, and returns the regions whose usage is still missing.
 async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
     let member = &admin.gateway.member;
     catch_up(member)
@@ -145,7 +162,7 @@ async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
 }
 
 impl Selection {
-    /// `filter` is the parameter that has names.
+    /// `filter` is the name of the parameter that selects accounts or backends.
     fn parse(query: Option<&str>, filter: &str) -> Result<Self, ParamError> {
         let now = params::now(&[])?;
         let mut selection = Self::default();
@@ -154,7 +171,8 @@ impl Selection {
                 "since" => selection.since = Some(day_of(params::parse_time(name, value, &now)?)),
                 "until" => {
                     let at = params::parse_time(name, value, &now)?;
-                    selection.until = Some(day_of(at) + Day::from(start_of(day_of(at)) < at));
+                    let day = day_of(at);
+                    selection.until = Some(if start_of(day) < at { day + 1 } else { day });
                 }
                 _ if name == filter => selection.names = Some(params::pattern(name, value)?),
                 _ => return Err(ParamError::unknown_name(name, format!("since, until or {filter}"))),

@@ -24,6 +24,7 @@ pub(super) async fn list(
         let truncated = scope.spawn(|| search_scope(&admin, &principal, &truncated));
         (search_scope(&admin, &principal, &refused), truncated.join().expect("a search does not panic"))
     });
+
     let mut all = refused?;
     let truncated = truncated?;
     all.incidents.extend(truncated.incidents);
@@ -31,6 +32,7 @@ pub(super) async fn list(
     all.unanswered.extend(truncated.unanswered);
     all.unanswered.sort_by_key(|one| one.node);
     all.unanswered.dedup_by_key(|one| one.node);
+
     let refusals =
         all.incidents.into_iter().take(MAX_RESULTS).map(|NodeIncident { incident, node, node_name }| {
             NodeRefusal { refusal: refusal_of(incident), node, node_name }

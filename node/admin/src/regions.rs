@@ -39,6 +39,7 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
     for (id, member) in metrics.membership_config.nodes() {
         regions.entry(&member.region).or_default().insert(*id);
     }
+
     let statuses = regions.iter().map(|(name, nodes)| {
         let voting = nodes.intersection(&voters).count();
         let nearest = nodes.iter().filter_map(|id| node.peers().round_trips().to(*id)).min();
@@ -58,8 +59,8 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
-            // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited right to
-            // grant leases) expires. Without a group, it can serve until its nodes' leases expire.
+            // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited
+            // right to grant leases) expires. Without a group, it can serve until its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
                 .then(|| grant_permit_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
             may_be_lost: 2 * voting < voters.len(),
@@ -85,10 +86,13 @@ pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult
         address: one.address.clone(),
         region: one.region.clone(),
     });
+
+    // A regional group is lost if it loses half of its voters or more.
     let mut groups = groups(node);
     groups.retain(|group| {
         2 * group.voters.iter().filter(|voter| lost.contains_key(voter)).count() >= group.voters.len()
     });
+
     let recovery = Recovery {
         recovered: is_confirmed,
         lost_nodes: nodes.collect(),
@@ -109,15 +113,17 @@ pub(super) async fn release(AdminRequest { admin, uri, .. }: AdminRequest) -> Js
     let member = &admin.gateway.member;
     let region = super::params::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
     let (_, region) = region.ok_or_else(|| ApiError::bad_request("expected ?region=NAME"))?;
+
     let mut lost = groups(&member.node);
     lost.retain(|group| group.region == region && group.phase == Phase::Lost);
     if lost.is_empty() {
         let message = format!(
-            "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without contact and after \
-             a majority of the group's nodes are removed (tollgate node remove)"
+            "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without \
+             contact and after a majority of the group's nodes are removed (tollgate node remove)"
         );
         return Err(ApiError::conflict(message));
     }
+
     let released = advances(&member.node, lost.iter());
     let commands = lost.iter().map(|group| RegionCommand::Release { group: group.id }.into()).collect();
     let proposal = Proposal::Quota { at: clock::stamp(), commands };
@@ -169,6 +175,7 @@ fn groups(node: &Node) -> Vec<GroupSummary> {
     })
 }
 
+/// Sums the advances of these groups per budget.
 fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a GroupSummary>) -> Vec<BudgetAmount> {
     let mut sums = BTreeMap::new();
     add(&mut sums, groups.flat_map(|group| group.advances.iter().copied()));
@@ -193,6 +200,7 @@ fn leased<'a>(
     budget_amounts(node, sums)
 }
 
+/// Adds amounts to the sums of their budgets.
 fn add(sums: &mut BTreeMap<BudgetId, Amount>, more: impl Iterator<Item = (BudgetId, Amount)>) {
     for (budget, amount) in more.filter(|(_, amount)| *amount > 0) {
         let sum = sums.entry(budget).or_default();

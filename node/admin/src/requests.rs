@@ -35,12 +35,9 @@ pub(super) fn parameters() -> Vec<Parameter> {
         params::UNTIL,
         params::TIME_ZONE,
     ];
-    COLUMNS
-        .into_iter()
-        .filter(|name| !["status", "kind"].contains(name))
-        .map(params::filter)
-        .chain(others)
-        .collect()
+    // `status` and `kind` are columns too, but are described above.
+    let columns = COLUMNS.into_iter().filter(|name| !["status", "kind"].contains(name));
+    columns.map(params::filter).chain(others).collect()
 }
 
 /// Handles `/v1/requests`.
@@ -48,71 +45,100 @@ pub(super) async fn list(
     AdminRequest { admin, principal, uri, .. }: AdminRequest,
 ) -> JsonResult<RequestList> {
     let mut search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
-    search.filters.extend(principal.scope().map(|Filter { field, pattern }| (field.to_string(), pattern)));
-    Ok(Json(merge(search_cluster(&admin.gateway.history, &search)?, search.limit)))
-}
-
-fn search_cluster(history: &History, search: &Search) -> Result<Vec<PeerResponse<Found>>, ApiError> {
-    let (others, local) = std::thread::scope(|scope| {
-        let local = scope.spawn(|| history.requests.search(search, clock::unix_ms()));
-        (
-            history.cluster.broadcast(&LedgerRequest::Requests(search.clone())),
-            local.join().expect("a search does not panic"),
-        )
-    });
-    let mut all = others.map_err(ApiError::unavailable)?;
-    let node = history.cluster.node();
-    all.push(PeerResponse { node: node.id(), name: node.member().name.clone(), response: Ok(local) });
-    Ok(all)
-}
-
-/// The page ends where the first node's does, so that the next one skips nothing.
-fn merge(all: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
-    let position = |request: &Request<'_>| (request.time_ms, request.request_id.to_string());
-    let mut list = RequestList::default();
-    let mut end = None::<Position>;
-    for PeerResponse { node, name, response } in all {
-        let Found { requests, more, incomplete } =
-            response.unwrap_or_else(|why| Found { incomplete: Some(why), ..Found::default() });
-        end = end.max(requests.last().filter(|_| more).map(position));
-        list.unanswered.extend(incomplete.map(|why| UnansweredNode { node, name: name.clone(), why }));
-        list.requests
-            .extend(requests.into_iter().map(|request| NodeRequest { request, node_name: name.clone() }));
+    if let Some(Filter { field, pattern }) = principal.scope() {
+        search.filters.push((field.to_string(), pattern));
     }
-    list.requests.sort_by_cached_key(|one| Reverse(position(&one.request)));
-    let has_more = end.is_some() || list.requests.len() > limit;
-    list.requests.retain(|one| Some(position(&one.request)) >= end);
+
+    let responses = search_cluster(&admin.gateway.history, &search)?;
+    Ok(Json(merge(responses, search.limit)))
+}
+
+/// Searches this node's log while the other nodes search theirs. Blocks.
+fn search_cluster(history: &History, search: &Search) -> Result<Vec<PeerResponse<Found>>, ApiError> {
+    std::thread::scope(|scope| {
+        let local = scope.spawn(|| history.requests.search(search, clock::unix_ms()));
+        let others = history.cluster.broadcast(&LedgerRequest::Requests(search.clone()));
+        let local = local.join().expect("a search does not panic");
+
+        let mut all = others.map_err(ApiError::unavailable)?;
+        let node = history.cluster.node();
+        all.push(PeerResponse { node: node.id(), name: node.member().name.clone(), response: Ok(local) });
+        Ok(all)
+    })
+}
+
+/// Merges the nodes' results into one page, newest first.
+///
+/// A node that has more results has held back everything older than its last one. The page must not reach further back
+/// than that, or the next page would skip what the node has held back.
+fn merge(responses: Vec<PeerResponse<Found>>, limit: usize) -> RequestList {
+    let mut list = RequestList::default();
+    let mut cutoffs: Vec<Position> = Vec::new();
+    for PeerResponse { node, name, response } in responses {
+        let found = response.unwrap_or_else(|why| Found { incomplete: Some(why), ..Found::default() });
+        if found.more
+            && let Some(oldest) = found.requests.last()
+        {
+            cutoffs.push(position(oldest));
+        }
+        if let Some(why) = found.incomplete {
+            list.unanswered.push(UnansweredNode { node, name: name.clone(), why });
+        }
+        for request in found.requests {
+            list.requests.push(NodeRequest { request, node_name: name.clone() });
+        }
+    }
+    let has_more = !cutoffs.is_empty() || list.requests.len() > limit;
+
+    list.requests.sort_by_cached_key(|found| Reverse(position(&found.request)));
+    if let Some(cutoff) = cutoffs.into_iter().max() {
+        list.requests.retain(|found| position(&found.request) >= cutoff);
+    }
     list.requests.truncate(limit);
-    let oldest = list.requests.last().filter(|_| has_more);
-    list.next =
-        oldest.map(|NodeRequest { request, .. }| format!("{}-{}", request.time_ms, request.request_id));
+
+    if has_more && let Some(oldest) = list.requests.last() {
+        list.next = Some(format_cursor(&oldest.request));
+    }
     list
+}
+
+/// A request's place in the order of the log.
+fn position(request: &Request<'_>) -> Position {
+    (request.time_ms, request.request_id.to_string())
+}
+
+/// Writes a request's position as the `next` of a page.
+fn format_cursor(request: &Request<'_>) -> String {
+    format!("{}-{}", request.time_ms, request.request_id)
+}
+
+/// Reads the position that [`format_cursor`] has written.
+fn parse_cursor(text: &str) -> Option<Position> {
+    let (time_ms, request_id) = text.split_once('-')?;
+    Some((time_ms.parse().ok()?, request_id.to_owned()))
 }
 
 fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
     let pairs = pairs(query);
     let now = params::now(&pairs)?;
     let mut search = Search { limit: DEFAULT_LIMIT, ..Search::default() };
+    // Both `until` and `before` limit how new a request may be. The earliest limit applies.
     let mut ends: Vec<Position> = Vec::new();
+
     for (name, value) in &pairs {
         let invalid = |expected: &str| ParamError::invalid_value(name, value, expected);
         let text = params::pattern(name, value.trim())?;
         match name.as_str() {
-            "id" => {
-                search.id =
-                    Some(Some(text).filter(|id| !id.is_empty()).ok_or_else(|| invalid("a request ID"))?);
-            }
+            "id" if text.is_empty() => return Err(invalid("a request ID")),
+            "id" => search.id = Some(text),
             "since" => search.since_ms = parse_time_ms(name, value, &now)?,
             "until" => ends.push((parse_time_ms(name, value, &now)?, String::new())),
-            "before" => {
-                let position = text
-                    .split_once('-')
-                    .and_then(|(time_ms, id)| Some((time_ms.parse().ok()?, id.to_owned())));
-                ends.push(position.ok_or_else(|| invalid("the `next` of a page"))?);
-            }
+            "before" => ends.push(parse_cursor(&text).ok_or_else(|| invalid("the `next` of a page"))?),
             "limit" => {
-                let limit = Some(params::count(name, value)?).filter(|limit| *limit <= MAX_RESULTS);
-                search.limit = limit.ok_or_else(|| invalid("at most 1000"))?;
+                search.limit = params::count(name, value)?;
+                if search.limit > MAX_RESULTS {
+                    return Err(invalid("at most 1000"));
+                }
             }
             "time_zone" => {}
             "status" => {
@@ -121,7 +147,7 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
                 search.filters.push((name.clone(), pattern));
             }
             "kind" if text == ANY_KIND => search.is_incident = true,
-            "kind" if !KINDS.contains(&&*text) => {
+            "kind" if !KINDS.contains(&text.as_str()) => {
                 return Err(invalid(&format!("{} or {ANY_KIND}", KINDS.join(", "))));
             }
             column if COLUMNS.contains(&column) => {
@@ -135,13 +161,16 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
             }
         }
     }
+
     Ok(Search { before: ends.into_iter().min(), ..search })
 }
 
+/// Converts a status such as `429`, or a class such as `5xx` or `5*`, to a wildcard pattern.
 fn status_pattern(text: &str) -> Option<String> {
     let digits = text.trim_end_matches(['x', 'X', '*']);
-    let is_valid = digits.bytes().all(|byte| byte.is_ascii_digit()) && (1..=3).contains(&digits.len());
-    (is_valid && (text.len() == 3 || text.ends_with('*'))).then(|| format!("{digits}*"))
+    let has_digits = (1..=3).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let is_complete = text.len() == 3 || text.ends_with('*');
+    if has_digits && is_complete { Some(format!("{digits}*")) } else { None }
 }
 
 #[cfg(test)]

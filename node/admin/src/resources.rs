@@ -60,6 +60,7 @@ pub(super) fn manifests() -> [Content; 4] {
     [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN_MEDIA_TYPE)]
 }
 
+/// Creates or replaces the resources in the request body.
 pub(super) async fn put(
     AdminRequest { admin, principal, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
@@ -109,6 +110,7 @@ pub(super) enum Manifests {
     Written(Vec<ResourceSource>),
 }
 
+/// How a change is applied.
 #[derive(Clone, Copy)]
 pub(super) struct ChangeOptions {
     is_dry_run: bool,
@@ -141,6 +143,7 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
     Ok(options)
 }
 
+/// Reads the resources in a request body, without validating them.
 async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiError> {
     let kind = body.media_type.clone();
     // Prevents CSRF: browsers cannot send these content types cross-origin without a preflight.
@@ -148,12 +151,14 @@ async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiEr
         let reason = format!("expected the content type application/yaml or application/json, got `{kind}`");
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
     }
+
     let file = pairs(query).into_iter().find(|(name, _)| name == "file");
     let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
     let bytes = body
         .bytes(MAX_BODY_BYTES)
         .await
         .map_err(|reason| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, reason))?;
+
     let malformed =
         |reason: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {reason}"));
     if kind == WRITTEN_MEDIA_TYPE {
@@ -203,6 +208,7 @@ pub(super) async fn change(
                 "nothing was changed because the configuration has a newer revision",
             ));
         }
+
         let applied = |request| {
             let request = ApplyRequest { scope, ..request };
             store.with_context(&current, |context| apply(&current.resources, request, context))
@@ -227,6 +233,8 @@ pub(super) async fn change(
             ChangeRequest::Delete(keys) => delete(&current.resources, keys, scope),
         };
         let mut edits = edits.map_err(|problems| rejected(&problems))?;
+
+        // Recording a deleted key keeps its holder from adding it again. An `Edit` writes such records itself.
         if !matches!(request, ChangeRequest::Edit(_))
             && has_self_service(&admin.gateway.config.latest().snapshot)
         {
@@ -236,10 +244,12 @@ pub(super) async fn change(
                 clock::unix_ms() / 1_000,
             ));
         }
+
         if is_dry_run || edits.changes.is_empty() {
             let Json(result) = change_result(current.revision, &edits, notes, options);
             return Ok(Json(ChangeResult { budgets: budget_effects::of(admin, &edits), ..result }));
         }
+
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
                 wait_until_active(admin, revision).await;
@@ -296,10 +306,13 @@ pub(super) async fn list(
     AdminRequest { admin, principal, uri, .. }: AdminRequest,
 ) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
+
+    // `Listing` ignores unknown parameters, so the rest of the query is checked here.
     let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
     let kind = kind.map_err(ApiError::bad_request)?;
+
     let active = admin.gateway.config.latest();
     let resources = &active.view.resources;
     let mut all: Vec<_> = match kind {
@@ -307,6 +320,7 @@ pub(super) async fn list(
         None => resources.iter().collect(),
     };
     all.retain(|(key, _)| listing.matches_search(|| format!("{}/{}", key.namespace, key.name)));
+
     let mut problems: HashMap<&str, Vec<&Problem>> = HashMap::new();
     for problem in &active.problems {
         problems.entry(&problem.resource).or_default().push(problem);

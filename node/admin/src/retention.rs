@@ -23,6 +23,7 @@ struct InvalidRetention {
 pub(super) async fn set(AdminRequest { admin, operator, body, .. }: AdminRequest) -> JsonResult<SegmentList> {
     let RetentionChange { keep, confirm } = body.json().await?;
     let days = parse(&keep).map_err(ApiError::bad_request)?;
+
     let history = &admin.gateway.history;
     let cluster = &history.cluster;
     cluster.catch_up().map_err(ApiError::unavailable)?;
@@ -31,11 +32,12 @@ pub(super) async fn set(AdminRequest { admin, operator, body, .. }: AdminRequest
         (format, state.quota().now(), state.history().archive.clone())
     });
     retention::check(format, days).map_err(|refused| ApiError::unprocessable(refused.to_string()))?;
-    if let Some(loss) = describe_loss(&archive, days, now).filter(|_| !confirm) {
+    if !confirm && let Some(loss) = describe_loss(&archive, days, now) {
         return Err(ApiError::conflict(format!(
             "{loss}. Nothing was changed. To proceed, add --confirm (in the API, `confirm`)"
         )));
     }
+
     let entry = AuditEntry {
         at: clock::stamp(),
         by: operator,
@@ -70,12 +72,14 @@ fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option
     let count = expiring().count();
     let rows = expiring().map(|segment| segment.rows).sum::<u64>();
     let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
-    (count > 0 || archive.retention.days.is_none_or(|current| days < current)).then(|| {
-        format!(
-            "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} segments \
+    let is_shorter = archive.retention.days.is_none_or(|current| days < current);
+    if count == 0 && !is_shorter {
+        return None;
+    }
+    Some(format!(
+        "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} segments \
              with {rows} rows now, and one more day every day"
-        )
-    })
+    ))
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ async fn dispatch(
 ) -> Result<Response, ApiError> {
     let principal = authorize(&admin, route, &request)?;
     let mut request = admin_request(Arc::clone(&admin), principal, path, request)?;
+
     let limit = match route.kind {
         Kind::Probe => return Ok((route.handler)(request).await),
         Kind::SignIn => {
@@ -102,6 +103,7 @@ async fn dispatch(
         .await
         .map_err(|reason| ApiError::new(StatusCode::REQUEST_TIMEOUT, reason))?;
     let permit = limit.acquire(&request.principal).await;
+
     let runtime = Handle::current();
     // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
     let task = tokio::task::spawn_blocking(move || {
@@ -123,6 +125,7 @@ fn authorize(admin: &Admin, route: &Route, request: &Request) -> Result<Principa
         return Ok(Principal::unauthenticated());
     }
     let principal = principal::authenticate(admin, request)?;
+
     let role = principal.grant.role;
     let allowed = route.access.roles();
     if !allowed.contains(&role) {

@@ -34,6 +34,7 @@ pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) ->
     if hours.is_some() && expires.is_none() {
         return Err(ApiError::bad_request("valid_hours: value is too large"));
     }
+
     let token = member.node.identity().new_token(expires);
     change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
     if let Err(error) = member.node.identity().save_token(&token) {
@@ -50,15 +51,17 @@ pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) ->
 pub(super) async fn gossip_key(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<GossipKeyRotated> {
     let member = &admin.gateway.member;
     let (old, new) = {
-        let home = member.node.identity();
-        let cluster = home.name().cluster;
-        let secret = home.secret().clone();
+        let identity = member.node.identity();
+        let cluster = identity.name().cluster;
+        let secret = identity.secret().clone();
         let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
-        let fresh: [u8; 32] = rand::random();
         let stored =
             member.node.replica().with_state(|state| state.cluster()?.secrets.gossip_keys.last().cloned());
-        (stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys))), encrypt(&fresh))
+        // Until the first rotation, the key is derived from the cluster's secret.
+        let old = stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys)));
+        (old, encrypt(&rand::random::<[u8; 32]>()))
     };
+
     let steps = [vec![new.clone(), old.clone()], vec![old, new.clone()], vec![new]];
     let mut lagging = Vec::new();
     for keys in steps {

@@ -35,7 +35,7 @@ pub(super) struct Caller {
     pub(super) organization: String,
     pub(super) team: String,
     pub(super) user: String,
-    pub consumer: String,
+    pub(super) consumer: String,
 }
 
 /// The callers in the recent ledger, and when they expire.
@@ -64,7 +64,7 @@ pub(super) struct Owner {
 }
 
 impl Selection {
-    /// Blocks.
+    /// Selects what matches both `filters` and the principal's scope. Blocks, because it may query the ledger.
     pub(super) fn new(admin: &Admin, principal: &Principal, mut filters: Vec<Filter>) -> Self {
         filters.extend(principal.scope());
         let config = admin.gateway.config.latest();
@@ -76,6 +76,7 @@ impl Selection {
             user: text(&one.user),
             consumer: one.full_name.clone(),
         });
+
         let grant = &principal.grant;
         let consumer = grant.user.as_deref().map(person::full_consumer_name);
         let own = Caller {
@@ -117,12 +118,14 @@ impl Selection {
         if !filters(Column::Model).all(|filter| may_count_model(budget, key, filter)) {
             return false;
         }
+
         let selects_person = filters(Column::User).chain(filters(Column::Consumer)).next().is_some();
         if !selects_person && filters(Column::Team).next().is_none() {
             return true;
         }
+
         let Owner { team, user, consumer } = Owner::of(budget, key);
-        if let Some(team) = team.as_ref().filter(|_| !selects_person) {
+        if !selects_person && let Some(team) = &team {
             return filters(Column::Team).all(|filter| filter.matches(team));
         }
         let owners = [(team, &self.teams), (user, &self.users), (consumer, &self.consumers)];
@@ -140,10 +143,14 @@ impl Selection {
                     }
                     None => !matches!(matcher.dimension, Dimension::Label(_)),
                 });
+            if !is_covered {
+                return None;
+            }
             let values =
                 budget.per.iter().map(|dimension| caller.value(dimension).filter(|value| !value.is_empty()));
-            Key::from_values(values.collect::<Option<Vec<_>>>().filter(|_| is_covered)?).ok()
+            Key::from_values(values.collect::<Option<Vec<_>>>()?).ok()
         };
+
         let mut keys: BTreeSet<Key> = if budget.per.is_empty() {
             [Key::default()].into()
         } else {
@@ -153,8 +160,8 @@ impl Selection {
         keys
     }
 
-    /// The positions of the callers that have the most selective exact value of the budget, or else of all callers. Each
-    /// of very many callers may have a budget of its own.
+    /// The positions of the callers that have the most selective exact value of the budget, or else of all callers.
+    /// Each of very many callers may have a budget of its own.
     fn possible_callers(&self, budget: &Budget) -> &[usize] {
         let value = |column: usize, at: usize| self.callers[at].column(COLUMNS[column]);
         let orders = self.orders.get_or_init(|| {
@@ -164,11 +171,15 @@ impl Selection {
                 order
             })
         });
+
         let ranges = budget.covers.matchers.iter().filter_map(|matcher| {
             let column = DIMENSIONS.iter().position(|dimension| *dimension == matcher.dimension)?;
             let [only] = &matcher.patterns[..] else { return None };
             let order = &orders[column];
-            let only = Some(only.as_str()).filter(|only| !only.contains('*'))?;
+            let only = only.as_str();
+            if only.contains('*') {
+                return None;
+            }
             let later = &order[order.partition_point(|at| value(column, *at) < Some(only))..];
             Some(&later[..later.partition_point(|at| value(column, *at) == Some(only))])
         });
@@ -192,7 +203,12 @@ impl Owner {
     pub(super) fn of(budget: &Budget, key: &Key) -> Self {
         let value = |dimension| only_value(budget, key, &dimension);
         let session = || value(Dimension::Session { idle_ms: budget.idle_ms()? });
-        let of_key = || Some(value(Dimension::ApiKey).or_else(session)?.rsplit_once('/')?.0.to_owned());
+        // The names of keys and sessions start with their consumer.
+        let of_key = || {
+            let name = value(Dimension::ApiKey).or_else(session)?;
+            let (consumer, _) = name.rsplit_once('/')?;
+            Some(consumer.to_owned())
+        };
         // Without a trusted application, the end user is the consumer.
         let consumer = value(Dimension::Consumer).or_else(of_key).or_else(|| value(Dimension::EndUser));
         Self { team: value(Dimension::Team), user: value(Dimension::User), consumer }
@@ -212,21 +228,24 @@ fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<Strin
     })
 }
 
+/// Whether a bucket can count requests for a model that the filter matches.
 fn may_count_model(budget: &Budget, key: &Key, filter: &Filter) -> bool {
     let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == Dimension::Model);
     let overlaps = |pattern: &String| matches(pattern, &filter.pattern) || filter.matches(pattern);
-    only_value(budget, key, &Dimension::Model).map_or_else(
-        || matchers.all(|matcher| matcher.patterns.iter().any(overlaps)),
-        |model| filter.matches(&model),
-    )
+    match only_value(budget, key, &Dimension::Model) {
+        Some(model) => filter.matches(&model),
+        None => matchers.all(|matcher| matcher.patterns.iter().any(overlaps)),
+    }
 }
 
+/// Returns the callers in the recent ledger, from the cache if it has not expired.
 fn recent_callers(admin: &Admin) -> Arc<[Caller]> {
     let mut cache = admin.caches.callers.0.lock().unwrap_or_else(PoisonError::into_inner);
     let started = Instant::now();
     if let Some((_, callers)) = cache.as_ref().filter(|(expires, _)| started < *expires) {
         return Arc::clone(callers);
     }
+
     let first_hour = u32::try_from(clock::unix_ms().saturating_sub(RECENT_MS) / HOUR_MS).unwrap_or(0);
     let query = Query {
         hours: (first_hour, u32::MAX),
@@ -237,16 +256,16 @@ fn recent_callers(admin: &Admin) -> Arc<[Caller]> {
     let found = query.run(&admin.gateway.history.archiver);
     let found =
         found.inspect_err(|error| tracing::warn!("cannot read the recent callers from the ledger: {error}"));
+
     let callers = found.iter().flat_map(|found| &found.lines).map(|line| {
         let mut values = line.values().map(str::to_owned);
         let [organization, team, user, consumer] = COLUMNS.map(|_| values.next().unwrap_or_default());
         Caller { organization, team, user, consumer }
     });
     let callers: Arc<[Caller]> = callers.collect();
-    *cache = Some((
-        Instant::now() + MIN_CACHE_TTL.max(started.elapsed() * CACHE_TTL_FACTOR),
-        Arc::clone(&callers),
-    ));
+
+    let ttl = MIN_CACHE_TTL.max(started.elapsed() * CACHE_TTL_FACTOR);
+    *cache = Some((Instant::now() + ttl, Arc::clone(&callers)));
     callers
 }
 
@@ -270,7 +289,7 @@ mod tests {
             Selection::of(vec![Filter { field: Field::Column(column), pattern: pattern.into() }], callers.iter().cloned())
         };
         let team = select(Column::Team, "a");
-let user = select(Column::User, "ann");
+        let user = select(Column::User, "ann");
         let rows = [
             // match,            per,                key,                 team a, ann
             (None,               vec![],             "",                  false, false),

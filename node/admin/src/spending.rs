@@ -61,6 +61,7 @@ pub(super) async fn ledger(
     let history = &admin.gateway.history;
     let query = &request.query;
     let member = &admin.gateway.member;
+
     let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
         let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
@@ -73,12 +74,14 @@ pub(super) async fn ledger(
         })?;
         (Freshness::Current("current".to_owned()), missing_regions::in_current_state(member))
     };
+
     let found = query.run(&history.archiver).map_err(|reason| match reason {
         LedgerQueryError::TooLarge(reason) => ApiError::bad_request(reason),
         LedgerQueryError::Unavailable(reason) => ApiError::unavailable(reason),
         LedgerQueryError::Interrupted(_) => ApiError::unavailable(reason.to_string()),
     })?;
     let expired_before = found.expired_before.map(format_hour);
+
     let rows = found.lines.iter().map(|line| lines::row(query, line));
     if request.format == Format::Focus {
         let text = join_rows(focus::header(), found.lines.iter().map(focus::row), "")?;
@@ -89,6 +92,7 @@ pub(super) async fn ledger(
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
+
     // Telling a typo from an idle team would reveal which teams exist.
     let is_suspect = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
     let suspects = query.filters.iter().filter(|_| is_suspect);
@@ -100,6 +104,7 @@ pub(super) async fn ledger(
         missing_regions,
         rows: Vec::new(),
     };
+
     let report = serde_json::to_string(&report).expect("a report is plain data");
     let prefix = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
     Ok(LedgerReply {
@@ -128,29 +133,31 @@ fn join_rows(
 
 /// Returns the caveats that apply to a report.
 fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
+    let mut notes = Vec::new();
+    if found.missing > 0 {
+        notes.push(format!("{} segments are excluded because this node lacks them", found.missing));
+    }
+    if found.is_coarse {
+        notes.push("some old rows are totals of UTC days or months and are counted in full".to_owned());
+    }
+
     let is_shifted =
         found.lines.first().is_some_and(|line| time::local(line.last_hour, &query.zone).minute() != 0);
-    let notes = [
-        (
-            found.missing > 0,
-            &*format!("{} segments are excluded because this node lacks them", found.missing),
-        ),
-        (found.is_coarse, "some old rows are totals of UTC days or months and are counted in full"),
-        (is_shifted, "rows are UTC hours: the hour spanning local midnight counts as the previous day"),
-        (query.hours.1 <= query.hours.0, "the time range is empty: until is exclusive"),
-    ];
-    let expired = found.expired_before.map(|hour| {
-        format!(
-            "usage before {} is excluded because the ledger's retention has deleted it",
-            format_hour(hour)
-        )
-    });
+    if is_shifted {
+        notes.push(
+            "rows are UTC hours: the hour spanning local midnight counts as the previous day".to_owned(),
+        );
+    }
+
+    let (since, until) = query.hours;
+    if until <= since {
+        notes.push("the time range is empty: until is exclusive".to_owned());
+    }
+    if let Some(hour) = found.expired_before {
+        let hour = format_hour(hour);
+        notes.push(format!("usage before {hour} is excluded because the ledger's retention has deleted it"));
+    }
     notes
-        .into_iter()
-        .filter(|(applies, _)| *applies)
-        .map(|(_, note)| note.to_owned())
-        .chain(expired)
-        .collect()
 }
 
 /// Returns a message if a filter matches nothing in the configuration or the entire ledger. This distinguishes a typo
@@ -164,6 +171,7 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
     if !all_time.run(&admin.gateway.history.archiver).ok()?.lines.is_empty() {
         return None;
     }
+
     let typed = filter.pattern.trim().to_lowercase();
     let similar = known.iter().find(|name| name.to_lowercase().contains(&typed));
     let hint = similar.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
@@ -173,17 +181,16 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
     ))
 }
 
+/// The values that the configuration gives a column of the ledger.
 fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
     let consumers = snapshot.quota.consumers.all();
     let rules = snapshot.routes.rules().iter();
     match column {
         Column::Consumer => consumers.map(|one| one.full_name.clone()).collect(),
-        Column::Key => snapshot
-            .quota
-            .consumers
-            .keys()
-            .filter_map(|one| Some(one.key.rsplit_once('/')?.1.to_owned()))
-            .collect(),
+        Column::Key => {
+            let names = snapshot.quota.consumers.keys().filter_map(|record| record.key.rsplit_once('/'));
+            names.map(|(_, name)| name.to_owned()).collect()
+        }
         Column::User => consumers.filter_map(|one| one.user.clone()).collect(),
         Column::Organization => consumers.filter_map(|one| one.organization.clone()).collect(),
         Column::Team => consumers.filter_map(|one| one.team.clone()).collect(),

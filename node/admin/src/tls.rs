@@ -13,6 +13,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A certificate chain and its private key, in PEM files.
 pub struct CertificateFiles {
+    /// The files of the chain and of the key.
     paths: [PathBuf; 2],
     state: Mutex<State>,
 }
@@ -45,7 +46,9 @@ impl CertificateFiles {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.read_at.elapsed() >= RELOAD_INTERVAL {
             let result = read(&self.paths);
-            if let (Err(error), false) = (&result, state.is_failing) {
+            if let Err(error) = &result
+                && !state.is_failing
+            {
                 tracing::warn!("the admin port keeps its previous certificate: {error}");
             }
             let is_failing = result.is_err();

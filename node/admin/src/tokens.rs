@@ -47,6 +47,7 @@ pub(super) async fn create(
     if read_content {
         spec["readContent"] = true.into();
     }
+
     let mut object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
     if let Credential::Session { person, .. } = &principal.credential
         && principal.scope().is_some()
@@ -55,6 +56,7 @@ pub(super) async fn create(
     } else if let Some(user) = principal.responsible_user() {
         object["metadata"]["annotations"][CREATED_BY] = user.into();
     }
+
     let edit = |resources: &ResourceMap, _: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
         if resources.contains_key(&key(&ResourceName::new(person::NAMESPACE, &*name))) {
@@ -98,6 +100,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
     if spec.read_content {
         return Err(ApiError::forbidden("only admins can create a token that reads content"));
     }
+
     let requested = [(&spec.organization, &organization), (&spec.team, &team), (&spec.user, &user)];
     if spec.role > role || requested.iter().any(|(wanted, own)| wanted.is_some() && wanted != own) {
         return Err(ApiError::forbidden(format!(
@@ -109,6 +112,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
             "you have {MAX_TOKENS_PER_USER} tokens; delete one first"
         )));
     }
+
     let not_after = Some(bounded_expiry(spec.not_after.as_deref(), principal.max_expiry(snapshot))?);
     Ok(TokenSpec {
         name: personal_name(principal, &spec.name),

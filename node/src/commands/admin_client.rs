@@ -93,21 +93,19 @@ pub(super) fn send_request(
     let token = match (admin_token, admin_token_file) {
         (Some(token), _) => Some(token.clone()),
         (None, Some(path)) => {
-            let text = std::fs::read_to_string(path);
-            Some(
-                text.map_err(|error| format!("--admin-token-file {}: {error}", path.display()))?
-                    .trim()
-                    .to_owned(),
-            )
+            let text = std::fs::read_to_string(path)
+                .map_err(|error| format!("--admin-token-file {}: {error}", path.display()))?;
+            Some(text.trim().to_owned())
         }
         (None, None) => sessions::current(target)?.map(|tokens| tokens.session_token),
     };
-    send_with_token((target, token.as_deref()), method, path, payload)
+    send_with_token(target, token.as_deref(), method, path, payload)
 }
 
 /// Like `send_request`, with this bearer token or none.
 pub(super) fn send_with_token(
-    (target, token): (&AdminArgs, Option<&str>),
+    target: &AdminArgs,
+    token: Option<&str>,
     method: Method,
     path: &str,
     payload: Option<RequestBody>,
@@ -119,14 +117,15 @@ pub(super) fn send_with_token(
         TIMEOUT
     };
     let response =
-        async { tokio::time::timeout(timeout, exchange((target, token), method, path, payload)).await };
+        async { tokio::time::timeout(timeout, exchange(target, token, method, path, payload)).await };
     runtime
         .block_on(response)
         .map_err(|_elapsed| format!("{}: no response within {timeout:?}", target.admin))?
 }
 
 async fn exchange(
-    (AdminArgs { admin, admin_ca, .. }, token): (&AdminArgs, Option<&str>),
+    AdminArgs { admin, admin_ca, .. }: &AdminArgs,
+    token: Option<&str>,
     method: Method,
     path: &str,
     payload: Option<RequestBody>,
@@ -143,6 +142,7 @@ async fn exchange(
     }
     let body = payload.map(|payload| payload.body).unwrap_or_default();
     let request = request.body(body).map_err(|error| error.to_string())?;
+
     // The admin token must not pass a proxy in the clear.
     let egress =
         if request.uri().scheme_str() == Some("https") { Egress::Environment } else { Egress::Direct };
@@ -152,6 +152,7 @@ async fn exchange(
             .map_err(|error| format!("--admin-ca {}: {error}", path.display()))?;
         transport.set_roots(Roots::Pem(pem));
     }
+
     let max_bytes = if path == backup::PATH { MAX_STATE_BYTES } else { MAX_BYTES };
     let response = tollgate_upstream::send_once_over(request, &transport, max_bytes).await.map_err(
         |error| match error {

@@ -22,19 +22,21 @@ fn test(
 ) -> Result<ExitCode, String> {
     let text = text.clone().map_or_else(read_input, Ok)?;
     let request = TestRequest { text, guardrail: guardrail.clone(), response: *response };
+
     let report = if files.is_empty() {
         post_json(&query_args.target, PATH, &request)?
     } else {
         let (snapshot, _, problems) = validate::compile(files)?;
-        problems
-            .iter()
-            .filter(|problem| {
-                problem.resource.starts_with("Guardrail ") || snapshot.quota.guardrails.is_empty()
-            })
-            .for_each(|problem| eprintln!("{problem}"));
+        // The problems of other resources matter only if no Guardrail was loaded.
+        for problem in &problems {
+            if problem.resource.starts_with("Guardrail ") || snapshot.quota.guardrails.is_empty() {
+                eprintln!("{problem}");
+            }
+        }
         let report = guardrails::run(&snapshot, &request, None).now_or_never().expect("only services wait");
         json!(report.map_err(|error| error.to_string())?).to_string() + "\n"
     };
+
     if query_args.json {
         return Ok(print(&report));
     }

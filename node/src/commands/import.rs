@@ -34,6 +34,7 @@ fn import(LitellmArgs { config, database, output, ignore_allowed_ips }: &Litellm
     if manifests.is_empty() {
         return Err(format!("{}: found no model or key to import", config.display()));
     }
+
     let name =
         output.as_ref().map_or_else(|| "standard output".to_owned(), |path| path.display().to_string());
     let written = match output {
@@ -57,10 +58,12 @@ fn validate(name: &str, manifests: &str) -> Result<(), String> {
     let (resources, mut problems) = tollgate_crds::parse(name, manifests, &variable);
     let count = resources.len();
     let budgets = resources.iter().filter(|resource| resource.kind == "Budget").count();
-    problems.extend(tollgate_crds::compile(&config::add_defaults(resources)).1);
+    let (_, compile_problems) = tollgate_crds::compile(&config::add_defaults(resources));
+    problems.extend(compile_problems);
     for problem in &problems {
         super::report(&problem.to_string());
     }
+
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
     if errors > 0 {
         return Err(format!("wrote {count} resources to {name}, with {errors} problems to fix"));

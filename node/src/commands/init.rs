@@ -10,12 +10,28 @@ use ring::digest::{SHA256, digest};
 
 use super::fail;
 
-/// Providers in failover order for the `assistant` alias: name, API key variable, model pattern and a general-purpose
-/// model.
-const PROVIDERS: [(&str, &str, &str, &str); 3] = [
-    ("openai", "OPENAI_API_KEY", "gpt-*", "gpt-5"),
-    ("anthropic", "ANTHROPIC_API_KEY", "claude-*", "claude-sonnet-4-5"),
-    ("gemini", "GEMINI_API_KEY", "gemini-*", "gemini-2.5-pro"),
+/// A provider that the starter configuration can route to.
+#[derive(Clone, Copy)]
+struct Provider {
+    name: &'static str,
+    /// The environment variable with its API key.
+    key_variable: &'static str,
+    /// The pattern that matches its models.
+    models: &'static str,
+    /// A general-purpose model, for the `assistant` alias.
+    model: &'static str,
+}
+
+/// The providers, in the failover order of the `assistant` alias.
+const PROVIDERS: [Provider; 3] = [
+    Provider { name: "openai", key_variable: "OPENAI_API_KEY", models: "gpt-*", model: "gpt-5" },
+    Provider {
+        name: "anthropic",
+        key_variable: "ANTHROPIC_API_KEY",
+        models: "claude-*",
+        model: "claude-sonnet-4-5",
+    },
+    Provider { name: "gemini", key_variable: "GEMINI_API_KEY", models: "gemini-*", model: "gemini-2.5-pro" },
 ];
 
 pub(crate) fn run(path: &Path) -> ExitCode {
@@ -27,22 +43,24 @@ pub(crate) fn run(path: &Path) -> ExitCode {
     }
     let file_name = path.display();
     println!(
-        "Wrote {file_name}. Start a node with: tollgate run -f {file_name}\nClients must send this API key, which is not shown again: {key}"
+        "Wrote {file_name}. Start a node with: tollgate run -f {file_name}\n\
+         Clients must send this API key, which is not shown again: {key}"
     );
-    if !PROVIDERS.iter().any(|(_, variable, ..)| is_set(variable)) {
+    if !PROVIDERS.iter().any(|provider| is_set(provider.key_variable)) {
         println!("Set OPENAI_API_KEY first: the file sends all requests to OpenAI.");
     }
     ExitCode::SUCCESS
 }
 
 fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {
-    let mut available: Vec<_> = PROVIDERS.into_iter().filter(|(_, variable, ..)| is_set(variable)).collect();
+    let mut available: Vec<_> =
+        PROVIDERS.into_iter().filter(|provider| is_set(provider.key_variable)).collect();
     if available.is_empty() {
         available.push(PROVIDERS[0]);
     }
     let mut rules = String::new();
     let mut backends = String::new();
-    for (priority, (name, _, models, model)) in available.into_iter().enumerate() {
+    for (priority, Provider { name, models, model, .. }) in available.into_iter().enumerate() {
         writeln!(rules, "  - models: [\"{models}\"]\n    backendRefs: [{{name: {name}}}]")
             .and_then(|()| writeln!(backends, "    - {{name: {name}, model: {model}, priority: {priority}}}"))
             .expect("writing to a string cannot fail");
@@ -94,7 +112,7 @@ mod tests {
             let (loaded, problems) = tollgate_crds::parse("first.yaml", &text, &|_| None);
             assert_eq!((loaded.len(), problems), (4, Vec::new()), "{text}");
             assert!(text.contains("{every: month}, refusalStatus: 402}"), "{text}");
-            for (name, ..) in PROVIDERS {
+            for Provider { name, .. } in PROVIDERS {
                 assert_eq!(
                     text.contains(&format!("{{name: {name}")),
                     file_name.contains(&name),

@@ -25,16 +25,19 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
         serde_json::from_str::<LedgerReport>(text)
             .map_err(|error| format!("invalid admin API response: {error}"))
     };
+
     let is_csv = args.csv || args.focus;
-    let text = get(if args.focus {
+    let format = if args.focus {
         "&format=focus"
-    } else if is_csv {
+    } else if args.csv {
         "&format=csv"
     } else {
         ""
-    })?;
+    };
+    let text = get(format)?;
     // CSV cannot carry the report's notes, so a second, ungrouped query fetches them.
     let response = if is_csv { read(&get("&group_by=")?)? } else { read(&text)? };
+
     let printed = print(&if is_csv || args.query_args.json { text } else { format_report(&response) });
     for note in &response.notes {
         super::report(&format!("tollgate: note: {note}"));

@@ -32,17 +32,20 @@ pub(crate) fn logout(target: &AdminArgs) -> ExitCode {
 }
 
 fn sign_in(LoginArgs { team, no_browser, target }: &LoginArgs) -> Result<(), String> {
-    let send = |path, body| send_with_token((target, None), Method::POST, path, Some(body));
+    let send = |path, body| send_with_token(target, None, Method::POST, path, Some(body));
+
     let listener = (!no_browser).then(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).transpose();
     let listener =
         listener.map_err(|error| format!("cannot listen on 127.0.0.1: {error}; use --no-browser"))?;
     let port = listener.as_ref().and_then(|listener| Some(listener.local_addr().ok()?.port()));
+
     let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
     let request = StartRequest { challenge: challenge.as_str().to_owned(), port, team: team.clone() };
     let response = send("/auth/start", RequestBody::json(&request))?;
     let Started { url, state } = parse_response(&response.into_text(target)?)?;
 
     eprintln!("To sign in, open this URL in a browser:\n\n{}\n", sanitize(&url));
+
     let code = if let Some(listener) = listener {
         open_browser(&url);
         let code = async { tokio::time::timeout(TIMEOUT, receive_code(listener, state.clone())).await };
@@ -62,7 +65,7 @@ fn sign_in(LoginArgs { team, no_browser, target }: &LoginArgs) -> Result<(), Str
     sessions::save(target, response)
 }
 
-/// Failure is fine, because the URL is printed too.
+/// Tries to open the URL. Failure is fine, because the URL is printed too.
 fn open_browser(url: &str) {
     let default = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     let program = std::env::var("BROWSER").unwrap_or_else(|_| default.to_owned());
@@ -113,10 +116,17 @@ fn read_code(uri: &Uri, state: &str) -> Option<Result<String, String>> {
         let mut pairs = form_urlencoded::parse(uri.query()?.as_bytes());
         pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
     };
-    let reason = ["error", "error_description"].map(|name| parameter(name).unwrap_or_default()).join(" ");
-    (parameter("state")? == state).then(|| {
-        parameter("code").ok_or_else(|| format!("the provider has refused: {}", sanitize(reason.trim())))
-    })
+    if parameter("state")? != state {
+        return None;
+    }
+    if let Some(code) = parameter("code") {
+        return Some(Ok(code));
+    }
+
+    let error = parameter("error").unwrap_or_default();
+    let description = parameter("error_description").unwrap_or_default();
+    let reason = format!("{error} {description}");
+    Some(Err(format!("the provider has refused: {}", sanitize(reason.trim()))))
 }
 
 /// Says who has signed in, and which other teams they can act for.

@@ -60,6 +60,7 @@ fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String,
         apply(target, manifests(&catalog, &lists))?;
         "applied"
     };
+
     let lines = added.iter().map(|line| format!("added {line}\n"));
     let lines: Vec<String> = lines.chain(changed.iter().map(|line| format!("changed {line}\n"))).collect();
     Ok(format!(

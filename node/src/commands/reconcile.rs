@@ -8,6 +8,7 @@ use http::Method;
 use serde_json::Value;
 use tollgate_admin_types::reconciliation::{Exports, Reconciliation};
 use tollgate_ledger::focus;
+use tollgate_ledger::focus::Export;
 use tollgate_ledger::reconcile::invoice::{Item, format_dollars};
 use tollgate_ledger::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
 
@@ -25,26 +26,29 @@ pub(crate) fn run(args: &ReconcileArgs) -> ExitCode {
         Ok(response) => response,
         Err(message) => return fail(&message),
     };
-    let comparisons =
-        || result.accounts.iter().filter_map(|account| Some((account, account.comparison.as_ref()?)));
-    let printed = print(&if args.query_args.json {
+
+    let compared = result.accounts.iter().filter_map(|account| Some((account, account.comparison.as_ref()?)));
+    let output = if args.query_args.json {
         text
     } else if args.price_list {
-        comparisons()
-            .filter_map(|(_, comparison)| comparison.price_list.as_deref())
-            .collect::<Vec<_>>()
-            .join("---\n")
+        let lists: Vec<&str> =
+            compared.filter_map(|(_, comparison)| comparison.price_list.as_deref()).collect();
+        lists.join("---\n")
     } else {
-        comparisons()
-            .map(|(account, comparison)| describe(account, comparison))
-            .collect::<Vec<_>>()
-            .join("\n")
-    });
+        let sections: Vec<String> =
+            compared.map(|(account, comparison)| describe(account, comparison)).collect();
+        sections.join("\n")
+    };
+    let printed = print(&output);
+
     print_notes(&result);
-    check_compared(&result).map_or_else(|message| fail(&message), |()| printed)
+    match check_compared(&result) {
+        Ok(()) => printed,
+        Err(message) => fail(&message),
+    }
 }
 
-/// Returns the response as text, and parsed.
+/// Asks the node for the comparison. Returns the response's text and its parsed form.
 pub(super) fn request(
     target: &AdminArgs,
     invoice: &InvoiceArgs,
@@ -53,6 +57,7 @@ pub(super) fn request(
     let InvoiceArgs { files, account, backend, model: aliases } = invoice;
     let path =
         format!("/v1/ledger/reconciliation?{}", times.query(&[("account", account), ("backend", backend)]));
+
     let text = if files.is_empty() {
         if backend.is_some() {
             return Err(
@@ -62,23 +67,24 @@ pub(super) fn request(
         call_admin(target, Method::GET, &path)?
     } else {
         let mut exports = focus::read(files)?;
-        for line in exports
-            .iter_mut()
-            .flat_map(|export| &mut export.invoice.lines)
-            .filter(|line| line.item != Item::Fee)
-        {
-            if let Some((_, model)) =
-                aliases.iter().find(|(text, _)| line.model.to_lowercase().contains(text))
-            {
-                line.model = model.clone();
-                line.is_description = false;
-            }
-        }
+        rename_models(&mut exports, aliases);
         post_json(target, &path, &Exports { exports })?
     };
     let parsed =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
     Ok((text, parsed))
+}
+
+/// Applies `--model`. Each alias is a text in the description of a charge, and the model that it stands for.
+fn rename_models(exports: &mut [Export], aliases: &[(String, String)]) {
+    let lines = exports.iter_mut().flat_map(|export| &mut export.invoice.lines);
+    for line in lines.filter(|line| line.item != Item::Fee) {
+        let description = line.model.to_lowercase();
+        if let Some((_, model)) = aliases.iter().find(|(text, _)| description.contains(text)) {
+            line.model.clone_from(model);
+            line.is_description = false;
+        }
+    }
 }
 
 /// Prints the notes of each comparison, and warns about missing regions.
@@ -103,39 +109,13 @@ pub(super) fn check_compared(result: &Reconciliation) -> Result<(), String> {
 }
 
 fn describe(AccountReport { account, since, until, .. }: &AccountReport, comparison: &Comparison) -> String {
-    let Comparison { amounts: total, open_from, lines, price_list, .. } = comparison;
-    let causes = |amounts: &Amounts| amounts.difference_nano_usd.named();
-    let is_used = |index: &usize| lines.iter().any(|line| rounded(causes(&line.amounts)[*index].1) != 0);
-    let used: Vec<usize> = (0..causes(total).len()).filter(is_used).collect();
-    let names: Vec<String> = used.iter().map(|index| causes(total)[*index].0.to_uppercase()).collect();
-    let headings: Vec<&str> = ["DAY", "MODEL", "PROVIDER", "LEDGER", "DIFFERENCE"]
-        .into_iter()
-        .chain(names.iter().map(String::as_str))
-        .collect();
-    let row = |day: &str,
-               model: &str,
-               amounts @ Amounts { provider_nano_usd, ledger_nano_usd, .. }: &Amounts,
-               is_approximate: bool| {
-        let sides =
-            [*provider_nano_usd, *ledger_nano_usd, provider_nano_usd.saturating_sub(*ledger_nano_usd)]
-                .map(dollars);
-        let part = |index: &usize| match causes(amounts)[*index].1 {
-            amount if rounded(amount) == 0 => String::new(),
-            amount => format!("{}{}", if is_approximate { "~" } else { "" }, dollars(amount)),
-        };
-        [day.to_owned(), model.to_owned()]
-            .into_iter()
-            .chain(sides)
-            .chain(used.iter().map(part))
-            .collect::<Value>()
-    };
-    let rows = lines.iter().map(|line| row(&line.day, &line.model, &line.amounts, line.is_approximate));
-    let table =
-        align(&headings, rows.chain([row("total", "", total, lines.iter().any(|line| line.is_approximate))]));
+    let Comparison { open_from, lines, price_list, .. } = comparison;
+    let table = format_table(comparison);
     let mut text = format!("{}, from {since} until {until}, in USD\n{table}", sanitize(account));
     if open_from < until {
         let _ = writeln!(text, "\nThe provider may still add usage to the days from {open_from}.");
     }
+
     let mut by_key = BTreeMap::<&str, i64>::new();
     for (key, amount) in lines.iter().flat_map(|ReportLine { bypass_by_key, .. }| bypass_by_key) {
         *by_key.entry(key).or_default() += amount;
@@ -146,11 +126,53 @@ fn describe(AccountReport { account, since, until, .. }: &AccountReport, compari
             by_key.into_iter().map(|(key, amount)| [key.to_owned(), dollars(amount)].into_iter().collect());
         text.extend(["\n", &align(&["PROVIDER KEY", "BYPASS"], rows)]);
     }
+
     if let Some(yaml) = price_list {
         text.push_str("\nThis PriceList gives the provider's prices:\n");
         text.extend(yaml.lines().map(|line| sanitize(line) + "\n"));
     }
     text
+}
+
+/// Formats one row for each day and model, and the total. A cause of differences has a column only if a row has it.
+fn format_table(Comparison { amounts: total, lines, .. }: &Comparison) -> String {
+    let mut causes: Vec<&str> = total.difference_nano_usd.named().map(|(cause, _)| cause).into();
+    causes.retain(|cause| lines.iter().any(|line| rounded(difference(&line.amounts, cause)) != 0));
+
+    let cause_headings: Vec<String> = causes.iter().map(|cause| cause.to_uppercase()).collect();
+    let mut headings = vec!["DAY", "MODEL", "PROVIDER", "LEDGER", "DIFFERENCE"];
+    headings.extend(cause_headings.iter().map(String::as_str));
+
+    let row = |day: &str, model: &str, amounts: &Amounts, is_approximate: bool| {
+        let billed = amounts.provider_nano_usd;
+        let recorded = amounts.ledger_nano_usd;
+        let mut cells = vec![
+            day.to_owned(),
+            model.to_owned(),
+            dollars(billed),
+            dollars(recorded),
+            dollars(billed.saturating_sub(recorded)),
+        ];
+        let mark = if is_approximate { "~" } else { "" };
+        for cause in &causes {
+            let amount = difference(amounts, cause);
+            cells.push(if rounded(amount) == 0 {
+                String::new()
+            } else {
+                format!("{mark}{}", dollars(amount))
+            });
+        }
+        Value::from(cells)
+    };
+    let rows = lines.iter().map(|line| row(&line.day, &line.model, &line.amounts, line.is_approximate));
+    let total_row = row("total", "", total, lines.iter().any(|line| line.is_approximate));
+    align(&headings, rows.chain([total_row]))
+}
+
+/// The part of a difference that has this cause.
+fn difference(amounts: &Amounts, cause: &str) -> i64 {
+    let mut parts = amounts.difference_nano_usd.named().into_iter();
+    parts.find(|(name, _)| *name == cause).map_or(0, |(_, amount)| amount)
 }
 
 const fn rounded(nano_usd: i64) -> i64 {

@@ -26,15 +26,18 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
         Ok(loaded) => loaded,
         Err(message) => return fail(&message),
     };
+
     let sizes: Vec<_> = loaded.iter().map(|one| (Some(one), batches::stored_bytes(one.source()))).collect();
     let parts = batches::split(&sizes);
     if parts.len() > 1 && !settings.in_parts {
         let count = loaded.len();
         let max_mib = batches::MAX_ATOMIC_BYTES >> 20;
         return fail(&format!(
-            "nothing was changed: these {count} resources exceed the {max_mib} MiB of one atomic change; pass --in-parts"
+            "nothing was changed: these {count} resources exceed the {max_mib} MiB of one atomic change; \
+             pass --in-parts"
         ));
     }
+
     for (number, part) in (1..).zip(&parts) {
         if parts.len() > 1 {
             eprintln!("part {number} of {}", parts.len());
@@ -63,10 +66,10 @@ pub(crate) fn delete(settings: &Delete) -> ExitCode {
     let query = query(&[("take-over", settings.take_over)]);
     if !settings.files.is_empty() {
         // Only the names matter, so the providers' keys need not be set.
-        let variable = |name: &str| {
-            std::env::var(name)
-                .ok()
-                .or_else(|| ["_KEY", "_TOKEN"].iter().any(|end| name.ends_with(end)).then(|| name.to_owned()))
+        let variable = |name: &str| match std::env::var(name) {
+            Ok(value) => Some(value),
+            Err(_) if name.ends_with("_KEY") || name.ends_with("_TOKEN") => Some(name.to_owned()),
+            Err(_) => None,
         };
         let loaded = read(&settings.files, &variable);
         return print_changes(
@@ -85,10 +88,13 @@ pub(crate) fn delete(settings: &Delete) -> ExitCode {
 
 pub(crate) fn get(settings: &Get) -> ExitCode {
     let Get { target, kind, name, output } = settings;
-    if let Some(kind) = kind.as_ref().filter(|kind| !kinds().iter().any(|one| is_kind(kind, one.kind))) {
+    if let Some(kind) = kind
+        && !kinds().iter().any(|one| is_kind(kind, one.kind))
+    {
         let names: Vec<&str> = kinds().iter().map(|one| one.kind).collect();
         return fail(&format!("unknown kind `{kind}`; expected one of {}", names.join(", ")));
     }
+
     let all = match (kind, name) {
         (Some(kind), Some(name)) => fetch(target, &path(target, kind, name)).map(|one| vec![one]),
         (Some(kind), None) => fetch_list(target, &format!("{PATH}?kind={}&", escape_segment(kind))),
@@ -98,6 +104,7 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
         Ok(all) => all,
         Err(message) => return fail(&message),
     };
+
     match output {
         Some(Output::Json) if name.is_some() => print(&format!("{:#}\n", all[0].object)),
         Some(Output::Json) => {
@@ -129,12 +136,13 @@ fn format_resources(all: &[ResourceStatus]) -> String {
 fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<ResourceStatus>, String> {
     let mut all: Vec<ResourceStatus> = Vec::new();
     for page in 1_usize.. {
-        let ResourceList { resources, total, .. } =
-            match fetch(target, &format!("{path}limit={PAGE_RESOURCES}&page={page}")) {
-                // Older nodes refuse these parameters.
-                Err(_) if page == 1 => fetch(target, path.trim_end_matches(['?', '&'])),
-                response => response,
-            }?;
+        let mut response = fetch(target, &format!("{path}limit={PAGE_RESOURCES}&page={page}"));
+        if response.is_err() && page == 1 {
+            // Older nodes refuse these parameters.
+            response = fetch(target, path.trim_end_matches(['?', '&']));
+        }
+        let ResourceList { resources, total, .. } = response?;
+
         all.extend(resources);
         if page * PAGE_RESOURCES >= total {
             break;

@@ -34,7 +34,7 @@ pub(crate) fn run(mut settings: Box<Run>) -> ExitCode {
 
 fn load_admin_token(settings: &mut Run) -> Result<(), String> {
     let is_missing = settings.admin_token.as_ref().is_none_or(String::is_empty);
-    if let Some(secret) = settings.in_kubernetes.admin_token_secret.as_ref().filter(|_| is_missing) {
+    if is_missing && let Some(secret) = &settings.in_kubernetes.admin_token_secret {
         let token = tollgate_kubernetes::load_admin_token(secret, &settings.data()?);
         settings.admin_token = Some(token.map_err(|error| error.to_string())?);
     }

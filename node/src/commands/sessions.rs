@@ -23,7 +23,7 @@ type Sessions = BTreeMap<String, Session>;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Session {
-    /// By this machine's clock, which may differ from the node's.
+    /// When the tokens arrived, by this machine's clock, which may differ from the node's.
     received_ms: u64,
     tokens: Tokens,
 }
@@ -61,7 +61,7 @@ pub(super) fn remove(target: &AdminArgs) -> Result<bool, String> {
 /// The address of the only session, if there is exactly one.
 pub(super) fn only_address() -> Result<Option<String>, String> {
     let sessions = read()?;
-    Ok(sessions.keys().next().filter(|_| sessions.len() == 1).cloned())
+    Ok(if sessions.len() == 1 { sessions.into_keys().next() } else { None })
 }
 
 impl Session {
@@ -82,15 +82,14 @@ impl Session {
     /// Keeps tokens that are still valid if the node or the provider is unreachable.
     fn refresh(&mut self, target: &AdminArgs) -> Result<(), String> {
         let hint = |reason: &str| format!("{reason}. Run `tollgate login --admin {}`", target.admin);
-        let response =
-            self.tokens.refresh_token.as_ref().ok_or_else(|| hint("the session has expired")).and_then(
-                |token| {
-                    let request =
-                        TokenRequest { refresh_token: Some(token.clone()), ..TokenRequest::default() };
-                    let body = RequestBody::json(&request);
-                    send_with_token((target, None), Method::POST, TOKEN_PATH, Some(body))
-                },
-            );
+        let response = match &self.tokens.refresh_token {
+            Some(token) => {
+                let request = TokenRequest { refresh_token: Some(token.clone()), ..TokenRequest::default() };
+                send_with_token(target, None, Method::POST, TOKEN_PATH, Some(RequestBody::json(&request)))
+            }
+            None => Err(hint("the session has expired")),
+        };
+
         let is_refused = response.as_ref().is_ok_and(|response| {
             [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status)
         });
@@ -110,7 +109,11 @@ fn address(target: &AdminArgs) -> Result<String, String> {
 
 fn directory() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    Some(variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?.join("tollgate"))
+    let config = match variable("XDG_CONFIG_HOME") {
+        Some(config) => config,
+        None => variable("HOME")?.join(".config"),
+    };
+    Some(config.join("tollgate"))
 }
 
 fn read() -> Result<Sessions, String> {

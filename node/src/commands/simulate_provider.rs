@@ -1,4 +1,4 @@
-//! `tollgate simulate-provider`: runs the provider mock provider standalone.
+//! `tollgate simulate-provider`: runs the mock provider standalone.
 
 use std::process::ExitCode;
 

@@ -18,9 +18,10 @@ use super::output::{align, fetch, warn_of_missing_regions};
 use super::{fail, print, reconcile, report};
 use crate::settings::{AdminArgs, StatementArgs, TimeRange};
 
+/// One cent in nano-USD.
 const CENT: i64 = 10_000_000;
 const NO_TEAM: &str = "(no team)";
-/// Has the total of an account that no team has used.
+/// The name in place of a team for the total of an account that no team has used.
 const UNALLOCATED: &str = "(unallocated)";
 
 /// An amount, and the usage to divide it by.
@@ -51,48 +52,69 @@ fn statement(args: &StatementArgs) -> Result<String, String> {
     };
     let end = first.saturating_add(1.month());
     let times = TimeRange { since: Some(first.to_string()), until: Some(end.to_string()), time_zone: None };
+
     let has_invoice = args.invoice.account.is_some() || !args.invoice.files.is_empty();
     let bills = if has_invoice { invoiced(args, &times)? } else { vec![recorded(args, &times)?] };
     let mut parts: Vec<Part> = bills.into_iter().flat_map(Bill::divide).collect();
     parts.sort_by(|one, other| one.team.cmp(&other.team));
+
     let month = first.strftime("%Y-%m").to_string();
     let total = usd(parts.iter().map(|part| part.cents).sum());
-    let ledger = |part: &Part| format_dollars(part.usage.nano_usd.try_into().unwrap_or(i64::MAX));
-    let rows = parts.iter().map(|part| {
-        [
-            part.team.clone(),
-            part.account.clone(),
-            part.usage.tokens.to_string(),
-            ledger(part),
-            usd(part.cents),
-        ]
-    });
     Ok(if args.query_args.json {
-        let part = |part: &Part| json!({"team": part.team, "account": part.account, "tokens": part.usage.tokens, "ledger_usd": ledger(part), "charge_usd": usd(part.cents), "charge_cents": part.cents});
-        format!(
-            "{:#}\n",
-            json!({"month": month, "total_usd": total, "parts": parts.iter().map(part).collect::<Vec<_>>()})
-        )
+        format_json(&month, &total, &parts)
     } else if args.csv {
-        let line = |[team, account, tokens, ledger, charge]: [String; 5]| {
-            [&*month, &quoted(&team), &quoted(&account), &tokens, &ledger, &charge].join(",") + "\n"
-        };
-        "month,team,account,tokens,ledger_usd,charge_usd\n".to_owned() + &rows.map(line).collect::<String>()
+        format_csv(&month, &parts)
     } else {
-        let rows =
-            rows.map(Value::from_iter).chain([json!([format!("total for {month}"), "", "", "", total])]);
-        align(&["TEAM", "ACCOUNT", "TOKENS", "LEDGER USD", "CHARGE USD"], rows)
+        format_table(&month, &total, &parts)
     })
 }
 
-/// One bill per provider account.
+fn format_json(month: &str, total: &str, parts: &[Part]) -> String {
+    let to_json = |part: &Part| {
+        json!({
+            "team": part.team,
+            "account": part.account,
+            "tokens": part.usage.tokens,
+            "ledger_usd": part.ledger_usd(),
+            "charge_usd": usd(part.cents),
+            "charge_cents": part.cents,
+        })
+    };
+    let parts: Vec<Value> = parts.iter().map(to_json).collect();
+    format!("{:#}\n", json!({"month": month, "total_usd": total, "parts": parts}))
+}
+
+fn format_csv(month: &str, parts: &[Part]) -> String {
+    let mut lines = vec!["month,team,account,tokens,ledger_usd,charge_usd".to_owned()];
+    for part in parts {
+        let team = quoted(&part.team);
+        let account = quoted(&part.account);
+        lines.push(format!(
+            "{month},{team},{account},{},{},{}",
+            part.usage.tokens,
+            part.ledger_usd(),
+            usd(part.cents)
+        ));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn format_table(month: &str, total: &str, parts: &[Part]) -> String {
+    let rows = parts
+        .iter()
+        .map(|part| json!([part.team, part.account, part.usage.tokens, part.ledger_usd(), usd(part.cents)]));
+    let total_row = json!([format!("total for {month}"), "", "", "", total]);
+    align(&["TEAM", "ACCOUNT", "TOKENS", "LEDGER USD", "CHARGE USD"], rows.chain([total_row]))
+}
+
+/// Returns one bill for each provider account, with the amount that the provider has billed.
 fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String> {
     let (_, result) = reconcile::request(&args.query_args.target, &args.invoice, times)?;
     reconcile::check_compared(&result)?;
     reconcile::print_notes(&result);
     let bills = result.accounts.into_iter().filter_map(|one| {
         let comparison = one.comparison?;
-        if Some(&comparison.open_from) < times.until.as_ref() {
+        if times.until.as_ref().is_some_and(|until| comparison.open_from < *until) {
             report(&format!(
                 "tollgate: warning: {}: the provider has not closed the days from {}",
                 one.account, comparison.open_from
@@ -107,7 +129,7 @@ fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String
     Ok(bills.collect())
 }
 
-/// The total that was given, or else the ledger's.
+/// Returns one bill whose amount is `--total`, or else the cost in the ledger.
 fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
     let target = &args.query_args.target;
     if args.total.is_some() && !sees_all_usage(target)? {
@@ -115,6 +137,7 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
             "--total needs the role admin or viewer, because others see only a part of the usage".to_owned()
         );
     }
+
     let path = format!("/v1/ledger?{}&group_by=team,backend,account", times.query(&[]));
     let response: LedgerReport = fetch(target, &path)?;
     for note in &response.notes {
@@ -136,6 +159,7 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
             unpriced += row.unpriced_requests;
         }
     }
+
     if teams.is_empty() && args.invoice.backend.is_some() {
         return Err(format!("no backend that matches `{backends}` was used in this month"));
     } else if unpriced > 0 {
@@ -155,8 +179,15 @@ fn sees_all_usage(target: &AdminArgs) -> Result<bool, String> {
     Ok(matches!(me.grant.role.to_string().as_str(), "admin" | "viewer"))
 }
 
+impl Part {
+    /// The cost that the ledger has recorded, in dollars.
+    fn ledger_usd(&self) -> String {
+        format_dollars(self.usage.nano_usd.try_into().unwrap_or(i64::MAX))
+    }
+}
+
 impl Bill {
-    /// By cost in the ledger, or by tokens if all usage was free.
+    /// Divides the bill among the teams by their cost in the ledger, or by their tokens if all usage was free.
     fn divide(self) -> Vec<Part> {
         let cents = self.nano_usd.saturating_add(CENT / 2).div_euclid(CENT);
         let has_cost = self.teams.values().any(|usage| usage.nano_usd > 0);
@@ -169,10 +200,10 @@ impl Bill {
             cents,
         };
         let Some(shares) = apportion(cents, &weights) else {
-            return (cents != 0)
-                .then(|| part(UNALLOCATED, TeamUsage::default(), cents))
-                .into_iter()
-                .collect();
+            if cents == 0 {
+                return Vec::new();
+            }
+            return vec![part(UNALLOCATED, TeamUsage::default(), cents)];
         };
         self.teams
             .iter()
@@ -182,17 +213,24 @@ impl Bill {
     }
 }
 
-/// The largest remainder method. `None` if all weights are 0.
+/// Divides `total` in proportion to `weights`, by the largest remainder method. Returns `None` if all weights are 0.
 fn apportion(total: i64, weights: &[u64]) -> Option<Vec<i64>> {
-    let sum = Some(weights.iter().map(|weight| i128::from(*weight)).sum::<i128>()).filter(|sum| *sum > 0)?;
+    let sum: i128 = weights.iter().map(|weight| i128::from(*weight)).sum();
+    if sum == 0 {
+        return None;
+    }
+
     let exact = |index: usize| i128::from(total) * i128::from(weights[index]);
     let mut shares: Vec<i64> = (0..weights.len())
         .map(|index| exact(index).div_euclid(sum).try_into().ok())
         .collect::<Option<_>>()?;
+
     let mut order: Vec<usize> = (0..weights.len()).collect();
     order.sort_by_key(|index| std::cmp::Reverse(exact(*index).rem_euclid(sum)));
     let left = usize::try_from(total - shares.iter().sum::<i64>()).ok()?;
-    order.into_iter().take(left).for_each(|index| shares[index] += 1);
+    for index in order.into_iter().take(left) {
+        shares[index] += 1;
+    }
     Some(shares)
 }
 

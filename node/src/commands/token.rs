@@ -29,8 +29,13 @@ pub(crate) fn run(TokenArgs { command, target }: &TokenArgs) -> ExitCode {
 
 /// Coding agents run this command without options, so the only session is the default.
 fn model_token(target: &AdminArgs) -> Result<String, String> {
-    let only = sessions::only_address()?.filter(|_| target.admin == DEFAULT_ADMIN);
-    let target = AdminArgs { admin: only.unwrap_or_else(|| target.admin.clone()), ..target.clone() };
+    let mut target = target.clone();
+    if let Some(address) = sessions::only_address()?
+        && target.admin == DEFAULT_ADMIN
+    {
+        target.admin = address;
+    }
+
     let tokens = sessions::current(&target)?;
     let tokens = tokens
         .ok_or_else(|| format!("not signed in to {}: run `tollgate login --admin URL`", target.admin))?;

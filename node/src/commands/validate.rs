@@ -1,5 +1,5 @@
-//! `tollgate validate`: prints each problem in the manifests on its own line. A setting that is recognized but not
-//! honoured is only a warning, and its resource is still served.
+//! `tollgate validate`: prints each problem in the manifests on its own line. A setting that is recognized but
+//! ignored is only a warning, and its resource is still served.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -143,14 +143,19 @@ fn http_route<B>(
     let query = uri.query().unwrap_or_default();
     let input = HttpMatchInput { host, listener_id: listener, method, path, query, headers };
     let found = config.snapshot.http.find(&input)?;
-    let model_specificity = model_api.as_ref().ok().filter(|target| !target.yields_to_http_routes(path));
-    let model_specificity =
-        model_specificity.and_then(|_| config.snapshot.routes.host_specificity(listener, host));
-    // A tenant's HTTPRoute must not take model requests by naming a more specific host.
-    let is_tenant = || config.snapshot.tenants.has_route(&found.rule.rule.route);
-    model_specificity
-        .is_none_or(|model_specificity| model_specificity < found.host_specificity && !is_tenant())
-        .then_some(found)
+
+    let is_model_request = model_api.as_ref().is_ok_and(|target| !target.yields_to_http_routes(path));
+    if is_model_request
+        && let Some(model_specificity) = config.snapshot.routes.host_specificity(listener, host)
+    {
+        // A tenant's HTTPRoute must not take model requests by naming a more specific host.
+        if model_specificity >= found.host_specificity
+            || config.snapshot.tenants.has_route(&found.rule.rule.route)
+        {
+            return None;
+        }
+    }
+    Some(found)
 }
 
 /// Matches the method and path against the model APIs. Base URLs work with and without `/v1`, because SDKs differ in
@@ -162,6 +167,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         Some(rest) if rest.starts_with('/') => (true, rest),
         Some(_) | None => (false, path),
     };
+
     let provider_endpoint = match path {
         "/cohere/v2/chat" => Some(Endpoint::CohereChat),
         "/cohere/v2/rerank" => Some(Endpoint::Rerank),
@@ -169,24 +175,26 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         _ => None,
     };
     if let Some(endpoint) = provider_endpoint {
-        return require_method((method, path), Method::POST, Target::Model(endpoint.into()));
+        return require_method(method, path, Method::POST, Target::Model(endpoint.into()));
     }
     if let Some(adapter) = Adapter::of_path(path) {
         let endpoint = adapter.endpoint;
         let adapter = Some(Arc::new(adapter));
         let target = Target::Model(ModelTarget { endpoint, path_params: None, adapter });
-        return require_method((method, path), Method::POST, target);
+        return require_method(method, path, Method::POST, target);
     }
     if let Some(rest) = path.strip_prefix("/upload").filter(|rest| rest.starts_with("/v1")) {
         let rest = strip_version(strip_google(rest).unwrap_or(rest));
         return object_endpoint(request, Some(Dialect::Gemini), &format!("/upload{rest}"));
     }
+
     let rest = strip_version(if is_azure(rest) { &rest[AZURE_PREFIX.len()..] } else { rest });
     let (google, rest) = match strip_google(rest) {
         Some(rest) => (true, rest),
         None => (false, strip_version(rest)),
     };
     let dialect = if anthropic { Some(Dialect::Anthropic) } else { google.then_some(Dialect::Gemini) };
+
     let post = |endpoint: Endpoint| (Method::POST, Target::Model(endpoint.into()));
     let (expected, target) = match rest {
         "/chat/completions" if dialect.is_none() => post(Endpoint::ChatCompletions),
@@ -227,7 +235,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
             None => return object_endpoint(request, dialect, rest),
         },
     };
-    require_method((method, path), expected, target)
+    require_method(method, path, expected, target)
 }
 
 /// `rest` is the path without its version prefix. OpenAI and Anthropic have the same paths for files.
@@ -252,11 +260,7 @@ fn is_websocket<B>(request: &Request<B>) -> bool {
         && upgrade.is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
-fn require_method(
-    (method, path): (&Method, &str),
-    expected: Method,
-    target: Target,
-) -> Result<Target, Refusal> {
+fn require_method(method: &Method, path: &str, expected: Method, target: Target) -> Result<Target, Refusal> {
     if *method == expected || (expected == Method::GET && *method == Method::HEAD) {
         Ok(target)
     } else {

@@ -15,6 +15,7 @@ pub(super) fn is_configured<B>(listener: Option<&Listener>, request: &Request<B>
     listener.and_then(|listener| listener.health_path.as_deref()).is_some_and(|path| is_check(path, request))
 }
 
+/// Whether the request is a health check at `path`.
 pub(super) fn is_check<B>(path: &str, request: &Request<B>) -> bool {
     request.uri().path() == path && matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
 }

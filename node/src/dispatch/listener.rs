@@ -13,11 +13,14 @@ pub(super) fn find(config: &ActiveConfig, incoming: &Incoming) -> Result<Option<
     let host = call::host_of(request.uri(), request.headers());
     let listener = config.snapshot.find_listener(*inbound_port, &host);
     // Gateway API, `GatewaySpec.listeners`: the host must select the same listener as the connection's SNI.
-    let different_sni = sni.as_ref().filter(|sni| ***sni != *host);
-    match different_sni.map(|sni| config.snapshot.find_listener(*inbound_port, sni)) {
-        Some(other) if listener.is_some() && other != listener => Err(Refusal::Misdirected { host }),
-        Some(_) | None => Ok(listener),
+    if listener.is_some()
+        && let Some(sni) = sni
+        && **sni != *host
+        && config.snapshot.find_listener(*inbound_port, sni) != listener
+    {
+        return Err(Refusal::Misdirected { host });
     }
+    Ok(listener)
 }
 
 /// Sets the client's address to the one that trusted proxies report.

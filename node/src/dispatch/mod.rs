@@ -31,6 +31,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     let config = gateway.config.latest(); // One snapshot for the whole request.
     let Classified { listener, target, dialect, cors, mcp_errors } =
         edit_and_classify(&config, &mut incoming);
+
     let settings = listener.map(|listener| &config.snapshot.listeners[listener]);
     if health::is_configured(settings, &incoming.request)
         || (matches!(target, Err(Refusal::UnknownPath { .. }))
@@ -38,6 +39,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     {
         return health::respond(gateway);
     }
+
     let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     context.client = incoming.remote.address;
@@ -64,6 +66,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
     };
+
     let is_mcp = mcp_errors.is_some();
     let is_refused = result.is_err();
     let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
@@ -73,6 +76,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
         None => refusal.into_response(dialect, &mut context).map(ResponseBody::from_bytes),
     });
+
     if is_head && is_refused {
         // Some clients parse any error that claims to be JSON, and fail on the empty body.
         response.headers_mut().remove(header::CONTENT_TYPE);
@@ -106,7 +110,8 @@ fn edit_and_classify(config: &ActiveConfig, incoming: &mut Incoming) -> Classifi
     classify::classify(config, incoming)
 }
 
-/// A mistyped path is logged with its client. A key is not looked at if the client's address is unknown.
+/// Identifies the caller of a request that is refused, so that a mistyped path is logged with its client. The key is
+/// not looked at if the client's address is unknown.
 async fn attributed(
     ingress: Ingress<'_>,
     incoming: Incoming,
@@ -119,8 +124,8 @@ async fn attributed(
     refusal
 }
 
-/// Whether a refusal before the body is read ends the connection. hyper skips only a body that has arrived, and does not
-/// tell the client otherwise, whose pool would then reuse the connection.
+/// Whether a refusal before the body is read ends the connection. hyper skips only a body that has arrived, and does
+/// not tell the client otherwise, whose pool would then reuse the connection.
 fn has_long_body(request: &Request<IncomingBody>) -> bool {
     const FIRST_READ_BYTES: u64 = 4 * 1024;
     request.body().size_hint().exact().is_none_or(|bytes| bytes > FIRST_READ_BYTES)

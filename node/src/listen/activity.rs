@@ -25,14 +25,16 @@ pub(crate) struct Activity {
 }
 
 /// Counts a request as in flight until it is dropped together with the response body.
-pub(crate) struct RequestGuard(pub(super) Arc<Activity>);
+pub(crate) struct RequestGuard {
+    pub(super) activity: Arc<Activity>,
+}
 
 impl Activity {
     /// Records the start of a request.
     pub(crate) fn begin(self: &Arc<Self>) -> RequestGuard {
         self.has_requests.store(true, Ordering::Relaxed);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
-        RequestGuard(Arc::clone(self))
+        RequestGuard { activity: Arc::clone(self) }
     }
 
     /// Records the declared size of an HTTP/1 request's body.
@@ -75,7 +77,7 @@ impl Activity {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.activity.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

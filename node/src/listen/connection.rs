@@ -142,6 +142,7 @@ impl ClientConnection {
             certificate,
             path_prefix: gateway.reverse_proxy.path_prefix,
         };
+
         let service = service_fn(move |request: Request<IncomingBody>| {
             if request.version() < Version::HTTP_2 {
                 activity.expect_body(request.body().size_hint().lower());
@@ -155,7 +156,7 @@ impl ClientConnection {
                 let incoming = Incoming { request, peer, remote, inbound_port, connection, sni: server_name };
                 let mut response = dispatch::handle(&gateway, incoming).await;
                 if let Some(session) = response.extensions_mut().remove::<Session>() {
-                    guard.0.session.get_or_init(|| session);
+                    guard.activity.session.get_or_init(|| session);
                 }
                 Ok::<_, Infallible>(response.map(|body| {
                     body.map_err(move |error| {
@@ -165,6 +166,7 @@ impl ClientConnection {
                 }))
             }
         });
+
         let builder = builder(self.client_timeout());
         let stream = TokioIo::new(Lingering::new(stream, Arc::clone(&self.activity)));
         let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
@@ -179,6 +181,7 @@ impl ClientConnection {
             _ = stop.next() => {}
             result = connection.as_mut() => return result,
         }
+
         connection.as_mut().graceful_shutdown(); // In-flight requests finish; new ones are refused.
         loop {
             match tokio::time::timeout(CLOSE_GRACE_PERIOD, connection.as_mut()).await {

@@ -187,7 +187,10 @@ pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, conte
                         context.spawner.spawn("gateway port", task);
                     }
                     Err(error) => {
-                        tracing::warn!(%address, port, %error, %own, "cannot open a Gateway port: its listeners are reachable only through the --listen address");
+                        tracing::warn!(
+                            %address, port, %error, %own,
+                            "cannot open a Gateway port: its listeners are reachable only through the --listen address"
+                        );
                     }
                 }
             }

@@ -28,7 +28,8 @@ struct TlsConfigs {
     /// The certificates of all ports, for the node's own address.
     own: Option<Arc<ServerConfig>>,
     listeners: Arc<ListenerTable>,
-    /// Those of the listeners that ask for client certificates. Each has its own sessions, so none is resumed elsewhere.
+    /// The configurations of the listeners that ask for client certificates. Each has its own session cache, so a
+    /// session cannot be resumed at another listener.
     by_listener: BTreeMap<ListenerId, Arc<ServerConfig>>,
 }
 
@@ -86,7 +87,8 @@ impl Certificates {
         Address { port, is_node_address }: Address,
     ) -> Option<Arc<ServerConfig>> {
         let configs = self.shared.load();
-        configs.by_port.get(&port).or(configs.own.as_ref().filter(|_| is_node_address)).cloned()
+        let fallback = if is_node_address { configs.own.as_ref() } else { None };
+        configs.by_port.get(&port).or(fallback).cloned()
     }
 }
 
@@ -141,8 +143,11 @@ impl SniResolver {
 
     fn find(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
         let name = name.to_ascii_lowercase();
-        let wildcard = || self.by_name.get(&format!("*.{}", name.split_once('.')?.1));
-        self.by_name.get(&name).or_else(wildcard)
+        if let Some(key) = self.by_name.get(&name) {
+            return Some(key);
+        }
+        let (_, parent) = name.split_once('.')?;
+        self.by_name.get(&format!("*.{parent}"))
     }
 }
 

@@ -32,18 +32,33 @@ pub(super) fn retention(text: &str) -> Result<Duration, &'static str> {
 
 /// Parses a number of bytes with a unit, such as `500Mi` or `2 GB`.
 pub(super) fn size(text: &str) -> Result<u64, &'static str> {
-    let (number, unit) =
-        text.trim().split_at(text.trim().find(|c: char| !c.is_ascii_digit()).unwrap_or(text.trim().len()));
+    const EXPECTED: &str = "expected a whole number with a unit, such as 500Mi or 2Gi, of at least 64Ki";
+    const MIN_BYTES: u64 = 64 << 10;
+
+    let text = text.trim();
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let number: u64 = number.parse().map_err(|_| EXPECTED)?;
+
     let unit = unit.trim().to_ascii_lowercase();
     let unit = unit.strip_suffix('b').unwrap_or(&unit);
-    let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1_000), |prefix| (prefix, 1_024_u64));
-    let power =
-        (0..).zip(["", "k", "m", "g", "t"]).find_map(|(power, known)| (known == prefix).then_some(power));
-    let bytes =
-        number.parse::<u64>().ok().zip(power).and_then(|(number, power)| number.checked_mul(base.pow(power)));
-    bytes
-        .filter(|bytes| *bytes >= 64 << 10)
-        .ok_or("expected a whole number with a unit, such as 500Mi or 2Gi, of at least 64Ki")
+    let (prefix, base) = match unit.strip_suffix('i') {
+        Some(prefix) => (prefix, 1_024_u64),
+        None => (unit, 1_000),
+    };
+    let power = match prefix {
+        "" => 0,
+        "k" => 1,
+        "m" => 2,
+        "g" => 3,
+        "t" => 4,
+        _ => return Err(EXPECTED),
+    };
+
+    match number.checked_mul(base.pow(power)) {
+        Some(bytes) if bytes >= MIN_BYTES => Ok(bytes),
+        Some(_) | None => Err(EXPECTED),
+    }
 }
 
 fn with_days(text: &str) -> Option<Duration> {

@@ -42,6 +42,7 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
     // Install the signal handlers before serving, so that a stop signal is never missed.
     let stop = runtime.block_on(async { shutdown_signal() })?;
     let _sigxfsz_handler = runtime.block_on(async { signal(SignalKind::from_raw(SIGXFSZ)) });
+
     let listeners = runtime.block_on(async { BoundListeners::bind(settings) })?;
     let starting = listeners.starting(settings).map_err(|error| error.to_string())?;
     let (member, join_secret) = match startup::start(settings, &starting) {
@@ -49,6 +50,7 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
         Err(message) => return runtime.block_on(restart_if_disk_full(message, stop)),
     };
     drop(starting);
+
     let outcome = runtime.block_on(async {
         let node = match Node::start(settings, listeners, Arc::clone(&member), join_secret, started) {
             Ok(node) => node,
@@ -70,6 +72,7 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
         node.drain(settings.drain_timeout).await;
         Ok(exit_reason)
     });
+
     runtime.shutdown_background();
     member.stop(STOP_TIMEOUT);
     outcome

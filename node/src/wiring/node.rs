@@ -51,14 +51,15 @@ impl Node {
         started: Instant,
     ) -> Result<Self, Box<dyn Error>> {
         let BoundListeners { clients: listener, admin: admin_listener, admin_port } = listeners;
-        let metrics = metrics(settings)?;
+        let (metrics, attributes) = metrics(settings)?;
         let tasks = Tasks::default();
         let background = Tasks::default();
-        let prometheus = metrics.0.handle();
-        let gauges = metrics.0.gauges();
+        let prometheus = metrics.handle();
+        let gauges = metrics.gauges();
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let workers =
             Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
+
         let config = Config::open(&settings.data()?)?;
         let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
         let store = Arc::new(store);
@@ -66,13 +67,14 @@ impl Node {
         member.runtime().spawn(Arc::clone(&store).encrypt_old_entries());
         let upstreams = upstreams(settings, count, &member);
         let breakers = upstreams.breakers();
+
         let kubernetes = kubernetes::Setup {
             store: Arc::clone(&store),
             config: config.clone(),
             member: Arc::clone(&member),
             differences: differences.clone(),
         };
-        let sources = start_sources(settings, kubernetes, &metrics.0, &background.spawner())?;
+        let sources = start_sources(settings, kubernetes, &metrics, &background.spawner())?;
         let setup = config::Setup {
             sources,
             store: Arc::clone(&store),
@@ -80,9 +82,10 @@ impl Node {
             gauges: gauges.clone(),
             upstreams,
         };
+
         let history = History::start(settings.history_setup()?, &member, config.clone());
         let history = Arc::new(history.map_err(|error| error.to_string())?);
-        let telemetry = telemetry(settings, metrics, &history)?;
+        let telemetry = telemetry(settings, metrics, attributes, &history)?;
         let limits = limits(settings)?;
         let mcp = McpState::new(&member, settings.files());
         let parts = GatewaySetup {
@@ -95,15 +98,16 @@ impl Node {
             started,
         };
         let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
+
         let exposure = exposure(settings, &admin_port);
         spawn_background_tasks(&gateway, &workers, breakers);
         let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
         gateway.member.node.peer_query().set_handler(handler);
+
         let (drain, draining) = watch::channel(false);
         let (serving, is_serving) = watch::channel(false);
         let admin_state = Admin {
             commit: crate::settings::COMMIT,
-
             gateway: Arc::clone(&gateway.pipeline),
             prometheus,
             metric_names: settings.metrics.metric_names,
@@ -120,6 +124,7 @@ impl Node {
             limits: admin::ConcurrencyLimits::default(),
             caches: admin::Caches::default(),
         };
+
         // The admin API reports "not ready" until startup finishes.
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;

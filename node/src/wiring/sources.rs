@@ -29,12 +29,14 @@ pub(super) fn start_sources(
     Ok(config_sources(settings, background)?)
 }
 
+/// Without routes in the files, starts the demo model and generates routes from the environment.
 fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {
     let files = settings.files();
     let data = settings.data()?;
     if !files.is_empty() && !config::omits_routing(&files) {
         return Ok(ConfigSources { files, generated: String::new(), data });
     }
+
     let demo = bind("demo model", SocketAddr::from(([127, 0, 0, 1], 0)))?;
     let address = demo.local_addr().map_err(|error| error.to_string())?;
     let served = tollgate_mock_provider::serve(
@@ -47,6 +49,7 @@ fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources,
             tracing::error!(%error, "the demo model stopped");
         }
     });
+
     let generated = environment::manifests(&|name| std::env::var(name).ok(), address)
         .map_err(|error| error.to_string())?;
     let providers = if generated.providers.is_empty() {

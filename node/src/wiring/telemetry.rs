@@ -21,12 +21,13 @@ pub(super) fn metrics(settings: &Run) -> Result<(Metrics, HeaderAttributes), Box
 
 pub(super) fn telemetry(
     settings: &Run,
-    metrics: (Metrics, HeaderAttributes),
+    metrics: Metrics,
+    attributes: HeaderAttributes,
     history: &History,
 ) -> Result<Arc<Telemetry>, String> {
-    let log = access_log(settings, &metrics.0.gauges())?;
+    let log = access_log(settings, &metrics.gauges())?;
     let stores = (Arc::clone(&history.requests), Arc::clone(&history.incidents));
-    Ok(Telemetry::new(metrics, log, stores, history.sessions.clone())?)
+    Ok(Telemetry::new((metrics, attributes), log, stores, history.sessions.clone())?)
 }
 
 fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {

@@ -27,6 +27,7 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     if principal.scope().is_none() {
         return Ok(());
     }
+
     let Owner { user, consumer, .. } = Owner::of(budget, key);
     if user.is_none() && consumer.is_none() {
         return Err(ApiError::forbidden("you cannot raise your own team's limit; ask an admin"));
@@ -40,6 +41,7 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     {
         return Err(ApiError::forbidden("you cannot raise your own limit; ask an admin"));
     }
+
     let Some(remaining) = team_remaining(context) else {
         let unit = budget.unit.name();
         return Err(ApiError::forbidden(format!(
@@ -81,6 +83,7 @@ fn team_remaining(
             && budget.unit == target.unit
             && is_rolling(budget) == is_rolling(target)
     });
+
     let balances = budgets.flat_map(|(id, budget)| {
         let keys = operator.selection.expected_keys(budget).into_iter();
         keys.filter(|key| Owner::of(budget, key).team.is_some()).filter_map(move |key| {

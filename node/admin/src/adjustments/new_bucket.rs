@@ -15,15 +15,12 @@ pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, sel
         parts.into_iter().find(|(name, _)| *name == dimension.to_string()).map(|(_, value)| value)
     };
     let value = |dimension: &Dimension| match named(dimension) {
-        Some(value) => known(operator, dimension, value).or_else(|| {
-            // Sign-in converts e-mail addresses to lower case.
-            let is_address =
-                *dimension == Dimension::User && value.contains('@') && operator.snapshot.sign_in.is_some();
-            is_open(operator, dimension)
-                .then(|| if is_address { value.to_lowercase() } else { value.to_owned() })
-        }),
-        None => known(operator, dimension, selector).filter(|_| budget.per.len() == 1),
+        Some(value) => known(operator, dimension, value).or_else(|| unlisted(operator, dimension, value)),
+        // A budget with one dimension needs no `name=` before the value.
+        None if budget.per.len() == 1 => known(operator, dimension, selector),
+        None => None,
     };
+
     let values: Vec<String> = budget.per.iter().map(value).collect::<Option<_>>()?;
     let key = Key::from_values(values.iter().map(String::as_str)).ok()?;
     (!budget.per.is_empty() && operator.selection.has_bucket(budget, &key)).then_some(key)
@@ -40,7 +37,18 @@ fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<St
     let is_match =
         |name: &&str| !name.is_empty() && (*name == text || has_namespace && matches_name(text, name));
     let found: BTreeSet<&str> = of_callers.chain(keys.map(|record| &*record.key)).filter(is_match).collect();
-    found.first().filter(|_| found.len() == 1).map(|name| (*name).to_owned())
+    if found.len() == 1 { found.first().map(|name| (*name).to_owned()) } else { None }
+}
+
+/// Accepts a value that no known caller has, if requests can have such values.
+fn unlisted(operator: Operator<'_>, dimension: &Dimension, value: &str) -> Option<String> {
+    if !is_open(operator, dimension) {
+        return None;
+    }
+    // Sign-in converts e-mail addresses to lower case.
+    let is_address =
+        *dimension == Dimension::User && value.contains('@') && operator.snapshot.sign_in.is_some();
+    Some(if is_address { value.to_lowercase() } else { value.to_owned() })
 }
 
 /// Whether requests can have values that the configuration does not list.

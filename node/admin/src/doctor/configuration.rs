@@ -14,8 +14,14 @@ use tollgate_crds::{
 
 use super::Finding;
 
-/// A model that a client can request, and a backend that serves it. A rule for any model has an empty name.
-type Target<'s> = (&'s Rule, &'s Candidate, &'s str);
+/// A model that a client can request, and a backend that serves it.
+#[derive(Clone, Copy)]
+struct Target<'s> {
+    rule: &'s Rule,
+    candidate: &'s Candidate,
+    /// Empty if the rule serves any model.
+    model: &'s str,
+}
 
 pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -> Vec<Finding> {
     let plain_sign_in =
@@ -73,11 +79,13 @@ pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -
     findings.into_iter().flatten().collect()
 }
 
+/// The routes that a client can use without a key, a token or a certificate.
 fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let for_models = model_rules(snapshot).flat_map(|rule| {
         let listeners = snapshot.listeners.iter().enumerate();
         listeners.filter(|(_, listener)| listener.gateway == rule.gateway).map(|(id, _)| (id, &**rule))
     });
+
     let is_open = |(id, rule): &(ListenerId, &Rule)| {
         let has_policy = rule.access.as_ref().is_some_and(|access| {
             access.api_keys.is_some()
@@ -91,6 +99,7 @@ fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
             && !needs_certificate
             && !snapshot.requires_auth(RequestScope { listener: Some(*id), route: Some(&rule.route) })
     };
+
     for_models.chain(snapshot.http.attachments()).filter(is_open).map(|(_, rule)| rule.route.to_string())
 }
 
@@ -100,33 +109,32 @@ fn expires_soon(listener: &Listener) -> bool {
     all.filter_map(|der| expiry::not_after(der)).any(expiry::is_soon)
 }
 
-/// Leaves out the rules of HTTPRoutes and MCPRoutes.
+/// The rules that serve models, without those of HTTPRoutes and MCPRoutes.
 fn model_rules(snapshot: &Snapshot) -> impl Iterator<Item = &Arc<Rule>> {
     let others: BTreeSet<usize> =
         snapshot.http.attachments().into_iter().map(|(_, rule)| rule.index).collect();
     snapshot.routes.rules().iter().filter(move |rule| !others.contains(&rule.index))
 }
 
+/// Every pair of a requestable model and one of its backends.
 fn targets(snapshot: &Snapshot) -> impl Iterator<Item = Target<'_>> {
     model_rules(snapshot).flat_map(|rule| {
         let models = rule.models.iter().map(String::as_str).chain(rule.any_model.then_some(""));
-        models.flat_map(move |model| rule.candidates.iter().map(move |candidate| (&**rule, candidate, model)))
+        models.flat_map(move |model| {
+            rule.candidates.iter().map(move |candidate| Target { rule, candidate, model })
+        })
     })
 }
 
 fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let day = clock::stamp().day();
     let known = targets(snapshot)
-        .filter(|(_, candidate, model)| !model.is_empty() || candidate.fixed_model().is_some());
-    known.filter_map(move |(_, candidate, requested)| {
+        .filter(|target| !target.model.is_empty() || target.candidate.fixed_model().is_some());
+    known.filter_map(move |Target { candidate, model: requested, .. }| {
         let backend = &candidate.backend;
         let model = candidate.model(requested);
-        snapshot
-            .quota
-            .prices
-            .find(backend, &model, day)
-            .is_none()
-            .then(|| format!("{model} at {}", backend.name))
+        let price = snapshot.quota.prices.find(backend, &model, day);
+        if price.is_some() { None } else { Some(format!("{model} at {}", backend.name)) }
     })
 }
 
@@ -137,24 +145,31 @@ fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let has_targets = !targets.is_empty();
     let mut is_limited = move |consumer: &Arc<Consumer>, key: Option<&KeyRecord>| {
         let found = targets.iter().position(|target| meets_budget(snapshot, consumer, key, *target));
-        // The next consumer most likely meets a budget at the same target.
-        found.inspect(|at| targets.swap(0, *at)).is_some()
+        let Some(index) = found else { return false };
+        // The next consumer most likely meets a budget at the same target, so that one is tried first.
+        targets.swap(0, index);
+        true
     };
+
     let unlimited = consumers.all().filter(move |consumer| {
+        if !has_targets {
+            return false;
+        }
         let mut keys = consumers.keys_of(consumer).peekable();
         if keys.peek().is_none() {
-            return has_targets && !is_limited(consumer, None) && consumers.has_subject(consumer);
+            return !is_limited(consumer, None) && consumers.has_subject(consumer);
         }
-        has_targets && !keys.all(|key| is_limited(consumer, Some(key)))
+        !keys.all(|key| is_limited(consumer, Some(key)))
     });
     unlimited.map(|consumer| consumer.full_name.clone())
 }
 
+/// Whether a budget, other than a concurrency limit, would count a request of this consumer to this target.
 fn meets_budget(
     snapshot: &Snapshot,
     consumer: &Arc<Consumer>,
     key: Option<&KeyRecord>,
-    (rule, candidate, model): Target<'_>,
+    Target { rule, candidate, model }: Target<'_>,
 ) -> bool {
     let request = BudgetRequest {
         session: None,
@@ -168,6 +183,7 @@ fn meets_budget(
         path: "/v1/chat/completions",
         source: Some([127, 0, 0, 1].into()),
     };
+
     let mut has_budget = false;
     snapshot.quota.budgets.for_request(&request, &mut String::new(), |budget, _| {
         has_budget |= budget.reservation_mode != ReservationMode::Concurrency;

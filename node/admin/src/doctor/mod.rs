@@ -29,6 +29,7 @@ struct Finding {
     action: String,
 }
 
+/// Handles `/v1/doctor`. Each node checks its own flags, and this node also checks the voters and the resources.
 pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Report> {
     let member = &admin.gateway.member;
     let config = admin.gateway.config.latest();
@@ -36,32 +37,31 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
     let responses =
         join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
             .await;
+
     let mut findings = admin.exposure.findings(&admin.gateway);
-    let silent: Vec<u64> = others
-        .iter()
-        .zip(&responses)
-        .filter(|(_, response)| !matches!(response, Ok(_) | Err(peers::ConfirmError::OlderVersion)))
-        .map(|(peer, _)| peer.id)
-        .collect();
+    let mut silent = Vec::new();
     for (peer, response) in others.iter().zip(responses) {
-        findings.extend(response.unwrap_or_else(|error| {
-            let problem = format!("the node {} could not be checked: {error}", peer.member.name);
-            vec![Finding::new(
-                Check::Nodes,
-                problem,
-                "Start or upgrade it. If it is permanently lost, run `tollgate node remove`.",
-            )]
-        }));
+        match response {
+            Ok(more) => findings.extend(more),
+            Err(error) => {
+                if !matches!(error, peers::ConfirmError::OlderVersion) {
+                    silent.push(peer.id);
+                }
+                let problem = format!("the node {} could not be checked: {error}", peer.member.name);
+                let action = "Start or upgrade it. If it is permanently lost, run `tollgate node remove`.";
+                findings.push(Finding::new(Check::Nodes, problem, action));
+            }
+        }
     }
     findings.extend(nodes::quorum(member, &silent));
     findings.extend(configuration::findings(&config));
     findings.sort_by_key(|finding| finding.check);
+
+    let has_finding = |check| findings.iter().any(|finding| finding.check == check);
     // Too few voters cannot be spread over zones.
-    let has_failed = |check| {
-        findings.iter().any(|one| one.check == check || (one.check, check) == (Check::Voters, Check::Zones))
-    };
-    let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check));
-    let passed = passed.map(Extensible::Known).collect();
+    let has_failed = |check| has_finding(check) || (check == Check::Zones && has_finding(Check::Voters));
+    let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check)).map(Extensible::Known).collect();
+
     let findings = findings.into_iter().map(|Finding { check, problem, action }| doctor::Finding {
         check: check.into(),
         problem,
@@ -75,7 +75,7 @@ impl Finding {
         Self { check, problem, action: action.to_owned() }
     }
 
-    /// A finding about the first of `names`, or `None` if there are none.
+    /// Builds a finding that lists up to `MAX_NAMES` of `names`. Returns `None` if there are no names.
     fn listing(
         check: Check,
         problem: &str,
@@ -83,9 +83,20 @@ impl Finding {
         action: &str,
     ) -> Option<Self> {
         let mut distinct = BTreeSet::new();
-        let has_more = names.into_iter().any(|name| distinct.insert(name) && distinct.len() > MAX_NAMES);
-        let names: Vec<String> =
-            distinct.into_iter().take(MAX_NAMES).chain(has_more.then(|| "and more".to_owned())).collect();
-        (!names.is_empty()).then(|| Self::new(check, format!("{problem}: {}", names.join(", ")), action))
+        for name in names {
+            distinct.insert(name);
+            if distinct.len() > MAX_NAMES {
+                break;
+            }
+        }
+        if distinct.is_empty() {
+            return None;
+        }
+
+        let mut listed: Vec<&str> = distinct.iter().take(MAX_NAMES).map(String::as_str).collect();
+        if distinct.len() > MAX_NAMES {
+            listed.push("and more");
+        }
+        Some(Self::new(check, format!("{problem}: {}", listed.join(", ")), action))
     }
 }

@@ -24,7 +24,7 @@ pub struct Exposure {
 }
 
 impl Exposure {
-    /// Responds to another node.
+    /// Responds to another node with the findings of this one.
     pub fn respond(&self, gateway: &Gateway) -> Vec<u8> {
         json!({"Ok": self.findings(gateway)}).to_string().into_bytes()
     }
@@ -33,20 +33,22 @@ impl Exposure {
         let config = gateway.config.latest();
         let node = &gateway.member.node.member().name;
         let is_exposed = |address: SocketAddr| !address.ip().to_canonical().is_loopback();
+
         let plain = config
             .snapshot
             .listeners
             .iter()
             .filter(|listener| listener.protocol == Protocol::Http && is_exposed(self.listen));
-        let mut findings = Vec::from_iter(Finding::listing(
-            Check::ClientTls,
-            &format!(
-                "the node {node} accepts keys and prompts without TLS at {}, on the listeners",
-                self.listen.ip()
-            ),
-            plain.map(|listener| format!("{}/{}", listener.gateway, listener.name)),
-            "Use HTTPS listeners. If a proxy on a private network terminates TLS, ignore this check.",
-        ));
+        let mut findings = Vec::new();
+        let problem = format!(
+            "the node {node} accepts keys and prompts without TLS at {}, on the listeners",
+            self.listen.ip()
+        );
+        let names = plain.map(|listener| format!("{}/{}", listener.gateway, listener.name));
+        let action =
+            "Use HTTPS listeners. If a proxy on a private network terminates TLS, ignore this check.";
+        findings.extend(Finding::listing(Check::ClientTls, &problem, names, action));
+
         if !self.has_admin_token && config.snapshot.sign_in_issuers.is_empty() {
             let problem = format!("every local user of the node {node} is an admin");
             findings.push(Finding::new(
@@ -55,6 +57,7 @@ impl Exposure {
                 "Set TOLLGATE_ADMIN_TOKEN, or define a SignIn.",
             ));
         }
+
         match self.admin_port.certificate().map(CertificateFiles::current) {
             None if is_exposed(self.admin) => {
                 let problem = format!(
@@ -99,7 +102,7 @@ pub(super) fn quorum(member: &Member, silent: &[u64]) -> Option<Finding> {
     check_voters(&zones)
 }
 
-/// `zones` has the region and zone of each voter.
+/// Checks the number of voters and their spread. `zones` has the region and zone of each voter.
 fn check_voters(zones: &[(String, String)]) -> Option<Finding> {
     let total = zones.len();
     if total < 3 {
@@ -107,11 +110,13 @@ fn check_voters(zones: &[(String, String)]) -> Option<Finding> {
             format!("the cluster has {total} of at least 3 voters, so it stops when one node fails");
         return Some(Finding::new(Check::Voters, problem, "Run three or five nodes without --learner."));
     }
+
     let mut counts = BTreeMap::new();
     for zone in zones {
         *counts.entry(zone).or_insert(0) += 1;
     }
     let ((region, zone), count) = counts.into_iter().find(|(_, count)| count * 2 >= total)?;
+
     let names: Vec<&str> =
         [region, zone].into_iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
     let place = if names.is_empty() { "unnamed".to_owned() } else { names.join("/") };

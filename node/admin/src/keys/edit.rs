@@ -28,6 +28,7 @@ const MANAGED_BY_TEAM: &str = "tollgate.dev/managed-by-team";
 /// Bounds the replicated state that one team admin can create.
 const MAX_CONSUMERS_PER_TEAM: usize = 1_000;
 
+/// Changes the keys of one Consumer, within the caller's rights.
 struct Editor<'a> {
     principal: &'a Principal,
     resources: &'a ResourceMap,
@@ -52,15 +53,20 @@ pub(super) fn apply(
     let editor =
         Editor { principal, resources, snapshot, target: Target::find(request, principal, snapshot)? };
     let stored = editor.stored(&editor.target.name);
-    let manifest = stored
-        .and_then(|stored| ConsumerManifest::read(stored.written.as_deref().filter(|_| stored.is_valid())?));
+    let valid = stored.filter(|stored| stored.is_valid());
+    let manifest = valid.and_then(|stored| ConsumerManifest::read(stored.written.as_deref()?));
+
+    // A key from a file or from Kubernetes is revoked without changing its Consumer.
     let revocation = request.remove.as_ref().and_then(|name| editor.revocation(name, manifest.as_ref()));
     let is_editable = manifest.is_some() && stored.is_some_and(|stored| stored.entry.source == Source::Api);
-    if let Some(secret) =
-        revocation.clone().filter(|_| !is_editable && request.add.is_none() && request.end.is_none())
+    let only_removes = request.add.is_none() && request.end.is_none();
+    if !is_editable
+        && only_removes
+        && let Some(secret) = revocation
     {
         return Ok((vec![secret], None));
     }
+
     let mut manifest = match (manifest, stored) {
         (Some(manifest), _) if editor.is_admin() || editor.target.existing.is_some() => manifest,
         (_, Some(_)) => return Err(ApiError::unprocessable("the stored Consumer is invalid")),
@@ -69,16 +75,18 @@ pub(super) fn apply(
             return Err(ApiError::unprocessable(format!("there is no Consumer {}", editor.target.name)));
         }
     };
+
     let added = match &request.add {
         Some(key) => {
             editor.check_team(&mut manifest)?;
-            Some(editor.add(&mut manifest, (key.clone(), request), used_names)?)
+            Some(editor.add(&mut manifest, key.clone(), request, used_names)?)
         }
         None => None,
     };
     if let Some(expiry) = &request.end {
         editor.expire(&mut manifest, expiry)?;
     }
+
     let deletion = request.remove.as_ref().and_then(|name| editor.deletion_record(&manifest, name));
     if let Some(name) = &request.remove {
         let at = editor.position(&manifest, name)?;
@@ -99,10 +107,11 @@ impl Editor<'_> {
 
     /// Whether somebody else is changing a Consumer whose keys may have restrictions that an admin has set.
     fn is_managed_by_admin(&self, manifest: &ConsumerManifest) -> bool {
-        let Some(existing) = self.target.existing.as_ref().filter(|_| !self.is_admin() && !self.is_own())
-        else {
+        let Some(existing) = &self.target.existing else { return false };
+        if self.is_admin() || self.is_own() {
             return false;
-        };
+        }
+
         let Some(team) = self.principal.grant.team.as_deref().map(person::label) else { return true };
         // Earlier releases did not record who had created a Consumer.
         let is_old_service = existing.identity == 0
@@ -151,14 +160,14 @@ impl Editor<'_> {
         let key = format!("{}/{name}", self.target.name);
         let is_api = self.stored(&self.target.name).is_some_and(|stored| stored.entry.source == Source::Api);
         let is_created = is_api && manifest.is_some_and(|manifest| manifest.created.contains(name));
-        self.snapshot
-            .quota
-            .consumers
-            .hash_of(&key)
-            .filter(|_| !is_created)
-            .map(|hash| revoked_keys::secret(&hash, &key))
+        if is_created {
+            return None;
+        }
+        let hash = self.snapshot.quota.consumers.hash_of(&key)?;
+        Some(revoked_keys::secret(&hash, &key))
     }
 
+    /// Builds the manifest of a Consumer that does not exist yet.
     fn new_consumer(&self) -> Result<ConsumerManifest, ApiError> {
         let Target { name, organization, team, user, .. } = &self.target;
         let of_team =
@@ -168,13 +177,13 @@ impl Editor<'_> {
                 "a team admin can create {MAX_CONSUMERS_PER_TEAM} Consumers"
             )));
         }
-        if !name
-            .name
-            .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte))
-        {
+
+        let is_allowed =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
+        if !name.name.bytes().all(is_allowed) {
             return Err(invalid_name("consumer", &name.name));
         }
+
         let mut manifest = ConsumerManifest::new(&name.namespace, &name.name);
         for (field, value) in [("organization", organization), ("team", team), ("user", user)] {
             if let Some(value) = value {
@@ -205,27 +214,27 @@ impl Editor<'_> {
         Err(ApiError::conflict(format!("{name} belongs to {current} and not to {team}; {hint}")))
     }
 
+    /// Adds a key to the manifest. `key` has the fields of a key in a manifest, and may have `like`.
     fn add(
         &self,
         manifest: &mut ConsumerManifest,
-        (mut key, request): (Map<String, Value>, &KeyChange),
+        mut key: Map<String, Value>,
+        request: &KeyChange,
         used_names: &BTreeSet<String>,
     ) -> Result<AddedKey, ApiError> {
         if !self.is_admin() {
             check_self_service(&key, self.resources)?;
         }
+
         let like = key.remove("like");
         let like = like.as_ref().and_then(Value::as_str);
         let mut key = Value::from(key);
         if let Some(limits) = like.and_then(|name| manifest.key(name)?.get("limitedTo")) {
             key["limitedTo"] = limits.clone();
         }
+
         if key["name"].is_null() {
-            let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
-            let mut names = (1..=u32::MAX)
-                .map(|number| format!("{}-{number}", if stem.is_empty() { "key" } else { stem }));
-            key["name"] =
-                json!(names.find(|name| !used_names.contains(name) && manifest.key(name).is_none()));
+            key["name"] = json!(unused_name(like, manifest, used_names));
         }
         let name = key["name"].as_str().unwrap_or_default().to_owned();
         if !person::is_label(&name) {
@@ -237,6 +246,7 @@ impl Editor<'_> {
                 self.target.name
             )));
         }
+
         let mut origin = self.origin();
         if !self.is_admin() {
             let mut old_end = None;
@@ -248,6 +258,7 @@ impl Editor<'_> {
             }
             self.restrict(&mut key, old_end)?;
         }
+
         let not_after = key["notAfter"].as_str().map(str::to_owned);
         manifest.keys.push(key);
         manifest.created.insert(name.clone());
@@ -255,6 +266,7 @@ impl Editor<'_> {
         Ok(AddedKey { consumer: self.target.name.to_string(), name, not_after, key: None })
     }
 
+    /// Records who creates a key, if that is not the user of its Consumer.
     fn origin(&self) -> KeyOrigin {
         let user = self.target.existing.as_ref().map_or(&self.target.user, |existing| &existing.user);
         let by =
@@ -268,13 +280,16 @@ impl Editor<'_> {
             let mut max = self.principal.max_expiry(self.snapshot).min(old_end.unwrap_or(Timestamp::MAX));
             // A key lapses with the user of its Consumer, which is not this person.
             let confirm_within = self.snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.confirm_within);
-            if let Some(period) = confirm_within.filter(|_| self.origin().is_personal) {
+            if let Some(period) = confirm_within
+                && self.origin().is_personal
+            {
                 max = max.min(clock::now() + period);
             }
             key["notAfter"] = bounded_expiry(key["notAfter"].as_str(), max)?.into();
         } else if let Some(end) = old_end {
             key["notAfter"] = end.to_string().into();
         }
+
         let own = own_consumer(self.principal, self.snapshot).filter(|own| *own != self.target.name);
         let own = own
             .and_then(|own| self.stored(&own))
@@ -282,6 +297,7 @@ impl Editor<'_> {
         own.map_or(Ok(()), |own| inheritance::apply(own, key, &self.target.name.namespace))
     }
 
+    /// Sets the expiry of a key.
     fn expire(
         &self,
         manifest: &mut ConsumerManifest,
@@ -293,6 +309,7 @@ impl Editor<'_> {
         if !self.is_admin() && requested.is_none() {
             return Err(ApiError::bad_request("end.notAfter: expected an RFC 3339 time"));
         }
+
         // Only admins can extend a key.
         let current = &mut manifest.keys[at]["notAfter"];
         if self.is_admin() || current.as_str().is_none_or(|current| requested < time(current)) {
@@ -308,12 +325,22 @@ impl Editor<'_> {
     }
 }
 
+/// The first free name of the form `key-1`. A key that replaces `ci-2` gets a name such as `ci-3`.
+fn unused_name(
+    like: Option<&str>,
+    manifest: &ConsumerManifest,
+    used_names: &BTreeSet<String>,
+) -> Option<String> {
+    let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
+    let stem = if stem.is_empty() { "key" } else { stem };
+    let mut names = (1..=u32::MAX).map(|number| format!("{stem}-{number}"));
+    names.find(|name| !used_names.contains(name) && manifest.key(name).is_none())
+}
+
+/// Checks a new key of a caller who is not an admin.
 fn check_self_service(key: &Map<String, Value>, resources: &ResourceMap) -> Result<(), ApiError> {
-    if key
-        .get("hash")
-        .and_then(Value::as_str)
-        .is_some_and(|hash| revoked_keys::was_withdrawn(resources, hash))
-    {
+    let hash = key.get("hash").and_then(Value::as_str);
+    if hash.is_some_and(|hash| revoked_keys::was_withdrawn(resources, hash)) {
         return Err(ApiError::forbidden("add.hash: this key was revoked; create a new one"));
     }
     if let Some(field) = key.keys().find(|field| !SELF_SERVICE_FIELDS.contains(&field.as_str())) {

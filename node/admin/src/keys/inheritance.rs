@@ -5,28 +5,19 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_crds::{Loaded, Network};
 use tollgate_ratelimit::selector::matches;
 
-/// Fills in the limits that `key` lacks, and fails if it asks for more. `namespace` is that of the key's Consumer.
+/// Fills in the limits that `key` lacks, and fails if it asks for more than `own`, the Consumer of its creator, has.
+/// `namespace` is the namespace of the key's Consumer.
 pub(super) fn apply(own: &Loaded, key: &mut Value, namespace: &str) -> Result<(), ApiError> {
     let limits = own.to_json()["spec"]["limitedTo"].as_object().cloned().unwrap_or_default();
     for (field, allowed) in limits.iter().filter(|(_, allowed)| !is_unlimited(allowed)) {
         let has_namespace = ["routes", "gateways", "backends"].contains(&field.as_str());
-        let names = |list: &Value, namespace: &str| -> Vec<String> {
-            let texts = list.as_array().into_iter().flatten().filter_map(Value::as_str);
-            texts
-                .map(|name| {
-                    if has_namespace && !name.contains('/') {
-                        format!("{namespace}/{name}")
-                    } else {
-                        name.to_owned()
-                    }
-                })
-                .collect()
-        };
+
         let requested = &mut key["limitedTo"][field];
-        let patterns = names(allowed, &own.name.namespace);
+        let patterns = qualified_names(allowed, has_namespace.then_some(&own.name.namespace));
         if is_unlimited(requested) {
             *requested = if allowed.is_array() { patterns.clone().into() } else { allowed.clone() };
         }
+
         let is_within = match (allowed, requested) {
             (Value::Object(labels), Value::Object(requested)) => labels.iter().all(|(name, pattern)| {
                 let value = requested.entry(name).or_insert_with(|| pattern.clone());
@@ -34,9 +25,8 @@ pub(super) fn apply(own: &Loaded, key: &mut Value, namespace: &str) -> Result<()
             }),
             (Value::Array(_), requested) => {
                 let covers = if field == "addresses" { covers_network } else { matches };
-                names(requested, namespace)
-                    .iter()
-                    .all(|name| patterns.iter().any(|pattern| covers(pattern, name)))
+                let names = qualified_names(requested, has_namespace.then_some(namespace));
+                names.iter().all(|name| patterns.iter().any(|pattern| covers(pattern, name)))
             }
             (Value::Number(allowed), requested) => requested.as_u64() <= allowed.as_u64(),
             _ => false,
@@ -48,14 +38,24 @@ pub(super) fn apply(own: &Loaded, key: &mut Value, namespace: &str) -> Result<()
     Ok(())
 }
 
+/// The names in a list. If `namespace` is set, it is added to the names that have none.
+fn qualified_names(list: &Value, namespace: Option<&str>) -> Vec<String> {
+    let qualify = |name: &str| match namespace {
+        Some(namespace) if !name.contains('/') => format!("{namespace}/{name}"),
+        Some(_) | None => name.to_owned(),
+    };
+    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(qualify).collect()
+}
+
 fn is_unlimited(limit: &Value) -> bool {
     limit.is_null() || limit.as_array().is_some_and(Vec::is_empty)
 }
 
 fn covers_network(allowed: &str, requested: &str) -> bool {
-    Network::parse(allowed)
-        .zip(Network::parse(requested))
-        .is_some_and(|(allowed, requested)| allowed.covers(&requested))
+    match (Network::parse(allowed), Network::parse(requested)) {
+        (Some(allowed), Some(requested)) => allowed.covers(&requested),
+        _ => false,
+    }
 }
 
 #[cfg(test)]

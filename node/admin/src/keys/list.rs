@@ -22,6 +22,7 @@ const SEARCHED_ROWS: u64 = 1_000_000;
 pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<KeyList> {
     let config = admin.gateway.config.latest();
     let listing = Listing::parse(uri.query(), usize::MAX)?;
+
     let consumers = &config.snapshot.quota.consumers;
     let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
     keys.extend(consumers.revoked_keys().map(|record| (record, true)));
@@ -34,6 +35,7 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
             && listing.matches_search(text)
     });
     keys.sort_by(|(one, _), (other, _)| one.key.cmp(&other.key));
+
     // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin, principal.scope())
         .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error}"))
@@ -51,6 +53,7 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     Ok(Json(KeyList { total: keys.len(), keys: statuses.collect() }))
 }
 
+/// A filter on the team, user or consumer compares that name. A filter on the model asks whether the key may use it.
 fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -> bool {
     let team = consumer.team.as_deref().unwrap_or_default();
     let user = consumer.user.as_deref().unwrap_or_default();
@@ -69,12 +72,17 @@ fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -
 fn last_used(admin: &Admin, scope: Option<Filter>) -> Result<HashMap<String, String>, LedgerQueryError> {
     let archiver = &admin.gateway.history.archiver;
     let mut rows = 0;
-    let too_old = archiver.archive().segments.iter().rev().find_map(|segment| {
+    let mut first_hour = 0;
+    for segment in archiver.archive().segments.iter().rev() {
         rows += segment.rows;
-        (rows > SEARCHED_ROWS).then_some(segment.first_hour)
-    });
+        if rows > SEARCHED_ROWS {
+            first_hour = segment.first_hour;
+            break;
+        }
+    }
+
     let query = Query {
-        hours: (too_old.unwrap_or(0), u32::MAX),
+        hours: (first_hour, u32::MAX),
         group_by: [Column::Consumer, Column::Key].map(Field::Column).into(),
         filters: scope.into_iter().collect(),
         allow_partial: true,

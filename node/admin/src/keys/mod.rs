@@ -32,22 +32,32 @@ use crate::keys::edit::Current;
 
 pub(super) use self::list::list;
 
+/// A change that does nothing but remove a key.
+struct Removal {
+    /// The key's full name.
+    key: String,
+    /// How to revoke the key without the leader. `None` if this node does not know the key.
+    local: Option<LocalRevocation>,
+}
+
 /// Adds, expires or removes a key.
 pub(super) async fn edit(
     AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
 ) -> JsonResult<KeyChangeResult> {
     let mut request: KeyChange = body.json().await?;
-    let removal = local_revocation(&request, &admin, &principal, &operator)?;
-    if let Some((key, fallback)) = &removal
+    let removal = removal(&request, &admin, &principal, &operator)?;
+    if let Some(Removal { key, local }) = &removal
         && revocation::is_partitioned(&admin).await
     {
-        return Err(match fallback {
+        return Err(match local {
             Some(local) => revocation::revoke_locally(&admin, local).await,
             None => ApiError::unavailable(format!(
-                "nothing was revoked: this node has no key {key}, and cannot reach the cluster leader. Check the name with `tollgate key list`"
+                "nothing was revoked: this node has no key {key}, and cannot reach the cluster leader. \
+                 Check the name with `tollgate key list`"
             )),
         });
     }
+
     let generated = generate_key(&mut request);
     let used_names = used_names(&request, &admin, &principal)?;
     let added = Mutex::new(None);
@@ -57,13 +67,15 @@ pub(super) async fn edit(
         *added.lock().unwrap_or_else(PoisonError::into_inner) = key;
         Ok(sources)
     };
+
     let result = change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await;
-    if let Some((_, Some(local))) = &removal
+    if let Some(Removal { local: Some(local), .. }) = &removal
         && result.as_ref().is_err_and(|error| error.has_status(StatusCode::SERVICE_UNAVAILABLE))
     {
         return Err(revocation::revoke_locally(&admin, local).await);
     }
     let Json(change) = result?;
+
     // Waiting for the other nodes also makes a new key work on all of them at once.
     let report = revocation::confirm(&admin, change.revision).await;
     let revocation = request.remove.is_some().then_some(report);
@@ -71,7 +83,7 @@ pub(super) async fn edit(
         .into_inner()
         .unwrap_or_else(PoisonError::into_inner)
         .map(|added| AddedKey { key: generated, ..added });
-    Ok(Json(KeyChangeResult { change, added, removed: removal.map(|(key, _)| key), revocation }))
+    Ok(Json(KeyChangeResult { change, added, removed: removal.map(|removal| removal.key), revocation }))
 }
 
 /// Deletes a key, if the configuration still has this revision.
@@ -97,18 +109,15 @@ pub(super) fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
     key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/')
 }
 
-/// If this change only removes a key, returns the key's full name. If this node knows the key, also returns how to
-/// revoke it without the leader.
-fn local_revocation(
+/// Returns `None` unless the change only removes a key.
+fn removal(
     request: &KeyChange,
     admin: &Admin,
     principal: &Principal,
     by: &str,
-) -> Result<Option<(String, Option<LocalRevocation>)>, ApiError> {
-    let Some(name) = request.remove.as_ref().filter(|_| request.add.is_none() && request.end.is_none())
-    else {
-        return Ok(None);
-    };
+) -> Result<Option<Removal>, ApiError> {
+    let KeyChange { remove: Some(name), add: None, end: None, .. } = request else { return Ok(None) };
+
     let active = admin.gateway.config.latest();
     let key = format!("{}/{name}", Target::find(request, principal, &active.snapshot)?.name);
     let local = active.snapshot.quota.consumers.hash_of(&key).map(|hash| {
@@ -122,15 +131,16 @@ fn local_revocation(
         };
         LocalRevocation { key: key.clone(), revocation }
     });
-    Ok(Some((key, local)))
+    Ok(Some(Removal { key, local }))
 }
 
 /// Gives the new key a value if it has none, and returns it.
 fn generate_key(request: &mut KeyChange) -> Option<String> {
-    let add = request
-        .add
-        .as_mut()
-        .filter(|add| ["hash", "key", "secretRef"].iter().all(|field| !add.contains_key(*field)))?;
+    let add = request.add.as_mut()?;
+    if ["hash", "key", "secretRef"].iter().any(|field| add.contains_key(*field)) {
+        return None;
+    }
+
     let (key, hash) = secret::generate(secret::KEY_PREFIX);
     add.insert("hash".to_owned(), hash.into());
     Some(key)

@@ -11,6 +11,7 @@ use tollgate_runtime::clock;
 /// How long the old key may stay valid: 7 days, and 5 minutes for a client whose clock is ahead.
 const MAX_GRACE: SignedDuration = SignedDuration::from_mins(7 * 24 * 60 + 5);
 
+/// The Consumer in which a key is to be replaced.
 pub(super) struct Replacement<'a> {
     pub(super) consumer: &'a ResourceName,
     pub(super) manifest: &'a ConsumerManifest,
@@ -30,6 +31,7 @@ impl Replacement<'_> {
         let Some(old) = old.filter(|old| self.is_valid(old)) else {
             return refuse("you can only delete its keys, or replace those that are still valid");
         };
+
         let end = request
             .end
             .as_ref()
@@ -40,6 +42,7 @@ impl Replacement<'_> {
         {
             return refuse("the key that you replace must end within 7 days");
         }
+
         let mut pairs = self
             .manifest
             .origins
@@ -50,6 +53,7 @@ impl Replacement<'_> {
         {
             return refuse(&format!("you must first delete {predecessor}, which {successor} has replaced"));
         }
+
         if let Some(budget) = self.snapshot.quota.budgets.all().find(|budget| self.has_override(budget, old))
         {
             return refuse(&format!("ask them to replace {old}: {} has an override for it", budget.resource));
@@ -57,7 +61,7 @@ impl Replacement<'_> {
         Ok(self.end_of(old).flatten())
     }
 
-    /// `None` if there is no such key, or it is revoked.
+    /// The expiry of a key. The outer `None` means that there is no such key, or that it is revoked.
     #[expect(clippy::option_option, reason = "a key need not exist, and need not expire")]
     fn end_of(&self, name: &str) -> Option<Option<Timestamp>> {
         let consumers = &self.snapshot.quota.consumers;

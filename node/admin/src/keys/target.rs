@@ -52,6 +52,7 @@ impl Target {
             let (namespace, name) = requested.split_once('/').unwrap_or((person::NAMESPACE, requested));
             Self { team: request.team.clone(), ..Self::named(ResourceName::new(namespace, name), snapshot) }
         };
+
         if let Some((existing, user)) = target.existing.as_ref().zip(target.user.as_ref())
             && existing.user.as_ref() != Some(user)
             && !is_bound_to(principal, snapshot, existing)
@@ -61,6 +62,7 @@ impl Target {
                 target.name
             )));
         }
+
         if role == Role::Admin {
             return Ok(target);
         }
@@ -75,7 +77,8 @@ impl Target {
         Self { name, existing, organization: None, team: None, user: None }
     }
 
-    /// The error does not depend on whether a Consumer outside the caller's scope exists.
+    /// Checks a change to somebody else's Consumer by a caller who is not an admin. The error does not depend on
+    /// whether a Consumer outside the caller's scope exists.
     fn within_scope(
         self,
         request: &KeyChange,
@@ -116,6 +119,7 @@ impl Target {
                 return Err(ApiError::forbidden(format!("you can manage only {scope}")));
             }
         };
+
         if request.add.is_some() && target.existing.as_ref().is_some_and(|existing| existing.user.is_some()) {
             return Err(ApiError::forbidden("you cannot create a key in another person's name"));
         }

@@ -17,8 +17,10 @@ use crate::consensus::{ClusterError, on_cluster_runtime};
 /// How long a node waits for a change to become active before it responds.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The timeout of a request: a fixed time plus a number of round trips, which include connecting.
-const CALL_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
+/// The fixed part of a request's timeout.
+const BASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of round trips that are added to `BASE_TIMEOUT`. They include connecting.
+const TIMEOUT_ROUND_TRIPS: u32 = 5;
 /// How many nodes a starting node asks for their revocations.
 const STARTUP_PEERS: usize = 8;
 
@@ -154,8 +156,10 @@ pub(crate) async fn query<T: DeserializeOwned>(
     let peer_query = member.node.peer_query().clone();
     let target = (peer.id, peer.member.address.clone());
     let query = request.encode();
-    let within = CALL_TIMEOUT.0 + CALL_TIMEOUT.1 * member.node.round_trip();
-    decode(&on_cluster_runtime(member, async move { peer_query.query(target, query, within).await }).await?)
+    let within = BASE_TIMEOUT + TIMEOUT_ROUND_TRIPS * member.node.round_trip();
+    let response =
+        on_cluster_runtime(member, async move { peer_query.query(target, query, within).await }).await?;
+    decode(&response)
 }
 
 /// An older version sends an empty or unrelated response.

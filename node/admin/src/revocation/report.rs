@@ -37,6 +37,7 @@ fn build(results: Vec<NodeResult>, leases_end_ms: impl Fn(&str) -> Option<u64>) 
             }
         }
     }
+
     let unconfirmed = regions.into_iter().map(|(region, nodes)| {
         let leases_end_ms = leases_end_ms(&region);
         let message = describe_unconfirmed(&region, &nodes, leases_end_ms);

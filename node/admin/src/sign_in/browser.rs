@@ -70,6 +70,7 @@ async fn respond_to_provider(
         let reason = ["error", "error_description"].map(|name| parameter(query, name).unwrap_or_default());
         ApiError::forbidden(format!("the provider has refused: {}", reason.join(" ").trim()))
     });
+
     let next = match &state.client {
         Client::Cli(Some(port)) => {
             return Ok(Page::redirect(format!("http://127.0.0.1:{port}/?{}", query.unwrap_or_default())));
@@ -83,10 +84,12 @@ async fn respond_to_provider(
         }
         Client::Browser(next) => format!("{}/?{next}", sign_in.url),
     };
+
     let verifier = CredentialFinder { headers: &headers, query: "" }
         .find(&KeySource::Cookie(VERIFIER_COOKIE.to_owned()));
     let (person, _) =
         finish(&admin, &sign_in, state, code?, verifier.unwrap_or_default().into_owned()).await?;
+
     let session = TokenCipher::new(&admin.gateway.member, &sign_in).encrypt(
         TokenKind::Session,
         &person,
@@ -99,10 +102,10 @@ async fn respond_to_provider(
 
 pub(crate) async fn logout(AdminRequest { admin, .. }: AdminRequest) -> Page {
     let page = Page { status: StatusCode::OK, text: "Signed out.\n".to_owned(), headers: Vec::new() };
-    settings(&admin).map_or_else(
-        |error| Page::failure(&error),
-        |sign_in| page.with_cookie(&sign_in, SESSION_COOKIE, "", 0),
-    )
+    match settings(&admin) {
+        Ok(sign_in) => page.with_cookie(&sign_in, SESSION_COOKIE, "", 0),
+        Err(error) => Page::failure(&error),
+    }
 }
 
 fn parameter(query: Option<&str>, name: &str) -> Option<String> {

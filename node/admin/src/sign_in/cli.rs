@@ -27,6 +27,18 @@ struct Refresh {
     team: Option<String>,
 }
 
+/// A session that the provider has just confirmed.
+struct Session {
+    person: Person,
+    /// The provider's refresh token, if it has issued one.
+    provider_token: Option<String>,
+    /// The team that the person has asked to act for.
+    team: Option<String>,
+    /// When the session can no longer be refreshed, in Unix milliseconds.
+    end_ms: u64,
+}
+
+/// Handles `/auth/start`.
 pub(crate) async fn start(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<Started> {
     let StartRequest { challenge, port, team } = body.json().await?;
     if challenge.len() != CHALLENGE_BYTES {
@@ -36,47 +48,55 @@ pub(crate) async fn start(AdminRequest { admin, body, .. }: AdminRequest) -> Jso
     Ok(Json(Started { url, state }))
 }
 
+/// Handles `/auth/token`.
 pub(crate) async fn token(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<Tokens> {
-    let TokenRequest { code, state, verifier, refresh_token } = body.json().await?;
+    let request: TokenRequest = body.json().await?;
     let sign_in = settings(&admin)?;
-    let (person, provider_token, team, end_ms) = if let Some(token) = refresh_token {
-        let refresh = TokenCipher::new(&admin.gateway.member, &sign_in).decrypt(TokenKind::Refresh, &token);
-        let (end_ms, Refresh { provider_token, subject, team }) =
-            refresh.map_err(|_| ApiError::unauthorized("the session has ended; sign in again"))?;
-        let identity = Provider::discover(&sign_in).await?.refresh(provider_token, &subject).await?;
-        let (person, _) = admit(&admin, &sign_in, &identity.claims, team.clone()).await?;
-        let is_current = admin
-            .gateway
-            .config
-            .latest()
-            .people
-            .check_issued(&person.user, end_ms.saturating_sub(MAX_SESSION_MS));
-        is_current.map_err(|reason| ApiError::unauthorized(reason.to_string()))?;
-        (person, identity.refresh_token, team, end_ms)
-    } else {
-        let state = read_state(&admin, &sign_in, &state)?;
-        let team = state.team.clone();
-        let (person, provider_token) = finish(&admin, &sign_in, state, code, verifier).await?;
-        (person, provider_token, team, clock::unix_ms() + MAX_SESSION_MS)
+    let session = match &request.refresh_token {
+        Some(token) => refresh_session(&admin, &sign_in, token).await?,
+        None => new_session(&admin, &sign_in, request).await?,
     };
-    let refresh = provider_token
-        .map(|provider_token| (Refresh { provider_token, subject: person.subject.clone(), team }, end_ms));
-    issue(&admin, &sign_in, &person, refresh).map(Json)
+    issue(&admin, &sign_in, session).map(Json)
 }
 
-fn issue(
-    admin: &Admin,
-    sign_in: &SignIn,
-    person: &Person,
-    refresh: Option<(Refresh, u64)>,
-) -> Result<Tokens, ApiError> {
-    let may_call_models = sign_in.authorize(person).map_err(ApiError::forbidden)?.may_call_models;
+/// Finishes a sign-in with the provider's code.
+async fn new_session(admin: &Admin, sign_in: &SignIn, request: TokenRequest) -> Result<Session, ApiError> {
+    let state = read_state(admin, sign_in, &request.state)?;
+    let team = state.team.clone();
+    let (person, provider_token) = finish(admin, sign_in, state, request.code, request.verifier).await?;
+    Ok(Session { person, provider_token, team, end_ms: clock::unix_ms() + MAX_SESSION_MS })
+}
+
+/// Continues a session with the person's current claims.
+async fn refresh_session(admin: &Admin, sign_in: &SignIn, token: &str) -> Result<Session, ApiError> {
+    let refresh = TokenCipher::new(&admin.gateway.member, sign_in).decrypt(TokenKind::Refresh, token);
+    let (end_ms, Refresh { provider_token, subject, team }) =
+        refresh.map_err(|_| ApiError::unauthorized("the session has ended; sign in again"))?;
+
+    let identity = Provider::discover(sign_in).await?.refresh(provider_token, &subject).await?;
+    let (person, _) = admit(admin, sign_in, &identity.claims, team.clone()).await?;
+
+    let began_ms = end_ms.saturating_sub(MAX_SESSION_MS);
+    let is_current = admin.gateway.config.latest().people.check_issued(&person.user, began_ms);
+    is_current.map_err(|reason| ApiError::unauthorized(reason.to_string()))?;
+    Ok(Session { person, provider_token: identity.refresh_token, team, end_ms })
+}
+
+fn issue(admin: &Admin, sign_in: &SignIn, session: Session) -> Result<Tokens, ApiError> {
+    let Session { person, provider_token, team, end_ms } = session;
+    let may_call_models = sign_in.authorize(&person).map_err(ApiError::forbidden)?.may_call_models;
+    let refresh = provider_token.map(|provider_token| Refresh {
+        provider_token,
+        subject: person.subject.clone(),
+        team,
+    });
+
     let cipher = TokenCipher::new(&admin.gateway.member, sign_in);
     let expires_ms = expiry_ms(sign_in);
     Ok(Tokens {
-        session_token: cipher.encrypt(TokenKind::Session, person, expires_ms),
-        model_token: may_call_models.then(|| cipher.encrypt(TokenKind::Model, person, expires_ms)),
-        refresh_token: refresh.map(|(refresh, end_ms)| cipher.encrypt(TokenKind::Refresh, &refresh, end_ms)),
+        session_token: cipher.encrypt(TokenKind::Session, &person, expires_ms),
+        model_token: may_call_models.then(|| cipher.encrypt(TokenKind::Model, &person, expires_ms)),
+        refresh_token: refresh.map(|refresh| cipher.encrypt(TokenKind::Refresh, &refresh, end_ms)),
         expires_in_s: sign_in.token_lifetime.as_secs(),
     })
 }

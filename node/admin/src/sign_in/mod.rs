@@ -5,8 +5,8 @@
 //! CLI      POST /auth/start ─▶ provider ─▶ GET /auth/callback ─▶ the CLI's port ─▶ POST /auth/token
 //! ```
 //!
-//! Nodes store no sessions, so each step can reach another node. The `state` parameter is encrypted, and only the client
-//! that began a sign-in has its PKCE verifier.
+//! Nodes store no sessions, so each step can reach another node. The `state` parameter is encrypted, and only the
+//! client that began a sign-in has its PKCE verifier.
 
 pub(super) mod browser;
 pub(super) mod cli;
@@ -70,6 +70,7 @@ async fn begin(
     let expires_ms = clock::unix_ms() + SIGN_IN_TIMEOUT_MS;
     let state =
         TokenCipher::new(&admin.gateway.member, &sign_in).encrypt(TokenKind::State, &pending, expires_ms);
+
     let request = AuthorizationRequest {
         state: &state,
         nonce: &pending.nonce,
@@ -94,13 +95,18 @@ async fn finish(
     code: String,
     verifier: String,
 ) -> Result<(Person, Option<String>), ApiError> {
-    // Checked here too, because some providers ignore PKCE. The lengths are those of RFC 7636, section 4.1.
-    let verifier = Some(verifier).filter(|text| (43..=128).contains(&text.len())).map(PkceCodeVerifier::new);
-    let verifier = verifier
-        .filter(|verifier| PkceCodeChallenge::from_code_verifier_sha256(verifier).as_str() == state.challenge)
-        .ok_or_else(|| {
-            ApiError::bad_request("this sign-in began elsewhere, or a newer one has replaced it; start again")
-        })?;
+    // The verifier is checked here too, because some providers ignore PKCE. The lengths are those of RFC 7636, section
+    // 4.1.
+    let began_elsewhere =
+        || ApiError::bad_request("this sign-in began elsewhere, or a newer one has replaced it; start again");
+    if !(43..=128).contains(&verifier.len()) {
+        return Err(began_elsewhere());
+    }
+    let verifier = PkceCodeVerifier::new(verifier);
+    if PkceCodeChallenge::from_code_verifier_sha256(&verifier).as_str() != state.challenge {
+        return Err(began_elsewhere());
+    }
+
     let identity = Provider::discover(sign_in).await?.redeem(code, verifier, state.nonce).await?;
     let (person, grant) = admit(admin, sign_in, &identity.claims, state.team).await?;
     let note = missing_claims(sign_in, &identity.claims);
@@ -124,14 +130,17 @@ async fn admit(
     let mut person = sign_in.person(claims, team).map_err(refuse)?;
     person.confirmed_ms = clock::unix_ms();
     let grant = sign_in.authorize(&person).map_err(refuse)?.grant;
+
     let config = admin.gateway.config.latest();
     config
         .people
         .check_user(&person.user)
         .map_err(|reason| ApiError::forbidden(format!("{}: {reason}", person.user)))?;
+
     if let Some(change) = config.people.confirmation(sign_in, &person.user, person.confirmed_ms) {
         // People must be able to sign in while the cluster has no leader.
         match admin.store.write(&[change], &person.user, CONFIRMATION_TIMEOUT).await {
+            // Waiting for the other nodes makes the user's lapsed keys work on all of them.
             Ok(revision) => drop(super::revocation::confirm(admin, revision).await),
             Err(error) => {
                 tracing::warn!(user = %person.user, "cannot record the sign-in, so the user's keys may lapse: {error}");

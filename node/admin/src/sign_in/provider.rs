@@ -138,7 +138,10 @@ impl<'a> Provider<'a> {
         let mut scopes = self.sign_in.scopes.clone().unwrap_or_else(|| defaults.map(str::to_owned).collect());
         scopes.retain(|scope| !["openid", OFFLINE_SCOPE].contains(&scope.as_str()));
         let is_offline = request.is_offline && self.sign_in.offline_access;
-        scopes.extend((is_offline && supports(OFFLINE_SCOPE)).then(|| OFFLINE_SCOPE.to_owned()));
+        if is_offline && supports(OFFLINE_SCOPE) {
+            scopes.push(OFFLINE_SCOPE.to_owned());
+        }
+
         let state = CsrfToken::new(request.state.to_owned());
         let nonce = Nonce::new(request.nonce.to_owned());
         let mut url = self
@@ -152,7 +155,8 @@ impl<'a> Provider<'a> {
             // Google has `access_type` instead of the scope (its guide "OpenID Connect", "Refresh tokens").
             url = url.add_prompt(CoreAuthPrompt::Consent).add_extra_param("access_type", "offline");
         }
-        url.url().0.into()
+        let (url, ..) = url.url();
+        url.into()
     }
 
     /// Exchanges an authorization code.

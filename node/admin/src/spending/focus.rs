@@ -34,6 +34,7 @@ pub(super) fn prepare(query: &mut Query) {
     query.top = None;
 }
 
+/// The line with the names of the columns.
 pub(super) fn header() -> String {
     cells(Default::default(), (0, 0), &Counters::default())
         .into_iter()
@@ -48,21 +49,24 @@ pub(super) fn row(line: &Line) -> String {
     cells.into_iter().map(|(_, value)| quoted(&value)).collect::<Vec<_>>().join(",")
 }
 
+/// Builds one row from the values of `GROUPS`, the row's first hour and the hour after its last, and its totals.
 fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Counters) -> Cells {
     let [organization, team, user, consumer, tags, backend, account, requested, sent, billed, source] =
         values;
     let model = [billed, sent, requested].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
     let account = [account, backend].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
     let provider = account.split(':').next().unwrap_or_default();
+
     let row = counters.row();
     let instant = |hour| time::local(hour, &TimeZone::UTC).timestamp().to_string();
-    let month = Period::Month.bounds(first, &TimeZone::UTC);
+    let (month_start, month_end) = Period::Month.bounds(first, &TimeZone::UTC);
     let cost = format_dollars(row.cost_nano_usd.try_into().unwrap_or(i64::MAX));
     let (quantity, unit, what) = match row.usage.total {
         _ if model == SEARCH => (1, "Units", "fees"),
         0 => (row.requests, "Requests", "requests"),
         tokens => (tokens, "Tokens", "tokens"),
     };
+
     let mut tags: Map<String, Value> = serde_json::from_str(tags).unwrap_or_default();
     let attributes = [("organization", organization), ("team", team), ("user", user), ("consumer", consumer)];
     tags.extend(
@@ -71,12 +75,13 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
             .filter(|(_, value)| !value.is_empty())
             .map(|(name, value)| (format!("tollgate/{name}"), json!(value))),
     );
+
     let text: [(&[&'static str], &str); 23] = [
         (&["BilledCost", "EffectiveCost", "ListCost", "ContractedCost"], &cost),
         (&["BillingAccountId", "BillingAccountName"], account),
         (&["BillingCurrency"], "USD"),
-        (&["BillingPeriodStart"], &instant(month.0)),
-        (&["BillingPeriodEnd"], &instant(month.1)),
+        (&["BillingPeriodStart"], &instant(month_start)),
+        (&["BillingPeriodEnd"], &instant(month_end)),
         (&["ChargeCategory"], "Usage"),
         (&["ChargeClass"], ""),
         (&["ChargeDescription"], &format!("{model} {what}")),
@@ -105,6 +110,7 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
         (&["x_Backend"], backend),
         (&["x_PriceSource"], source),
     ];
+
     let own = [
         ("x_Organization", organization),
         ("x_Team", team),

@@ -72,15 +72,19 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> 
     let mut request = LedgerRequest::default();
     let query = &mut request.query;
     group(query, DEFAULT_GROUP_BY)?;
+    let (mut since, mut until) = query.hours;
+
     for (name, value) in &pairs {
         let either = |no: &str, yes: &str| {
-            (value == no || value == yes)
-                .then_some(value == yes)
-                .ok_or_else(|| ParamError::invalid_value(name, value, format!("{no} or {yes}")))
+            if value == no || value == yes {
+                Ok(value == yes)
+            } else {
+                Err(ParamError::invalid_value(name, value, format!("{no} or {yes}")))
+            }
         };
         match name.as_str() {
-            "since" => query.hours.0 = hour(name, value, &now)?,
-            "until" => query.hours.1 = hour(name, value, &now)?,
+            "since" => since = hour(name, value, &now)?,
+            "until" => until = hour(name, value, &now)?,
             "time_zone" => query.zone = now.time_zone().clone(),
             "group_by" => group(query, value)?,
             "top" => query.top = Some(params::count(name, value)?),
@@ -101,6 +105,8 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> 
             }
         }
     }
+    query.hours = (since, until);
+
     if query.filters.len() + query.group_by.len() > MAX_FIELDS {
         return Err(RequestError::TooManyFields);
     }
@@ -117,6 +123,7 @@ fn field(name: &str, others: &str) -> Result<Field, ParamError> {
     })
 }
 
+/// Sets the fields and the period of a query from the value of `group_by`.
 fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
     let mut fields = Vec::new();
     let mut periods = Vec::new();
