@@ -24,6 +24,7 @@ pub struct AdjustmentRequest {
     pub id: Option<String>,
 }
 
+/// The manual adjustments, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AdjustmentLog {
@@ -41,6 +42,7 @@ pub struct AdjustmentRecord {
     pub changes: Vec<BucketChange>,
 }
 
+/// The effect of an adjustment on one bucket.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BucketChange {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The header that carries the operator's name, percent-encoded.
 pub const OPERATOR_HEADER: &str = "x-tollgate-operator";
 
+/// The changes that operators have made, newest first.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditLog {
@@ -14,6 +15,7 @@ pub struct AuditLog {
     pub more: bool,
 }
 
+/// One change that an operator has made.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditRecord {

@@ -12,6 +12,7 @@ use tollgate_ratelimit::unit::Unit;
 use crate::regions::MissingRegion;
 use crate::{Extensible, schemas};
 
+/// One page of the budgets.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BudgetList {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::incidents::UnansweredNode;
 
+/// The queues of all Capacities.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueueList {
@@ -15,6 +16,7 @@ pub struct QueueList {
     pub unanswered: Vec<UnansweredNode>,
 }
 
+/// One queue of a Capacity, added up over all nodes.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Queue {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_ledger::content::Header;
 
+/// One page of a request's stored prompts and responses.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Content {
@@ -15,6 +16,7 @@ pub struct Content {
     pub is_incomplete: bool,
 }
 
+/// One stored prompt or response.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Entry {

@@ -23,6 +23,7 @@ pub enum Check {
     ProviderIds,
 }
 
+/// The result of the checklist.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Report {
@@ -32,6 +33,7 @@ pub struct Report {
     pub findings: Vec<Finding>,
 }
 
+/// A failed check.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Finding {

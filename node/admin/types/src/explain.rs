@@ -46,6 +46,7 @@ pub struct Explanation {
     pub reason: Option<String>,
 }
 
+/// The route that would serve a request.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MatchedRoute {
@@ -55,6 +56,7 @@ pub struct MatchedRoute {
     pub note: Option<String>,
 }
 
+/// The consumer that a request would be booked to.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Caller {
@@ -63,6 +65,7 @@ pub struct Caller {
     pub key: Option<String>,
 }
 
+/// What would happen to a request at one of its route's backends.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BackendVerdict {

@@ -6,6 +6,7 @@ use tollgate_ratelimit::budget::Enforcement;
 
 use crate::{Extensible, schemas};
 
+/// One page of the buckets, most used first.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Forecast {
@@ -42,6 +43,7 @@ pub struct BucketForecast {
     pub runs_out_ms: Option<u64>,
 }
 
+/// The amount that a rolling window gets back in each period.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Refill {

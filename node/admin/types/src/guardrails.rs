@@ -27,6 +27,7 @@ pub struct TestReport {
     pub guardrails: Vec<GuardrailReport>,
 }
 
+/// What one Guardrail does with the text.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GuardrailReport {
@@ -40,6 +41,7 @@ pub struct GuardrailReport {
     pub masked: Option<String>,
 }
 
+/// A part of the text that a rule has matched.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Found {

@@ -34,6 +34,7 @@ pub struct SearchResult {
     pub unanswered: Vec<UnansweredNode>,
 }
 
+/// The incidents that match a search, and the time range that was searched.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct IncidentList {

@@ -30,6 +30,7 @@ pub struct KeyChange {
     pub remove: Option<String>,
 }
 
+/// A new expiry for an existing key.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct KeyExpiry {
@@ -37,6 +38,7 @@ pub struct KeyExpiry {
     pub not_after: String,
 }
 
+/// The result of a change to a Consumer's keys.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct KeyChangeResult {
@@ -53,6 +55,7 @@ pub struct KeyChangeResult {
     pub revocation: Option<RevocationReport>,
 }
 
+/// A key that was just added.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AddedKey {
@@ -63,6 +66,7 @@ pub struct AddedKey {
     pub key: Option<String>,
 }
 
+/// One page of the API keys.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct KeyList {
@@ -71,6 +75,7 @@ pub struct KeyList {
     pub keys: Vec<KeyStatus>,
 }
 
+/// An API key, without its value.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct KeyStatus {

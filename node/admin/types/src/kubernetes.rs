@@ -43,6 +43,7 @@ pub struct Difference {
     pub platform_namespaces: Vec<String>,
 }
 
+/// A resource that a promotion would change.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ResourceDifference {
     pub action: Extensible<Action>,
@@ -50,6 +51,7 @@ pub struct ResourceDifference {
     pub resource: String,
 }
 
+/// What a promotion would do to a resource.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {

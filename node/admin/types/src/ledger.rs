@@ -10,6 +10,7 @@ use tollgate_ratelimit::quota_state::rows;
 use crate::Extensible;
 use crate::regions::MissingRegion;
 
+/// The result of a ledger query.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LedgerReport {
@@ -40,7 +41,8 @@ pub enum Freshness {
     },
 }
 
-/// The totals of one group. Further properties hold the grouped fields and the period: `day`, `until`, and `hour` or `month`.
+/// The totals of one group. Further properties hold the grouped fields and the period: `day`, `until`, and
+/// `hour` or `month`.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LedgerRow {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// The models that the caller may use, and where to call them.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ModelList {
@@ -18,6 +19,7 @@ pub struct ModelList {
     pub models: Vec<Model>,
 }
 
+/// A model that clients can request.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Model {

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// A registered node, as this node sees it.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NodeStatus {
@@ -74,6 +75,7 @@ pub struct WalletStatus {
     pub round_trip_ms: u64,
 }
 
+/// The state of this node's usage journal.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct JournalStatus {
@@ -82,6 +84,7 @@ pub struct JournalStatus {
     pub failure: Option<String>,
 }
 
+/// The log entries that the batcher has proposed, and the batches in them.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BatcherStatus {
@@ -89,12 +92,14 @@ pub struct BatcherStatus {
     pub batches: u64,
 }
 
+/// The ID of a node that was removed.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Forgotten {
     pub forgotten: u64,
 }
 
+/// The ID of a node that is now a voter.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Promoted {
@@ -111,12 +116,14 @@ pub struct PromotionPending {
     pub waits: String,
 }
 
+/// The ID of a node that has begun to leave.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Leaving {
     pub leaving: u64,
 }
 
+/// The node that has written a snapshot, and the last log entry in it.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SnapshotWritten {

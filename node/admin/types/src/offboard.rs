@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::revocation::RevocationReport;
 
+/// The person whose access is to end.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OffboardRequest {
@@ -18,6 +19,7 @@ pub struct OffboardRequest {
     pub undo: bool,
 }
 
+/// The result of an offboarding, or of undoing one.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct OffboardResult {
@@ -30,6 +32,7 @@ pub struct OffboardResult {
     pub revocation: RevocationReport,
 }
 
+/// What has happened to the keys and tokens of an offboarded user.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Credentials {

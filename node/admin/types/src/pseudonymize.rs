@@ -17,6 +17,7 @@ pub struct PseudonymizeRequest {
     pub confirm: bool,
 }
 
+/// What was changed, or what would be changed with `confirm`.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PseudonymizeReport {

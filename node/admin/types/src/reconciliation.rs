@@ -15,6 +15,7 @@ pub struct Exports {
     pub exports: Vec<Export>,
 }
 
+/// A comparison of the ledger with each provider account.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Reconciliation {
     pub accounts: Vec<AccountReport>,
@@ -30,6 +31,7 @@ pub struct DailyChecks {
     pub accounts: Vec<DailyCheck>,
 }
 
+/// The latest daily comparison of one account.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DailyCheck {
     /// When it was made, in Unix milliseconds.

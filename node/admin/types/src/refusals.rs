@@ -14,6 +14,7 @@ pub struct RefusalList {
     pub unanswered: Vec<UnansweredNode>,
 }
 
+/// A refusal and the node that recorded it.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NodeRefusal {
@@ -23,6 +24,7 @@ pub struct NodeRefusal {
     pub node_name: String,
 }
 
+/// A request that was refused, or whose response a budget truncated.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Refusal {

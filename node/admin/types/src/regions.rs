@@ -32,6 +32,7 @@ pub struct RegionStatus {
     pub may_be_lost: bool,
 }
 
+/// An amount in the unit of a budget.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BudgetAmount {
@@ -56,6 +57,7 @@ pub struct Recovery {
     pub last_entry_age_s: u64,
 }
 
+/// A node that a recovery removes.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LostNode {
@@ -65,6 +67,7 @@ pub struct LostNode {
     pub region: String,
 }
 
+/// The withheld amounts that are available again.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Released {

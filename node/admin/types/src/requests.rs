@@ -6,6 +6,7 @@ use tollgate_ledger::requests::Request;
 
 use crate::incidents::UnansweredNode;
 
+/// One page of the requests of all nodes.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RequestList {

@@ -10,6 +10,7 @@ pub const PATH: &str = "/v1/resources";
 /// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
 pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
 
+/// One page of the stored resources.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ResourceList {
@@ -19,6 +20,7 @@ pub struct ResourceList {
     pub total: usize,
 }
 
+/// A stored resource and its problems.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ResourceStatus {
@@ -36,6 +38,7 @@ pub struct ResourceStatus {
     pub object: Value,
 }
 
+/// The result of applying or deleting resources.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ChangeResult {
@@ -48,6 +51,7 @@ pub struct ChangeResult {
     pub budgets: Vec<BudgetEffect>,
 }
 
+/// What a change has done to one resource.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ResourceChange {
@@ -73,6 +77,7 @@ pub struct BudgetEffect {
     pub fullest: Vec<BucketEffect>,
 }
 
+/// What a change to a Budget would do to one of its buckets.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BucketEffect {

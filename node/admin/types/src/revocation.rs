@@ -15,6 +15,7 @@ pub struct RevocationReport {
     pub unconfirmed: Vec<UnconfirmedRegion>,
 }
 
+/// The nodes of one region that have not confirmed a revocation.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UnconfirmedRegion {
@@ -27,6 +28,7 @@ pub struct UnconfirmedRegion {
     pub message: String,
 }
 
+/// A node that has not confirmed a revocation, and why.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UnconfirmedNode {

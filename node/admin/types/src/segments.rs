@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The files that hold older ledger rows.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "VolumeList")]
@@ -20,6 +21,7 @@ pub struct SegmentList {
     pub segments: Vec<SegmentStatus>,
 }
 
+/// One file of ledger rows.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "VolumeStatus")]

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// Where browsers sign in.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SignInConfig {
@@ -10,6 +11,7 @@ pub struct SignInConfig {
     pub login_url: Option<String>,
 }
 
+/// A request to begin a sign-in of the CLI.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartRequest {
@@ -21,6 +23,7 @@ pub struct StartRequest {
     pub team: Option<String>,
 }
 
+/// A sign-in that the person must now finish in a browser.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Started {
     /// The URL to open in a browser.

@@ -31,6 +31,7 @@ pub struct Status {
     pub cluster: ClusterStatus,
 }
 
+/// The revision and the problems of the active configuration.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ConfigStatus {
@@ -38,6 +39,7 @@ pub struct ConfigStatus {
     pub problems: Vec<ConfigProblem>,
 }
 
+/// The health of a backend, as this node sees it.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BackendStatus {
@@ -54,6 +56,7 @@ pub struct BackendStatus {
     pub keys: Vec<BackendKeyStatus>,
 }
 
+/// The use of one of a backend's API keys on this node.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BackendKeyStatus {

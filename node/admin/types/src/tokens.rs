@@ -26,6 +26,7 @@ pub struct TokenSpec {
     pub not_after: Option<String>,
 }
 
+/// A token that was just created.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NewToken {
     pub name: String,
@@ -34,12 +35,14 @@ pub struct NewToken {
     pub not_after: Option<String>,
 }
 
+/// The tokens that the caller can see.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TokenList {
     pub tokens: Vec<TokenStatus>,
 }
 
+/// An admin token, without its value.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TokenStatus {
