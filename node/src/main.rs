@@ -1,7 +1,7 @@
 //! The `tollgate` binary. This file only dispatches to the subcommands.
 //!
-//! See [`tollgate_pipeline`] for request handling, [`tollgate_config`] for configuration loading, and [`wiring`] for how a
-//! node combines them.
+//! See [`tollgate_pipeline`] for request handling, [`tollgate_config`] for configuration loading, and [`wiring`] for
+//! how a node combines them.
 
 mod commands;
 mod dispatch;
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
         Command::Apply(settings) => commands::resources::apply(&settings),
         Command::Get(settings) => commands::resources::get(&settings),
         Command::Delete(settings) => commands::resources::delete(&settings),
-        Command::Status(args) => commands::inspect::status(&args),
+        Command::Status(args) => commands::status::run(&args),
         Command::Top(settings) => commands::top::top(&settings),
         Command::Budget(command) => commands::budget::run(&command),
         Command::Key(command) => commands::keys::run(&command),
@@ -48,9 +48,9 @@ fn main() -> ExitCode {
         Command::Refusals(args) => commands::refusals::run(&args),
         Command::Kubernetes(command) => commands::kubernetes::run(&command),
         Command::Region(command) => commands::regions::run(&command),
-        Command::Node(command) => commands::inspect::nodes(&command),
-        Command::Rotate(command) => commands::inspect::rotate(&command),
-        Command::Snapshot(target) => commands::inspect::snapshot(&target),
+        Command::Node(command) => commands::nodes::run(&command),
+        Command::Rotate(command) => commands::rotate::run(&command),
+        Command::Snapshot(target) => commands::nodes::snapshot(&target),
         Command::Backup(args) => commands::backup::backup(&args),
         Command::Restore(args) => commands::backup::restore(&args),
         Command::Crds => commands::crds::run(),

@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::audit::{AuditLog, AuditRecord, OPERATOR_HEADER};
+use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::QuotaState;
@@ -18,13 +18,11 @@ use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Unit;
 
 use super::Admin;
-use super::params::{self, ParamError, decoded, pairs, parse_time_ms};
+use super::admin_request::AdminRequest;
+use super::params::{self, ParamError, Parameter, Values, decoded, pairs, parse_time_ms};
 use super::principal::Principal;
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::{Call, Parameter, Values};
+use super::reply::{Json, JsonResult};
 
-/// The header that carries the operator's name, percent-encoded.
-pub const OPERATOR_HEADER: &str = "x-tollgate-operator";
 const MAX_NAME_BYTES: usize = 100;
 const DEFAULT_LIMIT: usize = 100;
 
@@ -36,22 +34,6 @@ pub(super) const PARAMETERS: [Parameter; 6] = [
     params::TIME_ZONE,
     Parameter::new("limit", Values::PositiveInteger, "The maximum number of changes. The default is 100."),
 ];
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct AuditLog {
-    changes: Vec<AuditRecord>,
-    /// Whether older changes were left out because of `limit`.
-    more: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct AuditRecord {
-    at_ms: u64,
-    by: String,
-    action: String,
-    resource: String,
-    detail: String,
-}
 
 /// The caller's name and address.
 pub(super) fn operator(principal: &Principal, headers: &HeaderMap, client: IpAddr) -> String {
@@ -76,17 +58,19 @@ pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
 }
 
 /// Handles `/v1/audit`.
-pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> {
+pub(super) async fn list(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<AuditLog> {
     let cluster = &admin.gateway.history.cluster;
     cluster
         .catch_up()
         .map_err(|error| ApiError::unavailable(format!("cannot read the latest state: {error}")))?;
+
     let mut all: Vec<Arc<AuditEntry>> = cluster.with_state(|state| {
         let adjustments =
             state.quota().adjustments().filter_map(|recorded| audit_record(state.quota(), recorded));
         state.history().audit.iter().cloned().chain(adjustments.map(Arc::new)).collect()
     });
     all.sort_by_key(|item| item.at);
+
     let limit = filter(&mut all, uri.query()).map_err(ApiError::bad_request)?;
     let records = all.iter().rev().take(limit).map(|item| {
         let AuditEntry { at, by, action, resource, detail } = AuditEntry::clone(item);
@@ -105,9 +89,13 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
         match name.as_str() {
             "resource" => all.retain(|item| matches(&pattern, &item.resource.to_lowercase())),
             "by" => all.retain(|item| matches(&pattern, &item.by.to_lowercase())),
-            "since" | "until" => {
+            "since" => {
                 let at = parse_time_ms(name, value, &now)?;
-                all.retain(|item| (item.at.0 >= at) == (name == "since"));
+                all.retain(|item| item.at.0 >= at);
+            }
+            "until" => {
+                let at = parse_time_ms(name, value, &now)?;
+                all.retain(|item| item.at.0 < at);
             }
             "limit" => limit = params::count(name, value)?,
             "time_zone" => {}
@@ -119,6 +107,7 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
     Ok(limit)
 }
 
+/// Describes a budget adjustment as an audit entry. Returns `None` if it has no bucket or its budget is gone.
 fn audit_record(
     quota_state: &QuotaState,
     AppliedAdjustment { at, entry }: &AppliedAdjustment,
@@ -133,6 +122,7 @@ fn audit_record(
     } else {
         format!("{} buckets", entry.buckets.len())
     };
+
     Some(AuditEntry {
         at: *at,
         by: entry.by.clone(),

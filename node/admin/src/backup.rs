@@ -4,28 +4,18 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Deserialize;
+use tollgate_admin_types::backup::BackupRequest;
+use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::backup::{self, BackupKey};
 use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 
-use super::reply::{ApiError, Content, Reply, response};
-use super::route::Call;
+use super::admin_request::AdminRequest;
+use super::reply::{Content, Reply, response};
 
-/// The path of the state. The paths of segments start with it.
-pub const PATH: &str = "/v1/backup";
 const OCTET_STREAM: &str = "application/octet-stream";
-
-/// A request for a copy of the state.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct BackupRequest {
-    /// The 256-bit key to encrypt the copy with, in hexadecimal.
-    key: String,
-}
 
 /// A binary response.
 pub(super) struct Binary(Bytes);
@@ -41,9 +31,12 @@ impl Reply for Binary {
 }
 
 /// Returns the current state. The audit entry is written first, so no copy leaves the cluster without one.
-pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Binary, ApiError> {
+pub(super) async fn state(
+    AdminRequest { admin, operator, body, .. }: AdminRequest,
+) -> Result<Binary, ApiError> {
     let BackupRequest { key } = body.json().await?;
     let key = key.parse::<BackupKey>().map_err(ApiError::bad_request)?;
+
     let cluster = &admin.gateway.history.cluster;
     let node = cluster.node();
     let no_quorum =
@@ -55,6 +48,7 @@ pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Bi
         let entry = AuditEntry { at: clock::stamp(), by: operator, action, resource, detail };
         cluster.record(Record::Audit(entry)).map_err(no_quorum)?;
     }
+
     cluster.catch_up().map_err(no_quorum)?;
     let secret = node.identity().secret().clone();
     let bytes = backup::encrypt(node.replica(), &secret, &key)
@@ -63,7 +57,7 @@ pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Bi
 }
 
 /// Returns one part of a segment, from this node or from another.
-pub(super) async fn segment(Call { admin, path, .. }: Call) -> Result<Binary, ApiError> {
+pub(super) async fn segment(AdminRequest { admin, path, .. }: AdminRequest) -> Result<Binary, ApiError> {
     let [digest, part] = &path[..] else { return Err(ApiError::bad_request("expected a digest and a part")) };
     let digest = digest.parse::<Digest>().map_err(ApiError::bad_request)?;
     let index = part

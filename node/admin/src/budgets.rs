@@ -2,23 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::survey;
-use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, OnExhausted};
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::quota_state::BucketView;
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
+use super::admin_request::AdminRequest;
 use super::listing::Listing;
-use super::missing_regions::{self, MissingRegion};
+use super::missing_regions;
 use super::reply::{Json, JsonResult};
-use super::route::Call;
-use super::schemas;
 use super::selection::Selection;
 
 /// The maximum number of buckets listed per budget.
@@ -28,75 +26,6 @@ const MAX_BUCKETS: usize = 1_000;
 /// millisecond.
 const BUCKETS_PER_READ: u32 = 2_000;
 
-#[derive(Serialize, JsonSchema)]
-pub(super) struct BudgetList {
-    budgets: Vec<BudgetStatus>,
-    /// The number of budgets on all pages.
-    total: usize,
-    /// The regions whose recent usage is not included. Omitted if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing_regions: Vec<MissingRegion>,
-}
-
-/// A budget in its current window. Costs are in nano-USD.
-#[derive(Serialize, JsonSchema)]
-struct BudgetStatus {
-    name: String,
-    #[serde(with = "schemas::Unit")]
-    unit: Unit,
-    limit: u64,
-    #[serde(with = "schemas::Enforcement")]
-    enforcement: Enforcement,
-    #[serde(with = "schemas::OnExhausted")]
-    on_exhausted: OnExhausted,
-    /// The unit's name.
-    counts: String,
-    /// The budget's `per` attributes. Each combination of their values has its own bucket.
-    divided_by: Vec<String>,
-    spent: u64,
-    /// Leased to nodes and not yet spent.
-    held: u64,
-    /// The lowest amount that any bucket can still lease.
-    left: i64,
-    /// The lowest amount that any bucket can still spend, including what is leased to nodes.
-    remaining: i64,
-    /// The sum of manual adjustments.
-    adjusted: i64,
-    /// The bucket with the lowest balance, if the budget has `per`.
-    left_for: Option<String>,
-    /// When that bucket is full again, in Unix milliseconds, or null if never.
-    whole_ms: Option<u64>,
-    /// The amount reserved for each region.
-    reserved: BTreeMap<String, u64>,
-    /// At most 1,000 buckets of the current window.
-    buckets: Vec<BucketStatus>,
-}
-
-/// One bucket of a budget. Times are in Unix milliseconds.
-#[derive(Serialize, JsonSchema)]
-struct BucketStatus {
-    key: String,
-    /// The bucket's `per` values in readable form.
-    r#for: String,
-    from_ms: u64,
-    until_ms: u64,
-    /// When the bucket is full again, or null if never.
-    whole_ms: Option<u64>,
-    /// The bucket's override, or else the budget's limit.
-    limit: u64,
-    /// The limit plus adjustments. For a rolling window, the total refilled so far replaces the limit.
-    allowed: i64,
-    spent: u64,
-    leased: u64,
-    /// The amount that can still be leased. Negative if the bucket is in debt.
-    left: i64,
-    /// The amount that can still be spent: `left` plus `leased`.
-    remaining: i64,
-    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
-    forfeited: u64,
-    adjusted: i64,
-}
-
 /// A budget, and the capacity of its buckets.
 #[derive(Clone, Copy)]
 struct SizedBudget<'a> {
@@ -105,25 +34,16 @@ struct SizedBudget<'a> {
 }
 
 /// Handles `/v1/budgets`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<BudgetList> {
+pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<BudgetList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+
     let replica = admin.gateway.member.node.replica();
     let mut budgets = survey::active_budgets(&admin.gateway.history.cluster);
     budgets.retain(|(_, budget)| listing.matches_search(|| budget.name.clone()));
     let now = replica.with_state(|state| clock::stamp().max(state.quota().now()));
-    let mut buckets: BTreeMap<_, Vec<BucketView>> = BTreeMap::new();
-    let mut next = Some(0_u32);
-    while let Some(index) = next {
-        let range = index..index.saturating_add(BUCKETS_PER_READ);
-        let (page, next_index) = replica.with_state(|state| state.quota().buckets_at(now, range));
-        // Nodes lease from the next window in advance, and return the leases of the last one after it has ended.
-        for bucket in page.into_iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end)
-        {
-            buckets.entry(bucket.name.budget).or_default().push(bucket);
-        }
-        next = next_index;
-    }
+    let mut buckets = current_buckets(&admin.gateway.member, now);
+
     let is_filtered = principal.scope().is_some() || !listing.filters.is_empty();
     let selection = is_filtered.then(|| Selection::new(&admin, &principal, listing.filters.clone()));
     let all = budgets.iter().filter_map(|(id, budget)| {
@@ -132,6 +52,7 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
         if let Some(selection) = &selection {
             buckets.retain(|bucket| selection.has_bucket(budget, &bucket.name.key));
             if buckets.is_empty() {
+                // Without usage, a budget is listed only if the selection would have a bucket in it.
                 let names =
                     selection.expected_keys(budget).into_iter().map(|key| BucketName { budget: *id, key });
                 capacity = replica.with_state(|state| {
@@ -142,12 +63,32 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
         Some((*id, SizedBudget { budget, capacity }, buckets))
     });
     let all: Vec<_> = all.collect();
+
     let page = listing.page(&all).map(|(id, budget, buckets)| {
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
         budget_status(*budget, buckets, reserved, now)
     });
     let missing_regions = missing_regions::in_replica(&admin.gateway.member);
     Ok(Json(BudgetList { budgets: page.collect(), total: all.len(), missing_regions }))
+}
+
+/// Reads the buckets of the current window, by budget.
+fn current_buckets(member: &Member, now: Timestamp) -> BTreeMap<BudgetId, Vec<BucketView>> {
+    let mut buckets: BTreeMap<BudgetId, Vec<BucketView>> = BTreeMap::new();
+    let mut next = Some(0_u32);
+    while let Some(index) = next {
+        let range = index..index.saturating_add(BUCKETS_PER_READ);
+        let (page, next_index) =
+            member.node.replica().with_state(|state| state.quota().buckets_at(now, range));
+        for bucket in page {
+            // Nodes lease from the next window in advance, and return the leases of the last one after it has ended.
+            if bucket.window.start <= now && now < bucket.window.end {
+                buckets.entry(bucket.name.budget).or_default().push(bucket);
+            }
+        }
+        next = next_index;
+    }
+    buckets
 }
 
 /// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,
@@ -168,18 +109,20 @@ fn budget_status(
     };
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     let spent = buckets.iter().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
+    let held = buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add);
+
     BudgetStatus {
         reserved,
         name: budget.name.clone(),
-        unit: budget.unit.clone(),
+        unit: budget.unit.clone().into(),
         limit: budget.limit,
-        enforcement: budget.enforcement,
-        on_exhausted: budget.on_exhausted,
+        enforcement: budget.enforcement.into(),
+        on_exhausted: budget.on_exhausted.into(),
         counts: budget.unit.name().to_owned(),
-        spent: spent.fold(0, u64::saturating_add),
-        held: buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
-        left: i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX),
-        remaining: lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining),
+        spent: Some(spent.fold(0, u64::saturating_add)),
+        held: Some(held),
+        left: Some(i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX)),
+        remaining: Some(lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining)),
         adjusted: buckets.iter().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
         left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
         divided_by: per,
@@ -195,12 +138,12 @@ fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
         from_ms: bucket.window.start.0,
         until_ms: bucket.window.end.0,
         whole_ms: finite_ms(bucket.full_at),
-        limit: bucket.limit.limit,
+        limit: Some(bucket.limit.limit),
         allowed: i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
         spent: bucket.spent,
         leased: bucket.outstanding,
         left: i64::try_from(bucket.free).unwrap_or(i64::MAX),
-        remaining: remaining(bucket),
+        remaining: Some(remaining(bucket)),
         forfeited: bucket.forfeited,
         adjusted: bucket.adjusted,
     }

@@ -1,67 +1,24 @@
 //! Budget forecasts: spending history and projection for each bucket.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::forecast::{BucketForecast, Forecast, Refill};
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::survey::{self, BucketUsage};
-use tollgate_ratelimit::budget::{BucketName, Enforcement};
+use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
+use super::admin_request::AdminRequest;
 use super::listing::{self, Listing};
-use super::params::pairs;
+use super::params::{Parameter, Values, pairs};
 use super::reply::{Json, JsonResult};
-use super::route::{Call, Parameter, Values};
-use super::schemas;
 use super::selection::Selection;
 
 const DEFAULT_LIMIT: usize = 200;
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Forecast {
-    now_ms: u64,
-    /// The number of buckets on all pages.
-    total: usize,
-    buckets: Vec<BucketForecast>,
-}
-
-/// A bucket's spending so far and its projection. Costs are in nano-USD.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct BucketForecast {
-    budget: String,
-    r#for: String,
-    /// The name of the budget's unit.
-    counts: String,
-    #[serde(with = "schemas::Enforcement")]
-    enforcement: Enforcement,
-    /// Whether the window is rolling or shorter than an hour. Rate limits have no forecast.
-    is_rate: bool,
-    /// The refill rate, if the window is rolling.
-    refill: Option<Refill>,
-    from_ms: u64,
-    until_ms: Option<u64>,
-    allowed: u64,
-    spent: u64,
-    left: u64,
-    /// Pairs of a time in milliseconds and the amount spent by then.
-    points: Vec<[u64; 2]>,
-    /// The projected spending at the end of the window.
-    forecast: Option<u64>,
-    /// When the bucket is projected to be exhausted, in Unix milliseconds.
-    runs_out_ms: Option<u64>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Refill {
-    amount: u64,
-    every_ms: u64,
-}
 
 pub(super) fn parameters() -> Vec<Parameter> {
     let unused =
@@ -70,39 +27,47 @@ pub(super) fn parameters() -> Vec<Parameter> {
 }
 
 /// Handles `/v1/budgets/forecast`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<Forecast> {
+pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<Forecast> {
     let cluster = &admin.gateway.history.cluster;
     let listing = Listing::parse(uri.query(), DEFAULT_LIMIT)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+
     let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
     let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
         Selection::new(&admin, &principal, listing.filters.clone())
     } else {
         Selection::default()
     };
+
     let mut all = Vec::new();
     survey::for_each(cluster, |usage| {
-        if selection.has_bucket(&usage.budget, &usage.bucket.1.key) {
+        if selection.has_bucket(&usage.budget, &bucket_name(&usage).key) {
             all.push(usage);
         }
     });
     if lists_unused {
         all.extend(unused(cluster, &selection, &all));
     }
+
     all.retain(|BucketUsage { budget, bucket: (_, name), .. }| {
         listing.matches_search(|| format!("{} {}", budget.name, name.key.describe(&budget.per)))
     });
     all.sort_by(|one, other| {
-        (Reverse(one.spent_millionths()), &one.bucket.1)
-            .cmp(&(Reverse(other.spent_millionths()), &other.bucket.1))
+        let most_used_first = other.spent_millionths().cmp(&one.spent_millionths());
+        most_used_first.then_with(|| bucket_name(one).cmp(bucket_name(other)))
     });
+
     let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one)).collect();
     Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), buckets }))
 }
 
-/// The selected buckets that the ledger has not opened yet.
+fn bucket_name(BucketUsage { bucket: (_, name), .. }: &BucketUsage) -> &BucketName {
+    name
+}
+
+/// The selected buckets that the quota state has not opened yet.
 fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec<BucketUsage> {
-    let used: BTreeSet<&BucketName> = used.iter().map(|usage| &usage.bucket.1).collect();
+    let used: BTreeSet<&BucketName> = used.iter().map(bucket_name).collect();
     let mut unused = Vec::new();
     for (id, budget) in survey::active_budgets(cluster) {
         let budget = Arc::new(budget);
@@ -134,11 +99,12 @@ pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> Bucket
         }
         Window::Fixed(_) | Window::Lifetime => None,
     };
+
     BucketForecast {
         budget: budget.name.clone(),
         r#for: bucket.key.describe(&budget.per),
         counts: budget.unit.name().to_owned(),
-        enforcement: budget.enforcement,
+        enforcement: budget.enforcement.into(),
         is_rate: status.is_rate_limit(),
         refill,
         from_ms: window.start.0,

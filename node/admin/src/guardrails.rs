@@ -2,70 +2,24 @@
 
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::guardrails::{Found, GuardrailReport, TestReport, TestRequest};
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Guardrail, Snapshot};
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
 use tollgate_ratelimit::selector::matches;
 
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::Call;
-
-/// The path of the test.
-pub const PATH: &str = "/v1/guardrails/test";
-
-/// A text to test.
-#[derive(Deserialize, Serialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TestRequest {
-    /// The text.
-    pub text: String,
-    /// The Guardrails, as `name` or `namespace/name`. `*` is a wildcard. Defaults to all.
-    #[serde(default)]
-    pub guardrail: Option<String>,
-    /// Applies the rules for responses instead of those for requests.
-    #[serde(default)]
-    pub response: bool,
-}
-
-/// What each Guardrail does with the text.
-#[derive(Serialize, JsonSchema)]
-pub struct TestReport {
-    guardrails: Vec<GuardrailReport>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct GuardrailReport {
-    name: String,
-    findings: Vec<Found>,
-    /// The rules whose service has objected to the whole text, has failed, or was not asked.
-    notes: Vec<String>,
-    /// The error that a client would get.
-    refused: Option<String>,
-    /// The text as it would be passed on, if it changes. A caller's placeholders have other digits.
-    masked: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Found {
-    rule: String,
-    /// `Block`, `Mask` or `Monitor`.
-    action: String,
-    /// The word in its placeholder.
-    label: String,
-    /// Counted from 1.
-    line: usize,
-    text: String,
-}
+use super::admin_request::AdminRequest;
+use super::reply::{Json, JsonResult};
 
 /// No Guardrail has the name.
 #[derive(Debug, thiserror::Error)]
 #[error("no Guardrail matches `{0}`")]
 pub struct NoGuardrail(String);
 
-pub(super) async fn test(Call { admin, body, .. }: Call) -> JsonResult<TestReport> {
+/// Handles `/v1/guardrails/test`.
+pub(super) async fn test(AdminRequest { admin, body, .. }: AdminRequest) -> JsonResult<TestReport> {
     let request = body.json().await?;
     let config = admin.gateway.config.latest();
     let report = run(&config.snapshot, &request, Some((&admin.gateway, &config))).await;
@@ -82,20 +36,21 @@ pub async fn run(
     let mut guardrails = Vec::new();
     let phase = if *response { Phase::Response } else { Phase::Request };
     let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
+
     for guardrail in snapshot.quota.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
         let mut report = describe(guardrail, text, trial::run(guardrail, (phase, text), node).await);
-        let skipped = guardrail
-            .rules
-            .iter()
-            .filter(|rule| node.is_none() && rule.service.is_some() && rule.applies_to(phase));
-        report.notes.extend(
-            skipped.map(|rule| format!("{}: not asked, because only a node calls services", rule.name)),
-        );
+        if node.is_none() {
+            for rule in guardrail.rules.iter().filter(|rule| rule.service.is_some() && rule.applies_to(phase))
+            {
+                report.notes.push(format!("{}: not asked, because only a node calls services", rule.name));
+            }
+        }
         guardrails.push(report);
     }
     if guardrails.is_empty() { Err(NoGuardrail(pattern.to_owned())) } else { Ok(TestReport { guardrails }) }
 }
 
+/// Converts a trial to its report. A rule's result without a place in the text becomes a note.
 fn describe(
     guardrail: &Guardrail,
     text: &str,
@@ -108,16 +63,18 @@ fn describe(
         .filter(|one| !is_located(&one.rule))
         .map(|one| format!("{}: {}", one.rule, one.result));
     let notes = notes.collect();
+
+    // The findings are in the order of the text, so each line break is counted once.
     let mut line = 1;
     let mut counted = 0;
     let findings = findings.into_iter().map(|(rule, finding)| {
-        line += text[std::mem::replace(&mut counted, finding.range.start)..finding.range.start]
-            .matches('\n')
-            .count();
+        line += text[counted..finding.range.start].matches('\n').count();
+        counted = finding.range.start;
         let action = format!("{:?}", rule.action);
         let label = finding.label.into();
         Found { rule: rule.name.to_string(), action, label, line, text: text[finding.range].to_owned() }
     });
+
     GuardrailReport {
         name: guardrail.name.to_string(),
         findings: findings.collect(),

@@ -3,18 +3,18 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::incidents::{IncidentList, NodeIncident, SearchResult, UnansweredNode};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
-use tollgate_ledger::incidents::{Incident, MAX_RESULTS, Search, SearchResults};
+use tollgate_ledger::incidents::{MAX_RESULTS, Search, SearchResults};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
-use super::params::{self, ParamError, pairs, parse_time_ms};
+use super::admin_request::AdminRequest;
+use super::params::{self, ParamError, Parameter, Values, pairs, parse_time_ms};
 use super::principal::Principal;
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::{Call, Parameter, Values};
+use super::reply::{Json, JsonResult};
 use super::selection::Selection;
 use super::{Admin, spending};
 
@@ -22,45 +22,6 @@ pub(super) const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "
 /// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
 const USER: &str = "user";
 const MAX_CONSUMERS: usize = 16;
-
-/// An incident and the node that recorded it.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NodeIncident {
-    #[serde(flatten)]
-    pub(super) incident: Incident,
-    #[serde(skip)]
-    pub(super) node: u64,
-    pub(super) node_name: String,
-}
-
-/// A node whose records are partly or completely missing from the result.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct UnansweredNode {
-    pub(super) node: u64,
-    pub(super) name: String,
-    pub(super) why: String,
-}
-
-/// The result of a search on all nodes.
-#[derive(Default, Serialize, JsonSchema)]
-pub(super) struct SearchResult {
-    /// Newest first.
-    pub(super) incidents: Vec<NodeIncident>,
-    /// The nodes whose incidents are partly or completely missing.
-    pub(super) unanswered: Vec<UnansweredNode>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct IncidentList {
-    #[serde(flatten)]
-    result: SearchResult,
-    /// Whether the limit of 100 incidents was reached.
-    more: bool,
-    since_ms: u64,
-    until_ms: Option<u64>,
-    /// A message for each filter that matches no known name.
-    unmatched: Vec<String>,
-}
 
 pub(super) fn parameters() -> Vec<Parameter> {
     let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").chain([USER]).map(params::filter);
@@ -70,19 +31,23 @@ pub(super) fn parameters() -> Vec<Parameter> {
 }
 
 /// Handles `/v1/incidents`.
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<IncidentList> {
+pub(super) async fn list(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> JsonResult<IncidentList> {
     let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_scope(&admin, &principal, &search)?;
-    let suspects =
-        search.filters.iter().filter(|_| result.incidents.is_empty() && principal.scope().is_none());
-    let unmatched = suspects.filter_map(|(name, pattern)| {
-        spending::unmatched(&admin, &Filter { field: Field::parse(name)?, pattern: pattern.clone() })
-    });
+
+    // Telling a typo from a quiet team would reveal which teams exist, so scoped callers get no hints.
+    let mut unmatched = Vec::new();
+    if result.incidents.is_empty() && principal.scope().is_none() {
+        unmatched.extend(ledger_filters(&search).filter_map(|filter| spending::unmatched(&admin, &filter)));
+    }
+
     Ok(Json(IncidentList {
         more: result.incidents.len() == MAX_RESULTS,
         since_ms: search.since_ms,
         until_ms: search.until_ms,
-        unmatched: unmatched.collect(),
+        unmatched,
         result,
     }))
 }
@@ -99,10 +64,8 @@ pub(super) fn search_scope(
     if search.filters.iter().all(|(field, _)| field != USER) {
         return search_cluster(history, &search);
     }
-    let filters = search.filters.iter().filter_map(|(field, pattern)| {
-        Some(Filter { field: Field::parse(field)?, pattern: pattern.clone() })
-    });
-    let selection = Selection::new(admin, principal, filters.collect());
+
+    let selection = Selection::new(admin, principal, ledger_filters(&search).collect());
     let consumers: BTreeSet<&String> =
         selection.callers.iter().map(|caller| &caller.consumer).filter(|name| !name.is_empty()).collect();
     if consumers.len() > MAX_CONSUMERS {
@@ -110,6 +73,7 @@ pub(super) fn search_scope(
             "the user has more than {MAX_CONSUMERS} consumers; filter by consumer"
         )));
     }
+
     search.filters.retain(|(field, _)| field != USER);
     let mut all = SearchResult::default();
     for consumer in consumers {
@@ -119,9 +83,18 @@ pub(super) fn search_scope(
         all.incidents.extend(incidents.into_iter().filter(|one| one.incident.consumer == *consumer));
         all.unanswered.extend(unanswered);
     }
+
     all.unanswered.sort_by_key(|one| one.node);
     all.unanswered.dedup_by_key(|one| one.node);
-    Ok(all.best_for(&search))
+    Ok(best_matches(all, &search))
+}
+
+/// The filters of a search whose fields the ledger has too.
+fn ledger_filters(search: &Search) -> impl Iterator<Item = Filter> {
+    search
+        .filters
+        .iter()
+        .filter_map(|(field, pattern)| Some(Filter { field: Field::parse(field)?, pattern: pattern.clone() }))
 }
 
 /// Searches the incidents of every node. Blocks.
@@ -136,6 +109,7 @@ fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Ap
         name: node.member().name.clone(),
         response: Ok(history.incidents.search(search)),
     };
+
     let mut result = SearchResult::default();
     for PeerResponse { node, name, response } in others.into_iter().chain([local]) {
         let SearchResults { incidents, incomplete } = response
@@ -144,17 +118,15 @@ fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Ap
         let with_node = |incident| NodeIncident { incident, node, node_name: name.clone() };
         result.incidents.extend(incidents.into_iter().map(with_node));
     }
-    Ok(result.best_for(search))
+    Ok(best_matches(result, search))
 }
 
-impl SearchResult {
-    /// Keeps the best matches, newest first.
-    fn best_for(mut self, search: &Search) -> Self {
-        self.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
-        self.incidents.truncate(MAX_RESULTS);
-        self.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
-        self
-    }
+/// Keeps the best matches, newest first.
+fn best_matches(mut result: SearchResult, search: &Search) -> SearchResult {
+    result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
+    result.incidents.truncate(MAX_RESULTS);
+    result.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+    result
 }
 
 fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
@@ -168,11 +140,15 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
             "at" => {
                 let at = parse_time_ms(name, value, &now)?;
                 let is_day = !value.contains(':') && (value.contains('-') || value.ends_with("day"));
-                (search.since_ms, search.until_ms, search.near_ms) = if is_day {
-                    (at, Some(at + DAY_MS), None)
+                if is_day {
+                    search.since_ms = at;
+                    search.until_ms = Some(at + DAY_MS);
+                    search.near_ms = None;
                 } else {
-                    (at.saturating_sub(HOUR_MS), Some(at + HOUR_MS), Some(at))
-                };
+                    search.since_ms = at.saturating_sub(HOUR_MS);
+                    search.until_ms = Some(at + HOUR_MS);
+                    search.near_ms = Some(at);
+                }
             }
             "time_zone" => {}
             "kind" if !KINDS.contains(&value.as_str()) => {

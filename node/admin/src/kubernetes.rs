@@ -3,67 +3,44 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::kubernetes::{ClusterSummary, Difference, Promotion};
 use tollgate_config::clusters::{ClusterNumber, KubernetesCluster, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
-use tollgate_kubernetes::{Difference, DifferenceError};
+use tollgate_kubernetes::DifferenceError;
 use tollgate_pipeline::peer::PeerRequest;
 
 use super::Admin;
-use super::nodes::{ClusterError, on_cluster_runtime};
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::Call;
+use super::admin_request::AdminRequest;
+use super::consensus::{ClusterError, on_cluster_runtime};
+use super::reply::{Json, JsonResult};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the watcher's own timeout.
 const DIFFERENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One Kubernetes cluster.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ClusterSummary {
-    name: String,
-    /// `config` or `standby`.
-    role: &'static str,
-    region: String,
-    /// The number of nodes that use its API server.
-    nodes: usize,
-    /// The name of the node that watches it.
-    watcher: Option<String>,
-    /// Why changes in this cluster are not being applied.
-    problem: Option<&'static str>,
-}
-
-/// The effect of promoting a cluster.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Promotion {
-    /// The config cluster before the promotion.
-    config_cluster: String,
-    /// The platform namespaces before the promotion.
-    platform_namespaces: Vec<String>,
-    difference: Difference,
-    promoted: bool,
-}
-
-pub(super) async fn list(Call { admin, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<Vec<ClusterSummary>> {
     Ok(Json(summaries(&admin, &admin.store.view().registry)))
 }
 
-pub(super) async fn difference(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
+pub(super) async fn difference(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Promotion> {
     preview(&admin, &*current_view(&admin).await?, &path[0]).await.map(Json)
 }
 
-pub(super) async fn promote(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
+pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Promotion> {
     let view = current_view(&admin).await?;
     let promotion = preview(&admin, &view, &path[0]).await?;
     let mut registry = view.registry.clone();
-    registry.promote(find(&view.registry, &path[0])?.0);
+    let (number, _) = find(&view.registry, &path[0])?;
+    registry.promote(number);
     write(&admin, view, registry).await?;
     Ok(Json(Promotion { promoted: true, ..promotion }))
 }
 
-/// Returns the remaining clusters.
-pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
+/// Removes a standby cluster. Returns the remaining clusters.
+pub(super) async fn forget(
+    AdminRequest { admin, path, .. }: AdminRequest,
+) -> JsonResult<Vec<ClusterSummary>> {
     let view = current_view(&admin).await?;
     let name = &path[0];
     let (number, cluster) = find(&view.registry, name)?;
@@ -91,11 +68,11 @@ fn summaries(admin: &Admin, registry: &Registry) -> Vec<ClusterSummary> {
         };
         ClusterSummary {
             name: cluster.name.clone(),
-            role: if *number == registry.config { "config" } else { "standby" },
+            role: if *number == registry.config { "config" } else { "standby" }.to_owned(),
             region: cluster.region.clone(),
             nodes: cluster.nodes.len(),
             watcher: cluster.watcher.and_then(name_of),
-            problem,
+            problem: problem.map(str::to_owned),
         }
     };
     registry.clusters.iter().map(summary).collect()
@@ -128,7 +105,8 @@ enum CompareError {
 
 /// Says what a promotion would change.
 async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotion, ApiError> {
-    let difference = ask_watcher(admin, find(&view.registry, name)?.1).await;
+    let (_, cluster) = find(&view.registry, name)?;
+    let difference = ask_watcher(admin, cluster).await;
     Ok(Promotion {
         config_cluster: view.registry.config_name().to_owned(),
         platform_namespaces: view.registry.platform_namespaces.iter().cloned().collect(),
@@ -138,14 +116,18 @@ async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotio
     })
 }
 
+/// Asks the node that watches a cluster how its resources differ from the stored ones.
 async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Difference, CompareError> {
     let member = &admin.gateway.member;
     let watcher = cluster.watcher.ok_or(CompareError::NoWatcher)?;
     if watcher == member.node.id() {
         let requests = admin.differences.clone();
         let task = member.runtime().spawn_blocking(move || requests.request());
-        return Ok(task.await.map_err(ClusterError::Task)??);
+        let difference = task.await.map_err(ClusterError::Task)??;
+        // The watcher's type has private fields, and the same JSON as the API's type.
+        return Ok(serde_json::from_value(serde_json::to_value(difference)?)?);
     }
+
     let address =
         member.node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
     let peer_query = member.node.peer_query().clone();
@@ -158,6 +140,7 @@ async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Diffe
     result.map_err(|message| CompareError::Remote { message })
 }
 
+/// Catches up with the leader, and returns the latest view of the store.
 async fn current_view(admin: &Admin) -> Result<Arc<StoreView>, ApiError> {
     let store = Arc::clone(&admin.store);
     let caught_up = admin.store.runtime().spawn(async move { store.catch_up(TIMEOUT).await }).await;

@@ -3,144 +3,30 @@
 use std::time::Duration;
 
 use futures_util::future::Either;
-use schemars::JsonSchema;
-use serde::Serialize;
-use tokio::task::JoinError;
-use tokio::time::{Instant, sleep};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::nodes::{
+    BatcherStatus, ClusterStatus, Forgotten, JournalStatus, Leaving, NodeStatus, Promoted, PromotionPending,
+    SnapshotWritten, WalletStatus,
+};
 use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
 use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::state::{Applied, Proposal};
-use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
 
-use super::reply::{Accepted, ApiError, Json, JsonResult};
-use super::route::Call;
+use super::admin_request::AdminRequest;
+use super::consensus::{catch_up, wait_until, write, write_idempotent};
+use super::reply::{Accepted, Json, JsonResult};
 
-/// How long a consistent read or a write waits for the leader.
-pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for a promotion, which takes up to two log entries.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A large snapshot takes seconds to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
-/// The interval between checks for completion.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NodeStatus {
-    id: u64,
-    name: String,
-    address: String,
-    region: String,
-    zone: String,
-    /// `voter` or `learner`.
-    role: &'static str,
-    leader: bool,
-    /// Whether the node is visible in gossip. If not, its self-reported fields are null.
-    seen: bool,
-    /// Whether the node was started with `--learner`, and so never votes.
-    stays_learner: Option<bool>,
-    /// `serving`, `draining` or `leaving`.
-    duty: Option<&'static str>,
-    /// The address of the node's admin API.
-    admin: Option<String>,
-    version: Option<String>,
-    /// The index of the last Raft log entry that the node has applied.
-    applied: Option<u64>,
-}
-
-/// The cluster as this node sees it.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ClusterStatus {
-    id: String,
-    node: u64,
-    name: String,
-    address: String,
-    leader: Option<u64>,
-    /// Why this node has failed or cannot reach a quorum. Null if it is healthy.
-    failure: Option<String>,
-    /// If this node's clock disagrees with its peers' clocks, the milliseconds that are added to it. Otherwise 0.
-    clock_correction_ms: i64,
-    term: u64,
-    last_entry: u64,
-    applied: u64,
-    /// The number of log entries that this node has received but not applied yet.
-    lag: u64,
-    nodes: Vec<NodeStatus>,
-    wallet: WalletStatus,
-    journal: JournalStatus,
-    /// Counters of the batcher, which combines the nodes' lease and usage batches into Raft log entries.
-    desk: BatcherStatus,
-}
-
-/// The leases of this node.
-#[derive(Serialize, JsonSchema)]
-struct WalletStatus {
-    /// Where leases come from: `region` or `cluster`.
-    from: &'static str,
-    leases: usize,
-    buckets: usize,
-    /// The total that in-flight requests have reserved.
-    held: u64,
-    /// Requests that are waiting for a lease now.
-    waiting: usize,
-    /// Requests that have had to wait for a lease.
-    waited: u64,
-    refused: u64,
-    /// Batches of lease requests and usage reports that this node has sent.
-    batches: u64,
-    /// The total number of items in those batches.
-    items: u64,
-    round_trip_ms: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct JournalStatus {
-    bytes: u64,
-    flushes: u64,
-    failure: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BatcherStatus {
-    entries: u64,
-    batches: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Forgotten {
-    forgotten: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Promoted {
-    promoted: u64,
-}
-
-/// The node will become a voter later.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct PromotionPending {
-    /// The ID of the node to promote.
-    preferred: u64,
-    /// What the promotion is waiting for.
-    waits: &'static str,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Leaving {
-    leaving: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct SnapshotWritten {
-    node: u64,
-    entry: u64,
-}
 
 type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
 
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<NodeStatus>> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<NodeStatus>> {
     Json(nodes(&admin.gateway.member))
 }
 
@@ -158,11 +44,11 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
                 address: known.member.address.clone(),
                 region: known.member.region.clone(),
                 zone: known.member.zone.clone(),
-                role: if is_voter(member, id) { "voter" } else { "learner" },
+                role: if is_voter(member, id) { "voter" } else { "learner" }.to_owned(),
                 leader: metrics.current_leader == Some(id),
                 stays_learner: peer.map(|peer| peer.info.stays_learner),
                 seen: peer.is_some(),
-                duty: peer.map(|peer| peer.status.serving_state.name()),
+                duty: peer.map(|peer| peer.status.serving_state.name().to_owned()),
                 admin: peer.map(|peer| peer.info.admin.clone()),
                 version: peer.map(|peer| peer.info.version.clone()),
                 applied: peer.map(|peer| peer.applied),
@@ -194,7 +80,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         lag: last.saturating_sub(applied),
         nodes: nodes(member),
         wallet: WalletStatus {
-            from: if member.wallet.is_regional() { "region" } else { "cluster" },
+            from: if member.wallet.is_regional() { "region" } else { "cluster" }.to_owned(),
             leases: stats.wallet.leases,
             buckets: stats.wallet.local_buckets,
             held: stats.wallet.held,
@@ -215,7 +101,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
 }
 
 /// Permanently removes a stopped node.
-pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
+pub(super) async fn forget(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Forgotten> {
     let member = &admin.gateway.member;
     let node = node_id(&path[0])?;
     if is_serving(member, node) {
@@ -224,6 +110,7 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
         );
         return Err(ApiError::conflict(reason));
     }
+
     let proposal = Proposal::Forget(NodeRemoval { node, at: clock::stamp() });
     if let Applied::Refused(reason) =
         write_idempotent(member, proposal).await.map_err(ApiError::unavailable)?
@@ -235,10 +122,11 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
 }
 
 /// Makes a node a voter, replacing another voter if necessary. After a timeout, the promotion stays pending.
-pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
+pub(super) async fn promote(AdminRequest { admin, path, .. }: AdminRequest) -> Result<Promotion, ApiError> {
     let member = &admin.gateway.member;
     let node = node_id(&path[0])?;
     catch_up(member).await.map_err(ApiError::unavailable)?;
+
     let known = member.node.replica().with_state(|state| {
         state.nodes().check_registered(node).map_err(|refused| refused.to_string())?;
         let cluster = state.cluster().ok_or("there is no cluster yet")?;
@@ -247,6 +135,7 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
         Ok::<_, String>(Change { expects: cluster.revision, setting: Setting::Preferred(preferred) })
     });
     let change = Proposal::Change(Box::new(known.map_err(ApiError::not_found)?));
+
     if !is_serving(member, node) {
         let reason = format!("node {node} is unreachable or leaving: only a serving node can vote");
         return Err(ApiError::conflict(reason));
@@ -255,6 +144,7 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
         let reason = format!("node {node} was started with --learner and cannot vote");
         return Err(ApiError::conflict(reason));
     }
+
     if let Applied::Refused(reason) = write(member, change).await.map_err(ApiError::unavailable)? {
         return Err(ApiError::conflict(reason.to_string()));
     }
@@ -262,7 +152,7 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
         return Ok(Either::Left(Json(Promoted { promoted: node })));
     }
     let waits = "the node will vote once it has the full log and the number of voters would be odd";
-    Ok(Either::Right(Json(PromotionPending { preferred: node, waits })))
+    Ok(Either::Right(Json(PromotionPending { preferred: node, waits: waits.to_owned() })))
 }
 
 fn node_id(text: &str) -> Result<u64, ApiError> {
@@ -270,20 +160,21 @@ fn node_id(text: &str) -> Result<u64, ApiError> {
 }
 
 /// Permanently removes this node from the cluster.
-pub(super) async fn leave(Call { admin, .. }: Call) -> Result<Accepted<Leaving>, ApiError> {
+pub(super) async fn leave(AdminRequest { admin, .. }: AdminRequest) -> Result<Accepted<Leaving>, ApiError> {
     admin.gateway.history.archiver.check_can_leave().map_err(ApiError::conflict)?;
     admin.gateway.member.request_leave().map_err(ApiError::conflict)?;
     Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
 }
 
 /// Writes a Raft snapshot of the applied state. The node loads it on its next start.
-pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWritten> {
+pub(super) async fn snapshot(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<SnapshotWritten> {
     let member = &admin.gateway.member;
     let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
     let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);
     let raft = member.node.raft().clone();
     let triggered = member.runtime().spawn(async move { raft.trigger().snapshot().await }).await;
     triggered.map_err(ApiError::unavailable)?.map_err(ApiError::unavailable)?;
+
     if !wait_until(SNAPSHOT_TIMEOUT, || written() >= applied).await {
         let timeout_s = SNAPSHOT_TIMEOUT.as_secs();
         let reason = format!("no snapshot includes entry {applied} after {timeout_s} s; see the node's log");
@@ -307,51 +198,4 @@ fn is_serving(member: &Member, node: u64) -> bool {
 
 fn stays_learner(member: &Member, node: u64) -> bool {
     member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.info.stays_learner)
-}
-
-/// Polls `is_done` until it is true or `timeout` elapses. Returns its last result.
-pub(super) async fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
-    let deadline = Instant::now() + timeout;
-    while !is_done() && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
-    is_done()
-}
-
-/// Why a call on the cluster's runtime has no result.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ClusterError {
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// The task panicked, or the node is shutting down.
-    #[error(transparent)]
-    Task(#[from] JoinError),
-}
-
-/// Commits a proposal through the leader.
-pub(super) async fn write(member: &Member, proposal: Proposal) -> Result<Applied, ClusterError> {
-    let forward = member.node.forward().clone();
-    let task = async move { forward.write(proposal, LEADER_TIMEOUT).await };
-    Ok(on_cluster_runtime(member, task).await?.applied)
-}
-
-/// Like [`write()`], but also retries if the outcome is unknown.
-pub(super) async fn write_idempotent(member: &Member, proposal: Proposal) -> Result<Applied, ClusterError> {
-    let forward = member.node.forward().clone();
-    let task = async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await };
-    Ok(on_cluster_runtime(member, task).await?.applied)
-}
-
-/// Waits until this node has applied all previously committed entries.
-pub(super) async fn catch_up(member: &Member) -> Result<(), ClusterError> {
-    let forward = member.node.forward().clone();
-    on_cluster_runtime(member, async move { forward.catch_up(LEADER_TIMEOUT).await }).await
-}
-
-/// Runs `task` on the cluster's runtime, which owns the peer connections.
-pub(super) async fn on_cluster_runtime<T: Send + 'static>(
-    member: &Member,
-    task: impl Future<Output = Result<T, CallError>> + Send + 'static,
-) -> Result<T, ClusterError> {
-    Ok(member.runtime().spawn(task).await??)
 }

@@ -1,13 +1,15 @@
 //! Generates the OpenAPI 3.1 document and the plain-text index from the route table.
 
 use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, SchemaGenerator};
+use schemars::transform::RecursiveTransform;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tollgate_admin_types::error::ErrorResponse;
 
-use super::reply::{Content, ErrorResponse, JSON, Json};
-use super::route::{Access, Call, Parameter, Route, Values};
-use super::routes::ROUTES;
+use super::params::{Parameter, Values};
+use super::reply::{Content, JSON};
+use super::route::{Access, Route};
 
 /// An OpenAPI 3.1 document.
 #[derive(Serialize, JsonSchema)]
@@ -25,8 +27,9 @@ struct Generators {
     response: SchemaGenerator,
 }
 
-pub(super) async fn index(_: Call) -> String {
-    let lines = ROUTES.iter().map(|Route { method, path, summary, query, .. }| {
+/// Lists the operations, one on each line.
+pub(super) fn index(routes: &[Route]) -> String {
+    let lines = routes.iter().map(|Route { method, path, summary, query, .. }| {
         let names: Vec<&str> = query.iter().map(|parameter| parameter.name).collect();
         let query = if names.is_empty() { String::new() } else { format!(" Query: {}.", names.join(", ")) };
         format!("{path:<39} {:<6} {summary}{query}\n", method.as_str())
@@ -34,25 +37,36 @@ pub(super) async fn index(_: Call) -> String {
     lines.collect::<Vec<_>>().concat()
 }
 
-pub(super) async fn document(_: Call) -> Json<OpenApi> {
+pub(super) fn document(routes: &[Route]) -> OpenApi {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut generators = Generators {
         request: settings.clone().with(|settings| settings.inline_subschemas = true).into_generator(),
-        response: settings.for_serialize().into_generator(),
+        response: settings
+            .for_serialize()
+            .with_transform(RecursiveTransform(remove_default))
+            .into_generator(),
     };
     let mut paths = json!({});
-    for route in ROUTES.iter() {
+    for route in routes {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut generators);
     }
-    let token = json!({"type": "http", "scheme": "bearer", "description": "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`."});
-    Json(OpenApi {
+
+    let description = "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`.";
+    let token = json!({"type": "http", "scheme": "bearer", "description": description});
+    let schemas = generators.response.take_definitions(true);
+    OpenApi {
         openapi: "3.1.0",
         info: json!({"title": "Tollgate admin API", "version": env!("CARGO_PKG_VERSION")}),
         paths,
-        components: json!({"schemas": generators.response.take_definitions(true), "securitySchemes": {"adminToken": token}}),
+        components: json!({"schemas": schemas, "securitySchemes": {"adminToken": token}}),
         security: json!([{"adminToken": []}]),
-    })
+    }
+}
+
+/// The defaults of a response exist only so that the CLI can read older nodes. They say nothing about this node.
+fn remove_default(schema: &mut Schema) {
+    schema.remove("default");
 }
 
 fn operation(route: &Route, generators: &mut Generators) -> Value {
@@ -86,15 +100,28 @@ fn parameters(route: &Route) -> Vec<Value> {
     let path =
         names.map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}));
     let query = route.query.iter().map(|Parameter { name, description, values, is_required }| {
-        let schema = match values {
-            Values::Text => json!({"type": "string"}),
-            Values::PositiveInteger => json!({"type": "integer", "minimum": 1}),
-            Values::Boolean => json!({"type": "boolean"}),
-            Values::OneOf(values) => json!({"type": "string", "enum": values}),
-            // OpenAPI sends each property of an object as a query parameter of its own.
-            Values::Prefixed => json!({"type": "object", "propertyNames": {"pattern": format!("^{name}.")}, "additionalProperties": {"type": "string"}}),
-        };
-        json!({"name": name, "in": "query", "description": description, "required": is_required, "schema": schema})
+        json!({
+            "name": name,
+            "in": "query",
+            "description": description,
+            "required": is_required,
+            "schema": parameter_schema(name, *values),
+        })
     });
     path.chain(query).collect()
+}
+
+fn parameter_schema(name: &str, values: Values) -> Value {
+    match values {
+        Values::Text => json!({"type": "string"}),
+        Values::PositiveInteger => json!({"type": "integer", "minimum": 1}),
+        Values::Boolean => json!({"type": "boolean"}),
+        Values::OneOf(values) => json!({"type": "string", "enum": values}),
+        // OpenAPI sends each property of an object as a query parameter of its own.
+        Values::Prefixed => json!({
+            "type": "object",
+            "propertyNames": {"pattern": format!("^{name}.")},
+            "additionalProperties": {"type": "string"},
+        }),
+    }
 }

@@ -1,8 +1,7 @@
 //! Authenticates a caller of the admin API, and determines its role and scope.
 
 use http::{Method, Request, header};
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
@@ -11,10 +10,8 @@ use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
-use super::Admin;
-use super::reply::{ApiError, Json};
-use super::route::Call;
-use super::tokens::Creator;
+use super::stored_token::{self, Creator};
+use super::{Admin, shared_token};
 
 pub(super) const SESSION_COOKIE: &str = "tollgate_session";
 /// The text that tokens from `tollgate token create` start with.
@@ -50,48 +47,31 @@ pub(super) enum Credential {
     },
 }
 
-/// The caller's role and scope.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Me {
-    /// The name in the audit log, if it is verified.
-    name: Option<String>,
-    #[serde(flatten)]
-    grant: Grant,
-    /// The teams that a person can choose from when signing in.
-    teams: Vec<String>,
-    /// When a person's session ends, in Unix milliseconds.
-    expires_ms: Option<u64>,
-}
-
-/// Handles `/v1/me`.
-pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
-    let name = principal.verified_name();
-    let (teams, expires_ms) = match principal.credential {
-        Credential::Session { teams, expires_ms, .. } => (teams, Some(expires_ms)),
-        Credential::None | Credential::SharedToken | Credential::Token { .. } => (Vec::new(), None),
-    };
-    Json(Me { name, grant: principal.grant, teams, expires_ms })
-}
-
+/// Identifies the caller, and checks that they have not been offboarded and have not lapsed.
 pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let principal = identify(admin, request)?;
     principal.check_active(&admin.gateway.config.latest())?;
     Ok(principal)
 }
 
+/// Tries the shared token, a bearer token, and the session cookie, in this order.
 fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let config = admin.gateway.config.latest();
     let shared = admin.token.as_deref();
     let finder = CredentialFinder { headers: request.headers(), query: "" };
     let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
-    if shared.is_some() && super::authorized(shared, request.headers()) {
+    if shared.is_some() && shared_token::authorized(shared, request.headers()) {
         return Ok(Principal::admin(Credential::SharedToken));
     }
     if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config, text)) {
         return principal;
     }
+
     let cookie = finder.find(&KeySource::Cookie(SESSION_COOKIE.to_owned()));
-    if let Some(cookie) = cookie.filter(|_| bearer.is_none() && config.snapshot.sign_in.is_some()) {
+    if let Some(cookie) = cookie
+        && bearer.is_none()
+        && config.snapshot.sign_in.is_some()
+    {
         if request.method() != Method::GET && !request.headers().contains_key(CSRF_HEADER) {
             return Err(ApiError::forbidden(format!(
                 "a change with a session cookie needs the header {CSRF_HEADER}"
@@ -99,6 +79,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
         }
         return authenticate_session(admin, &config.snapshot, &cookie);
     }
+
     // A SignIn counts even if it is invalid or not compiled yet.
     let replica = admin.gateway.member.node.replica();
     if replica.with_state(|state| state.resources().has_kind("tollgate.dev", "SignIn")) {
@@ -106,7 +87,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
             "sign in with `tollgate login`, or send an admin token as a bearer token",
         ));
     }
-    super::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
+    shared_token::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
 }
 
 /// Returns `None` if the text is not a session or an AdminToken.
@@ -119,6 +100,7 @@ fn authenticate_bearer(
     if text.starts_with(TokenKind::Session.prefix()) {
         return Some(authenticate_session(admin, snapshot, text));
     }
+
     let message = match snapshot.admin_tokens.find(text) {
         Some(token) if token.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) => {
             "the token has expired"
@@ -128,7 +110,7 @@ fn authenticate_bearer(
             if !creator.still_has_role(snapshot, token) {
                 return Some(Err(ApiError::unauthorized("the token's creator no longer has its role")));
             }
-            let name = super::tokens::short_name(&token.name);
+            let name = stored_token::short_name(&token.name);
             let not_after_s = token.not_after_s;
             return Some(Ok(Principal {
                 grant: token.grant.clone(),
@@ -208,7 +190,10 @@ impl Principal {
     ) -> Result<(), ApiError> {
         let check = || {
             let Some(user) = &self.grant.user else { return Ok(()) };
-            self.person().map_or_else(|| people.check_user(user), |person| people.check_session(person))?;
+            match self.person() {
+                Some(person) => people.check_session(person)?,
+                None => people.check_user(user)?,
+            }
             match (&self.credential, &snapshot.sign_in) {
                 (Credential::Token { .. }, Some(sign_in)) => {
                     people.check_confirmed(sign_in, user, clock::unix_ms(), || self.person().is_some())
@@ -277,7 +262,7 @@ impl Principal {
             .unwrap_or_else(|| format!("{}{claimed}", if looks_verified { "unverified " } else { "" }))
     }
 
-    fn verified_name(&self) -> Option<String> {
+    pub(super) fn verified_name(&self) -> Option<String> {
         match &self.credential {
             Credential::None | Credential::SharedToken => None,
             Credential::Token { name, .. } => Some(format!("token:{name}")),

@@ -1,11 +1,11 @@
 //! Pseudonymizes a person in the ledger and in the logs of all nodes. The names are in the request body, and are
 //! written neither to the audit log nor to the Raft log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::pseudonymize::{PseudonymizeReport, PseudonymizeRequest};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_identity::person::full_consumer_name;
@@ -15,9 +15,9 @@ use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_pipeline::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
+use super::admin_request::AdminRequest;
 use super::missing_regions;
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::Call;
+use super::reply::{Json, JsonResult};
 
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
 const MAX_NAMES: usize = 20;
@@ -35,46 +35,10 @@ const OUT_OF_SCOPE: [&str; 10] = [
     "other ledger columns, such as team and tags",
 ];
 
-/// The person to pseudonymize.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct PseudonymizeRequest {
-    /// The person's exact names as a user, end user, consumer or API key.
-    #[schemars(with = "Vec<String>")]
-    names: BTreeSet<String>,
-    /// Without this, nothing is changed, and the response tells which rows would be.
-    #[serde(default)]
-    confirm: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct PseudonymizeReport {
-    confirmed: bool,
-    /// The pseudonym of each name as a user, end user or key.
-    pseudonyms: BTreeMap<String, String>,
-    /// The person's consumers.
-    #[schemars(with = "Vec<String>")]
-    consumers: BTreeSet<String>,
-    /// The ledger rows that named the person, and the volumes that had some.
-    rows: u64,
-    #[serde(rename = "volumes")]
-    segments: usize,
-    /// The incidents that named the person. Null without `confirm`.
-    incidents: Option<u64>,
-    /// The records of the request log that named the person. Null without `confirm`.
-    requests: Option<u64>,
-    /// The person's prompts and responses that were erased. Null without `confirm`.
-    content: Option<u64>,
-    /// The nodes, regions and volumes for which the operation must be repeated.
-    unreached: Vec<String>,
-    /// The person's Consumer resources. Their next requests are recorded under the real names.
-    configured: Vec<String>,
-    /// The places that the operation never changes.
-    out_of_scope: Vec<&'static str>,
-}
-
 /// Handles `/v1/ledger/pseudonymize`.
-pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> JsonResult<PseudonymizeReport> {
+pub(super) async fn pseudonymize(
+    AdminRequest { admin, operator, body, .. }: AdminRequest,
+) -> JsonResult<PseudonymizeReport> {
     let PseudonymizeRequest { names, confirm } = body.json().await?;
     let is_valid = |name: &String| (1..=MAX_KEY_BYTES).contains(&name.len());
     if !(1..=MAX_NAMES).contains(&names.len()) || !names.iter().all(is_valid) {
@@ -82,6 +46,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
             "names: expected 1 to {MAX_NAMES} names of 1 to {MAX_KEY_BYTES} bytes"
         )));
     }
+
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
@@ -92,9 +57,13 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
         person.claim_consumer(&full_consumer_name(name), name);
     }
     let consumers = config.snapshot.quota.consumers.all();
-    let own = consumers
-        .filter(|one| person.claim_consumer(&one.full_name, one.user.as_deref().unwrap_or_default()));
-    let configured = own.map(|one| one.full_name.clone()).collect();
+    let mut configured = Vec::new();
+    for consumer in consumers {
+        if person.claim_consumer(&consumer.full_name, consumer.user.as_deref().unwrap_or_default()) {
+            configured.push(consumer.full_name.clone());
+        }
+    }
+
     let Findings { rows, segments, unreadable } = if confirm {
         audit(history, operator, &pseudonyms)?;
         history.archiver.pseudonymize(&mut person)
@@ -102,12 +71,19 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
         history.archiver.find_person(&mut person)
     }
     .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
+
     let mut unreached: Vec<_> =
         unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
-    let incidents = confirm.then(|| change_files(history, &person, &mut unreached)).transpose()?;
-    let logs = confirm.then(|| change_logs(history, &person, &mut unreached)).transpose()?;
+
+    let mut incidents = None;
+    let mut logs = None;
+    if confirm {
+        incidents = Some(change_files(history, &person, &mut unreached)?);
+        logs = Some(change_logs(history, &person, &mut unreached)?);
+    }
+
     Ok(Json(PseudonymizeReport {
         confirmed: confirm,
         pseudonyms,
@@ -115,11 +91,11 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
         rows,
         segments,
         incidents,
-        requests: logs.map(|[requests, _]| requests),
-        content: logs.map(|[_, content]| content),
+        requests: logs.map(|logs| logs.requests),
+        content: logs.map(|logs| logs.content),
         unreached,
         configured,
-        out_of_scope: OUT_OF_SCOPE.to_vec(),
+        out_of_scope: OUT_OF_SCOPE.map(str::to_owned).into(),
     }))
 }
 
@@ -150,16 +126,31 @@ fn change_files(
     Ok(on_all_nodes(history, (&request, local), "the incidents and segment files", unreached)?.iter().sum())
 }
 
-/// Has every node change its request log and erase the person's content. Returns the numbers of both.
+/// What was changed in the logs of all nodes.
+#[derive(Clone, Copy, Default)]
+struct LogChanges {
+    /// The records of the request log that named the person.
+    requests: u64,
+    /// The prompts and responses that were erased.
+    content: u64,
+}
+
+/// Has every node change its request log and erase the person's content.
 fn change_logs(
     history: &History,
     person: &Pseudonymizer,
     unreached: &mut Vec<String>,
-) -> Result<[u64; 2], ApiError> {
+) -> Result<LogChanges, ApiError> {
     let request = LedgerRequest::PseudonymizeLogs(person.person.clone());
     let local = history.pseudonymize_logs(person);
     let all = on_all_nodes(history, (&request, local), "the request log and the content", unreached)?;
-    Ok([0, 1].map(|index| all.iter().map(|counts| counts[index]).sum()))
+
+    let mut changes = LogChanges::default();
+    for [requests, content] in all {
+        changes.requests += requests;
+        changes.content += content;
+    }
+    Ok(changes)
 }
 
 /// The results of this node and of the others. `what` names the data of a node that fails.
@@ -172,8 +163,13 @@ fn on_all_nodes<T: DeserializeOwned>(
     let others = history.cluster.broadcast::<Result<T, String>>(request).map_err(ApiError::unavailable)?;
     let others = others.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
     let local = (history.cluster.node().member().name.clone(), local.map_err(|error| error.to_string()));
-    let results = others.chain([local]).filter_map(|(name, response)| {
-        response.map_err(|why| unreached.push(format!("{what} of node {name}: {why}"))).ok()
-    });
-    Ok(results.collect())
+
+    let mut results = Vec::new();
+    for (name, response) in others.chain([local]) {
+        match response {
+            Ok(result) => results.push(result),
+            Err(why) => unreached.push(format!("{what} of node {name}: {why}")),
+        }
+    }
+    Ok(results)
 }

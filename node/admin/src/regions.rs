@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::regions::{BudgetAmount, LostNode, Recovery, RegionStatus, Released};
 use tollgate_cluster::run::Node;
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::wallet::clock;
@@ -16,9 +16,10 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
-use super::nodes::write_idempotent;
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::{Call, Parameter, Values};
+use super::admin_request::AdminRequest;
+use super::consensus::write_idempotent;
+use super::params::{Parameter, Values};
+use super::reply::{Json, JsonResult};
 
 pub(super) const RECOVER_PATH: &str = "/v1/cluster/recover";
 pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
@@ -26,71 +27,8 @@ pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
 pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
     [Parameter { is_required: true, ..Parameter::new("region", Values::Text, "The region's name.") }];
 
-/// One region of the cluster, as this node sees it.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct RegionStatus {
-    name: String,
-    nodes: usize,
-    /// The number of the region's nodes that are visible in gossip.
-    seen: usize,
-    voters: usize,
-    /// Whether the cluster's leader is in this region.
-    leads: bool,
-    /// The round-trip time from this node to the region's nearest node.
-    round_trip_ms: Option<f64>,
-    /// The amounts leased to the region's nodes and to its regional group.
-    holds: Vec<BudgetAmount>,
-    /// The state of the regional group: `forming`, `open`, `silent` (unresponsive), `closing` or `lost`.
-    quota: Option<&'static str>,
-    /// The IDs of the nodes that vote in the regional group.
-    quota_voters: Option<Vec<u64>>,
-    /// The amount of each bucket that the regional group may spend without asking the leader.
-    advances: Vec<BudgetAmount>,
-    /// The advances of lost regional groups. They may have been spent, so they are unavailable until released.
-    withheld: Vec<BudgetAmount>,
-    /// How long the region can serve during a partition. Null if it has a majority of the voters.
-    alone_s: Option<u64>,
-    /// Whether the cluster keeps a majority without this region.
-    may_be_lost: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct BudgetAmount {
-    budget: String,
-    amount: u64,
-    /// The amount in readable form.
-    text: String,
-}
-
-/// The effects of continuing without the lost nodes.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Recovery {
-    /// False for a preview.
-    recovered: bool,
-    lost_nodes: Vec<LostNode>,
-    /// The amounts leased to the lost nodes.
-    counted_as_spent: Vec<BudgetAmount>,
-    /// The advances of the regional groups that lose their quorum.
-    withheld: Vec<BudgetAmount>,
-    last_entry: Option<u64>,
-    last_entry_age_s: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct LostNode {
-    id: u64,
-    name: String,
-    address: String,
-    region: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Released {
-    released: Vec<BudgetAmount>,
-}
-
 /// Handles `/v1/regions`.
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<RegionStatus>> {
     let node = &admin.gateway.member.node;
     let metrics = node.metrics();
     let seen = node.gossip().peers().borrow().clone();
@@ -101,6 +39,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
     for (id, member) in metrics.membership_config.nodes() {
         regions.entry(&member.region).or_default().insert(*id);
     }
+
     let statuses = regions.iter().map(|(name, nodes)| {
         let voting = nodes.intersection(&voters).count();
         let nearest = nodes.iter().filter_map(|id| node.peers().round_trips().to(*id)).min();
@@ -116,12 +55,12 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             leads: metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
             round_trip_ms: nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
             holds: leased(node, nodes, own_groups()),
-            quota: group.map(GroupSummary::state),
+            quota: group.map(|group| group.state().to_owned()),
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
-            // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited right to
-            // grant leases) expires. Without a group, it can serve until its nodes' leases expire.
+            // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited
+            // right to grant leases) expires. Without a group, it can serve until its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
                 .then(|| grant_permit_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
             may_be_lost: 2 * voting < voters.len(),
@@ -131,7 +70,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
 }
 
 /// Runs [`recover_node`] on the cluster's runtime.
-pub(super) async fn recover(Call { admin, uri, .. }: Call) -> JsonResult<Recovery> {
+pub(super) async fn recover(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<Recovery> {
     let runtime = admin.gateway.member.runtime().clone();
     let task = runtime.spawn(async move { recover_node(&admin.gateway.member.node, uri.query()).await });
     task.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
@@ -147,10 +86,13 @@ pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult
         address: one.address.clone(),
         region: one.region.clone(),
     });
+
+    // A regional group is lost if it loses half of its voters or more.
     let mut groups = groups(node);
     groups.retain(|group| {
         2 * group.voters.iter().filter(|voter| lost.contains_key(voter)).count() >= group.voters.len()
     });
+
     let recovery = Recovery {
         recovered: is_confirmed,
         lost_nodes: nodes.collect(),
@@ -167,19 +109,21 @@ pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult
 }
 
 /// Releases the advances of a region's lost groups.
-pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Released> {
+pub(super) async fn release(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<Released> {
     let member = &admin.gateway.member;
     let region = super::params::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
     let (_, region) = region.ok_or_else(|| ApiError::bad_request("expected ?region=NAME"))?;
+
     let mut lost = groups(&member.node);
     lost.retain(|group| group.region == region && group.phase == Phase::Lost);
     if lost.is_empty() {
         let message = format!(
-            "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without contact and after \
-             a majority of the group's nodes are removed (tollgate node remove)"
+            "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without \
+             contact and after a majority of the group's nodes are removed (tollgate node remove)"
         );
         return Err(ApiError::conflict(message));
     }
+
     let released = advances(&member.node, lost.iter());
     let commands = lost.iter().map(|group| RegionCommand::Release { group: group.id }.into()).collect();
     let proposal = Proposal::Quota { at: clock::stamp(), commands };
@@ -231,6 +175,7 @@ fn groups(node: &Node) -> Vec<GroupSummary> {
     })
 }
 
+/// Sums the advances of these groups per budget.
 fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a GroupSummary>) -> Vec<BudgetAmount> {
     let mut sums = BTreeMap::new();
     add(&mut sums, groups.flat_map(|group| group.advances.iter().copied()));
@@ -255,6 +200,7 @@ fn leased<'a>(
     budget_amounts(node, sums)
 }
 
+/// Adds amounts to the sums of their budgets.
 fn add(sums: &mut BTreeMap<BudgetId, Amount>, more: impl Iterator<Item = (BudgetId, Amount)>) {
     for (budget, amount) in more.filter(|(_, amount)| *amount > 0) {
         let sum = sums.entry(budget).or_default();

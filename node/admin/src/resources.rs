@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources::{
+    ChangeResult, ConfigProblem, Location, ResourceChange, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE,
+    is_kind,
+};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
 use tollgate_config::entry::{ResourceMap, StoredResource, key_of, name_of};
@@ -18,18 +21,13 @@ use tollgate_config::{ActiveConfig, created_keys, records};
 use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
-use super::Admin;
-use super::budget_effects::{self, BudgetEffect};
+use super::admin_request::{AdminRequest, RequestBody};
 use super::listing::Listing;
-use super::params::{only, pairs};
+use super::params::{Parameter, Values, only, pairs};
 use super::principal::{Credential, Principal, has_self_service};
-use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
-use super::route::{Call, Parameter, RequestBody, Values};
+use super::reply::{Content, JSON, Json, JsonResult};
+use super::{Admin, budget_effects};
 
-/// The base path of the resource endpoints.
-pub const PATH: &str = "/v1/resources";
-/// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
-pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
 /// The maximum size of a request body.
 const MAX_BODY_BYTES: usize = 64 << 20;
 /// The timeout for each step of a change.
@@ -55,47 +53,6 @@ pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
     Parameter::new("file", Values::Text, "The file name that problems refer to."),
 ];
 
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ResourceList {
-    revision: u64,
-    resources: Vec<ResourceStatus>,
-    /// The number of resources on all pages.
-    total: usize,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ResourceStatus {
-    group: String,
-    kind: String,
-    namespace: String,
-    name: String,
-    source: String,
-    at: Location,
-    revision: u64,
-    /// `good`, `rejected`, or `rejected: the last good version serves`.
-    status: &'static str,
-    problems: Vec<ConfigProblem>,
-    /// The resource as it was written, without secrets.
-    object: Value,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ChangeResult {
-    pub(super) revision: u64,
-    dry_run: bool,
-    resources: Vec<ResourceChange>,
-    warnings: Vec<String>,
-    /// In a dry run with up to ten Budgets: what would happen to their buckets.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    budgets: Vec<BudgetEffect>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct ResourceChange {
-    resource: String,
-    action: &'static str,
-}
-
 /// The accepted request bodies.
 pub(super) fn manifests() -> [Content; 4] {
     let [yaml, x_yaml, json] =
@@ -103,8 +60,9 @@ pub(super) fn manifests() -> [Content; 4] {
     [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN_MEDIA_TYPE)]
 }
 
+/// Creates or replaces the resources in the request body.
 pub(super) async fn put(
-    Call { admin, principal, operator, uri, body, .. }: Call,
+    AdminRequest { admin, principal, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let manifests = read(body, uri.query()).await?;
@@ -119,13 +77,17 @@ pub(super) async fn put(
     change(&admin, &ChangeRequest::Apply(manifests), options, &operator).await
 }
 
-pub(super) async fn delete_listed(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn delete_listed(
+    AdminRequest { admin, operator, uri, body, .. }: AdminRequest,
+) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let keys = read(body, uri.query()).await?.load()?.loaded.iter().map(key_of).collect();
     change(&admin, &ChangeRequest::Delete(keys), options, &operator).await
 }
 
-pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn delete_one(
+    AdminRequest { admin, operator, uri, path, .. }: AdminRequest,
+) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let (key, _) = find(&admin.gateway.config.latest(), &path)?;
     change(&admin, &ChangeRequest::Delete(vec![key]), options, &operator).await
@@ -148,6 +110,7 @@ pub(super) enum Manifests {
     Written(Vec<ResourceSource>),
 }
 
+/// How a change is applied.
 #[derive(Clone, Copy)]
 pub(super) struct ChangeOptions {
     is_dry_run: bool,
@@ -180,6 +143,7 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
     Ok(options)
 }
 
+/// Reads the resources in a request body, without validating them.
 async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiError> {
     let kind = body.media_type.clone();
     // Prevents CSRF: browsers cannot send these content types cross-origin without a preflight.
@@ -187,12 +151,14 @@ async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiEr
         let reason = format!("expected the content type application/yaml or application/json, got `{kind}`");
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
     }
+
     let file = pairs(query).into_iter().find(|(name, _)| name == "file");
     let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
     let bytes = body
         .bytes(MAX_BODY_BYTES)
         .await
         .map_err(|reason| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, reason))?;
+
     let malformed =
         |reason: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {reason}"));
     if kind == WRITTEN_MEDIA_TYPE {
@@ -242,6 +208,7 @@ pub(super) async fn change(
                 "nothing was changed because the configuration has a newer revision",
             ));
         }
+
         let applied = |request| {
             let request = ApplyRequest { scope, ..request };
             store.with_context(&current, |context| apply(&current.resources, request, context))
@@ -266,6 +233,8 @@ pub(super) async fn change(
             ChangeRequest::Delete(keys) => delete(&current.resources, keys, scope),
         };
         let mut edits = edits.map_err(|problems| rejected(&problems))?;
+
+        // Recording a deleted key keeps its holder from adding it again. An `Edit` writes such records itself.
         if !matches!(request, ChangeRequest::Edit(_))
             && has_self_service(&admin.gateway.config.latest().snapshot)
         {
@@ -275,10 +244,12 @@ pub(super) async fn change(
                 clock::unix_ms() / 1_000,
             ));
         }
+
         if is_dry_run || edits.changes.is_empty() {
             let Json(result) = change_result(current.revision, &edits, notes, options);
             return Ok(Json(ChangeResult { budgets: budget_effects::of(admin, &edits), ..result }));
         }
+
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
                 wait_until_active(admin, revision).await;
@@ -314,7 +285,7 @@ fn change_result(
     let resources = edits
         .actions
         .iter()
-        .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str() });
+        .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str().to_owned() });
     let warnings = edits.warnings.iter().map(ToString::to_string).chain(notes).collect();
     Json(ChangeResult {
         revision,
@@ -331,12 +302,17 @@ fn rejected(problems: &[Problem]) -> ApiError {
         .with_problems(problems)
 }
 
-pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<ResourceList> {
+pub(super) async fn list(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
+
+    // `Listing` ignores unknown parameters, so the rest of the query is checked here.
     let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
     let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
     let kind = kind.map_err(ApiError::bad_request)?;
+
     let active = admin.gateway.config.latest();
     let resources = &active.view.resources;
     let mut all: Vec<_> = match kind {
@@ -344,6 +320,7 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
         None => resources.iter().collect(),
     };
     all.retain(|(key, _)| listing.matches_search(|| format!("{}/{}", key.namespace, key.name)));
+
     let mut problems: HashMap<&str, Vec<&Problem>> = HashMap::new();
     for problem in &active.problems {
         problems.entry(&problem.resource).or_default().push(problem);
@@ -358,7 +335,9 @@ fn known_kinds(requested: &str) -> impl Iterator<Item = &'static Kind> {
     tollgate_crds::kinds().iter().filter(move |known| is_kind(requested, known.kind))
 }
 
-pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult<ResourceStatus> {
+pub(super) async fn get(
+    AdminRequest { admin, principal, path, .. }: AdminRequest,
+) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
     let (key, stored) = find(&active, &path)?;
     let name = name_of(&key);
@@ -386,14 +365,6 @@ fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<
             format!("there is no {kind} {namespace}/{name}")
         })
     })
-}
-
-/// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
-pub fn is_kind(requested: &str, kind: &str) -> bool {
-    let requested = requested.to_ascii_lowercase();
-    let kind = kind.to_ascii_lowercase();
-    let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
-    requested == kind || requested == plural
 }
 
 /// Returns a resource's status, without secrets.
@@ -424,28 +395,8 @@ fn resource_status(
         source: stored.entry.source.to_string(),
         at: Location { file: written.file.clone(), line: written.line },
         revision: stored.revision,
-        status,
+        status: status.to_owned(),
         problems: problems.into_iter().map(ConfigProblem::from).collect(),
         object,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn kinds_match_in_any_case_and_in_plural() {
-        #[rustfmt::skip]
-        let rows = [
-            ("budget",                "Budget",                true),
-            ("Budgets",               "Budget",                true),
-            ("backendsecuritypolicies", "BackendSecurityPolicy", true),
-            ("budge",                 "Budget",                false),
-            ("",                      "Budget",                false),
-        ];
-        for (requested, kind, want) in rows {
-            assert_eq!(is_kind(requested, kind), want, "{requested}");
-        }
     }
 }

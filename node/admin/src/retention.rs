@@ -1,7 +1,7 @@
 //! Sets the ledger's retention. A change that can delete history must be confirmed.
 
-use schemars::JsonSchema;
-use serde::Deserialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::segments::{RetentionChange, SegmentList};
 use tollgate_cluster::state::archive::Archive;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::state::retention;
@@ -9,20 +9,9 @@ use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 use tollgate_ratelimit::time::Timestamp;
 
-use super::reply::{ApiError, JsonResult};
-use super::route::Call;
-use super::segments::{self, SegmentList};
-
-/// A change of the ledger's retention.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RetentionChange {
-    /// A number of days, such as `400d`, or `forever`.
-    keep: String,
-    /// Required if the change shortens the retention or deletes volumes.
-    #[serde(default)]
-    confirm: bool,
-}
+use super::admin_request::AdminRequest;
+use super::reply::JsonResult;
+use super::segments;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("retention: expected days, such as 400d, or forever; got `{text}`")]
@@ -31,9 +20,10 @@ struct InvalidRetention {
 }
 
 /// Handles `/v1/volumes/retention`.
-pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<SegmentList> {
+pub(super) async fn set(AdminRequest { admin, operator, body, .. }: AdminRequest) -> JsonResult<SegmentList> {
     let RetentionChange { keep, confirm } = body.json().await?;
     let days = parse(&keep).map_err(ApiError::bad_request)?;
+
     let history = &admin.gateway.history;
     let cluster = &history.cluster;
     cluster.catch_up().map_err(ApiError::unavailable)?;
@@ -42,11 +32,12 @@ pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<
         (format, state.quota().now(), state.history().archive.clone())
     });
     retention::check(format, days).map_err(|refused| ApiError::unprocessable(refused.to_string()))?;
-    if let Some(loss) = describe_loss(&archive, days, now).filter(|_| !confirm) {
+    if !confirm && let Some(loss) = describe_loss(&archive, days, now) {
         return Err(ApiError::conflict(format!(
             "{loss}. Nothing was changed. To proceed, add --confirm (in the API, `confirm`)"
         )));
     }
+
     let entry = AuditEntry {
         at: clock::stamp(),
         by: operator,
@@ -81,12 +72,14 @@ fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option
     let count = expiring().count();
     let rows = expiring().map(|segment| segment.rows).sum::<u64>();
     let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
-    (count > 0 || archive.retention.days.is_none_or(|current| days < current)).then(|| {
-        format!(
-            "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} segments \
+    let is_shorter = archive.retention.days.is_none_or(|current| days < current);
+    if count == 0 && !is_shorter {
+        return None;
+    }
+    Some(format!(
+        "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} segments \
              with {rows} rows now, and one more day every day"
-        )
-    })
+    ))
 }
 
 #[cfg(test)]

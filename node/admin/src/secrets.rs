@@ -2,18 +2,19 @@
 
 use std::time::{Duration, SystemTime};
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::secrets::{GossipKeyRotated, NewJoinToken};
 use tollgate_cluster::identity::secret::Purpose;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::{Applied, Proposal, Refused};
 use tollgate_member::Member;
 
-use super::nodes::{ClusterError, catch_up, wait_until, write};
+use super::admin_request::AdminRequest;
+use super::consensus::{ClusterError, catch_up, wait_until, write};
 use super::params;
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::{Call, Parameter, Values};
+use super::params::{Parameter, Values};
+use super::reply::{Json, JsonResult};
 
 /// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,26 +26,15 @@ pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
     "The token's lifetime. By default it does not expire.",
 )];
 
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NewJoinToken {
-    join_token: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct GossipKeyRotated {
-    replaced: &'static str,
-    /// The nodes that have not applied the change yet.
-    away: Vec<u64>,
-}
-
 /// Rotates the join token. The previous token becomes invalid.
-pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
+pub(super) async fn join_token(AdminRequest { admin, uri, .. }: AdminRequest) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
     let hours = params::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
     let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
     if hours.is_some() && expires.is_none() {
         return Err(ApiError::bad_request("valid_hours: value is too large"));
     }
+
     let token = member.node.identity().new_token(expires);
     change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
     if let Err(error) = member.node.identity().save_token(&token) {
@@ -58,25 +48,27 @@ pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJ
 
 /// Rotates the gossip key in three steps: accept both keys, send with the new key, then drop the old key. All nodes can
 /// communicate at every step.
-pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKeyRotated> {
+pub(super) async fn gossip_key(AdminRequest { admin, .. }: AdminRequest) -> JsonResult<GossipKeyRotated> {
     let member = &admin.gateway.member;
     let (old, new) = {
-        let home = member.node.identity();
-        let cluster = home.name().cluster;
-        let secret = home.secret().clone();
+        let identity = member.node.identity();
+        let cluster = identity.name().cluster;
+        let secret = identity.secret().clone();
         let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
-        let fresh: [u8; 32] = rand::random();
         let stored =
             member.node.replica().with_state(|state| state.cluster()?.secrets.gossip_keys.last().cloned());
-        (stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys))), encrypt(&fresh))
+        // Until the first rotation, the key is derived from the cluster's secret.
+        let old = stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys)));
+        (old, encrypt(&rand::random::<[u8; 32]>()))
     };
+
     let steps = [vec![new.clone(), old.clone()], vec![old, new.clone()], vec![new]];
     let mut lagging = Vec::new();
     for keys in steps {
         let entry = change(member, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
         lagging = wait_until_applied(member, entry).await;
     }
-    Ok(Json(GossipKeyRotated { replaced: "gossip-key", away: lagging }))
+    Ok(Json(GossipKeyRotated { replaced: "gossip-key".to_owned(), away: lagging }))
 }
 
 /// Waits until all reachable nodes have applied `entry`. Returns the members that have not applied it.

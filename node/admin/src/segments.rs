@@ -2,43 +2,15 @@
 
 use std::sync::atomic::Ordering;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::segments::{SegmentList, SegmentStatus};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 
-use super::reply::{ApiError, Json, JsonResult};
-use super::route::Call;
+use super::admin_request::AdminRequest;
+use super::reply::{Json, JsonResult};
 
-#[derive(Serialize, JsonSchema)]
-pub(super) struct SegmentList {
-    /// The cluster's data format.
-    format: Option<u32>,
-    rows_in_memory: usize,
-    /// The number of exported volumes, if this node exports.
-    exported: Option<usize>,
-    /// The number of days for which volumes are kept. Null keeps everything.
-    retention_days: Option<u32>,
-    /// The number of volumes that the retention has deleted.
-    expired: usize,
-    #[serde(rename = "volumes")]
-    segments: Vec<SegmentStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct SegmentStatus {
-    digest: String,
-    since: String,
-    until: String,
-    rows: u64,
-    bytes: u64,
-    /// Whether this node has the file.
-    here: bool,
-    /// Whether this node's file is damaged, and no other node has supplied a good copy yet.
-    damaged: bool,
-}
-
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<SegmentList> {
+pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<SegmentList> {
     describe(&admin.gateway.history)
 }
 
@@ -66,9 +38,9 @@ pub(super) fn describe(history: &History) -> Json<SegmentList> {
     })
 }
 
-pub(super) async fn close(call: Call) -> JsonResult<SegmentList> {
-    call.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
-    Ok(list(call).await)
+pub(super) async fn close(request: AdminRequest) -> JsonResult<SegmentList> {
+    request.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
+    Ok(list(request).await)
 }
 
 pub(super) fn format_hour(hour: u32) -> String {

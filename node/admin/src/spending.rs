@@ -6,8 +6,9 @@ mod request;
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode};
-use schemars::JsonSchema;
-use serde::Serialize;
+use serde_json::json;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::ledger::{Freshness, LedgerReport};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
 use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
@@ -15,45 +16,17 @@ use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 
 use self::request::Format;
 pub(super) use self::request::parameters;
-use super::Admin;
-use super::missing_regions::{self, MissingRegion};
-use super::nodes::catch_up;
-use super::reply::{ApiError, Content, JSON, Reply, response};
-use super::route::Call;
+use super::admin_request::AdminRequest;
+use super::consensus::catch_up;
+use super::reply::{Content, JSON, Reply, response};
 use super::segments::format_hour;
+use super::{Admin, missing_regions};
 
 /// The maximum size of a response body.
 const MAX_RESPONSE_BYTES: usize = 250 << 20;
 const CSV: &str = "text/csv; charset=utf-8";
 /// The response header that says up to which hour the requested range has expired. CSV has no notes.
 const EXPIRED_HEADER: &str = "x-tollgate-expired-before";
-
-#[derive(Serialize, JsonSchema)]
-struct LedgerReport {
-    freshness: Freshness,
-    /// The fields that the rows are grouped by.
-    fields: Vec<String>,
-    notes: Vec<String>,
-    /// A message for each filter that matches no known name.
-    unmatched: Vec<String>,
-    /// The regions whose recent usage is not included. Omitted if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing_regions: Vec<MissingRegion>,
-    // Must be the last field: the rows are appended to the serialized report.
-    rows: Vec<lines::LedgerRow>,
-}
-
-/// How up to date a report is: current, or read from this node's replica, which may lag.
-#[derive(Serialize, JsonSchema)]
-#[serde(untagged)]
-enum Freshness {
-    /// The string `current`.
-    Current(&'static str),
-    Replica {
-        replica_at_ms: u64,
-        lag_ms: u64,
-    },
-}
 
 /// A serialized report.
 pub(super) struct LedgerReply {
@@ -80,12 +53,15 @@ impl Reply for LedgerReply {
 }
 
 /// Handles `/v1/ledger`.
-pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
+pub(super) async fn ledger(
+    AdminRequest { admin, principal, uri, .. }: AdminRequest,
+) -> Result<LedgerReply, ApiError> {
     let mut request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
     request.query.filters.extend(principal.scope());
     let history = &admin.gateway.history;
     let query = &request.query;
     let member = &admin.gateway.member;
+
     let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
         let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
@@ -96,15 +72,17 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
         catch_up(member).await.map_err(|reason| {
             ApiError::unavailable(format!("cannot read the latest state: {reason}; {hint}"))
         })?;
-        (Freshness::Current("current"), missing_regions::in_current_state(member))
+        (Freshness::Current("current".to_owned()), missing_regions::in_current_state(member))
     };
+
     let found = query.run(&history.archiver).map_err(|reason| match reason {
         LedgerQueryError::TooLarge(reason) => ApiError::bad_request(reason),
         LedgerQueryError::Unavailable(reason) => ApiError::unavailable(reason),
         LedgerQueryError::Interrupted(_) => ApiError::unavailable(reason.to_string()),
     })?;
     let expired_before = found.expired_before.map(format_hour);
-    let rows = found.lines.iter().map(|line| lines::to_json(query, line));
+
+    let rows = found.lines.iter().map(|line| lines::row(query, line));
     if request.format == Format::Focus {
         let text = join_rows(focus::header(), found.lines.iter().map(focus::row), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
@@ -114,22 +92,24 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
+
     // Telling a typo from an idle team would reveal which teams exist.
     let is_suspect = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
     let suspects = query.filters.iter().filter(|_| is_suspect);
     let report = LedgerReport {
-        freshness,
-        fields: query.group_by.iter().map(ToString::to_string).collect(),
+        freshness: freshness.into(),
+        fields: Some(query.group_by.iter().map(ToString::to_string).collect()),
         notes: notes(query, &found),
         unmatched: suspects.filter_map(|filter| unmatched(&admin, filter)).collect(),
         missing_regions,
         rows: Vec::new(),
     };
+
     let report = serde_json::to_string(&report).expect("a report is plain data");
     let prefix = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
     Ok(LedgerReply {
         media_type: JSON,
-        text: join_rows(prefix, rows.map(|row| row.to_string()), ",")? + "]}\n",
+        text: join_rows(prefix, rows.map(|row| json!(row).to_string()), ",")? + "]}\n",
         expired_before,
     })
 }
@@ -153,29 +133,31 @@ fn join_rows(
 
 /// Returns the caveats that apply to a report.
 fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
+    let mut notes = Vec::new();
+    if found.missing > 0 {
+        notes.push(format!("{} segments are excluded because this node lacks them", found.missing));
+    }
+    if found.is_coarse {
+        notes.push("some old rows are totals of UTC days or months and are counted in full".to_owned());
+    }
+
     let is_shifted =
         found.lines.first().is_some_and(|line| time::local(line.last_hour, &query.zone).minute() != 0);
-    let notes = [
-        (
-            found.missing > 0,
-            &*format!("{} segments are excluded because this node lacks them", found.missing),
-        ),
-        (found.is_coarse, "some old rows are totals of UTC days or months and are counted in full"),
-        (is_shifted, "rows are UTC hours: the hour spanning local midnight counts as the previous day"),
-        (query.hours.1 <= query.hours.0, "the time range is empty: until is exclusive"),
-    ];
-    let expired = found.expired_before.map(|hour| {
-        format!(
-            "usage before {} is excluded because the ledger's retention has deleted it",
-            format_hour(hour)
-        )
-    });
+    if is_shifted {
+        notes.push(
+            "rows are UTC hours: the hour spanning local midnight counts as the previous day".to_owned(),
+        );
+    }
+
+    let (since, until) = query.hours;
+    if until <= since {
+        notes.push("the time range is empty: until is exclusive".to_owned());
+    }
+    if let Some(hour) = found.expired_before {
+        let hour = format_hour(hour);
+        notes.push(format!("usage before {hour} is excluded because the ledger's retention has deleted it"));
+    }
     notes
-        .into_iter()
-        .filter(|(applies, _)| *applies)
-        .map(|(_, note)| note.to_owned())
-        .chain(expired)
-        .collect()
 }
 
 /// Returns a message if a filter matches nothing in the configuration or the entire ledger. This distinguishes a typo
@@ -189,6 +171,7 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
     if !all_time.run(&admin.gateway.history.archiver).ok()?.lines.is_empty() {
         return None;
     }
+
     let typed = filter.pattern.trim().to_lowercase();
     let similar = known.iter().find(|name| name.to_lowercase().contains(&typed));
     let hint = similar.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
@@ -198,17 +181,16 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
     ))
 }
 
+/// The values that the configuration gives a column of the ledger.
 fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
     let consumers = snapshot.quota.consumers.all();
     let rules = snapshot.routes.rules().iter();
     match column {
         Column::Consumer => consumers.map(|one| one.full_name.clone()).collect(),
-        Column::Key => snapshot
-            .quota
-            .consumers
-            .keys()
-            .filter_map(|one| Some(one.key.rsplit_once('/')?.1.to_owned()))
-            .collect(),
+        Column::Key => {
+            let names = snapshot.quota.consumers.keys().filter_map(|record| record.key.rsplit_once('/'));
+            names.map(|(_, name)| name.to_owned()).collect()
+        }
         Column::User => consumers.filter_map(|one| one.user.clone()).collect(),
         Column::Organization => consumers.filter_map(|one| one.organization.clone()).collect(),
         Column::Team => consumers.filter_map(|one| one.team.clone()).collect(),

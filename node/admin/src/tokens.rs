@@ -1,81 +1,28 @@
 //! Creates, lists and deletes AdminTokens: credentials with a role, for Prometheus and scripts.
 
 use jiff::Timestamp;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_config::ActiveConfig;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::resources::ChangeResult;
+use tollgate_admin_types::tokens::{NewToken, TokenList, TokenSpec, TokenStatus};
 use tollgate_config::entry::ResourceMap;
-use tollgate_crds::{AdminToken, Grant, Person, ResourceName, ResourceSource, Role, Snapshot};
+use tollgate_crds::{AdminToken, Grant, ResourceName, ResourceSource, Role, Snapshot};
 use tollgate_identity::{person, secret};
 
+use super::admin_request::AdminRequest;
 use super::principal::{Credential, Principal, TOKEN_PREFIX};
-use super::reply::{ApiError, Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
-use super::route::Call;
+use super::reply::{Json, JsonResult};
+use super::resources::{ChangeOptions, ChangeRequest, change};
+use super::stored_token::{CREATED_BY, CREATOR, KIND, key, short_name};
 
-const KIND: &str = "AdminToken";
-/// The annotation with the claims of the team admin or member who has created a token.
-const CREATOR: &str = "tollgate.dev/creator";
-/// The annotation with the user of the admin who has created a token.
-const CREATED_BY: &str = "tollgate.dev/created-by";
 /// The same as the max number of keys of a Consumer.
 const MAX_TOKENS_PER_USER: usize = 32;
 
-/// Who has created a token.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Creator {
-    /// An admin, with their user if it is known. The token does not depend on them.
-    Admin(Option<String>),
-    /// A team admin or member, for whom the token acts.
-    Person(Box<Person>),
-    Unreadable,
-}
-
-/// A token to create.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct TokenSpec {
-    /// A DNS label. Unless the caller is an admin, the name of their Consumer is put in front.
-    name: String,
-    role: Role,
-    organization: Option<String>,
-    team: Option<String>,
-    user: Option<String>,
-    /// Whether it may read logged content. Only admins can give this.
-    #[serde(default)]
-    read_content: bool,
-    /// When the token expires (RFC 3339).
-    not_after: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct NewToken {
-    name: String,
-    /// The token. The cluster stores only its hash.
-    token: String,
-    not_after: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct TokenList {
-    tokens: Vec<TokenStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct TokenStatus {
-    name: String,
-    #[serde(flatten)]
-    grant: Grant,
-    not_after_ms: Option<u64>,
-}
-
-pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList> {
+pub(super) async fn list(AdminRequest { admin, principal, .. }: AdminRequest) -> Json<TokenList> {
     let config = admin.gateway.config.latest();
     let status = |token: &AdminToken| TokenStatus {
         name: short_name(&token.name),
-        grant: token.grant.clone(),
+        grant: token.grant.clone().into(),
         not_after_ms: token.not_after_s.map(|at_s| at_s * 1_000),
     };
     let mut tokens: Vec<_> = visible(&config.snapshot, &principal).map(status).collect();
@@ -83,7 +30,9 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList>
     Json(TokenList { tokens })
 }
 
-pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) -> JsonResult<NewToken> {
+pub(super) async fn create(
+    AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
+) -> JsonResult<NewToken> {
     let spec = limit(body.json().await?, &principal, &admin.gateway.config.latest().snapshot)?;
     let TokenSpec { name, role, organization, team, user, read_content, not_after } = spec;
     let (token, hash) = secret::generate(TOKEN_PREFIX);
@@ -98,6 +47,7 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
     if read_content {
         spec["readContent"] = true.into();
     }
+
     let mut object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
     if let Credential::Session { person, .. } = &principal.credential
         && principal.scope().is_some()
@@ -106,6 +56,7 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
     } else if let Some(user) = principal.responsible_user() {
         object["metadata"]["annotations"][CREATED_BY] = user.into();
     }
+
     let edit = |resources: &ResourceMap, _: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
         if resources.contains_key(&key(&ResourceName::new(person::NAMESPACE, &*name))) {
@@ -119,7 +70,9 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
     Ok(Json(NewToken { name, token, not_after }))
 }
 
-pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn delete(
+    AdminRequest { admin, principal, operator, path, .. }: AdminRequest,
+) -> JsonResult<ChangeResult> {
     let config = admin.gateway.config.latest();
     let name = &path[0];
     let names = [name.clone(), personal_name(&principal, name)];
@@ -129,36 +82,6 @@ pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) 
     let token = found
         .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
     change(&admin, &ChangeRequest::Delete(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
-}
-
-impl Creator {
-    pub(super) fn of(config: &ActiveConfig, token: &AdminToken) -> Self {
-        let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
-        let annotation = |name: &str| loaded?.json()["metadata"]["annotations"][name].as_str();
-        match annotation(CREATOR) {
-            Some(claims) => serde_json::from_str(claims).map_or(Self::Unreadable, Self::Person),
-            None => Self::Admin(annotation(CREATED_BY).map(str::to_owned)),
-        }
-    }
-
-    /// Whether the SignIn's current rules give the creator the token's role.
-    pub(super) fn still_has_role(&self, snapshot: &Snapshot, token: &AdminToken) -> bool {
-        let current = match self {
-            Self::Admin(_) => return true,
-            Self::Person(person) => {
-                snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.authorize(person).ok())
-            }
-            Self::Unreadable => None,
-        };
-        current.is_some_and(|current| {
-            current.grant.role >= token.grant.role && current.grant.team == token.grant.team
-        })
-    }
-}
-
-/// A token's name, without the default namespace.
-pub(super) fn short_name(name: &ResourceName) -> String {
-    if name.namespace == person::NAMESPACE { name.name.clone() } else { name.to_string() }
 }
 
 /// Limits a token to what its creator may do.
@@ -177,6 +100,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
     if spec.read_content {
         return Err(ApiError::forbidden("only admins can create a token that reads content"));
     }
+
     let requested = [(&spec.organization, &organization), (&spec.team, &team), (&spec.user, &user)];
     if spec.role > role || requested.iter().any(|(wanted, own)| wanted.is_some() && wanted != own) {
         return Err(ApiError::forbidden(format!(
@@ -188,6 +112,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
             "you have {MAX_TOKENS_PER_USER} tokens; delete one first"
         )));
     }
+
     let not_after = Some(bounded_expiry(spec.not_after.as_deref(), principal.max_expiry(snapshot))?);
     Ok(TokenSpec {
         name: personal_name(principal, &spec.name),
@@ -222,9 +147,4 @@ fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterato
         let is_in_scope = principal.is_user(user) || principal.sees(grant.team.as_deref(), user);
         principal.scope().is_none() || is_in_scope && grant.role <= Role::TeamAdmin
     })
-}
-
-pub(super) fn key(name: &ResourceName) -> ResourceKey {
-    let ResourceName { namespace, name } = name.clone();
-    ResourceKey { group: "tollgate.dev".to_owned(), kind: KIND.to_owned(), namespace, name }
 }

@@ -6,45 +6,21 @@ mod nodes;
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tollgate_admin_types::Extensible;
+use tollgate_admin_types::doctor::{self, Check, Report};
 use tollgate_pipeline::peer::PeerRequest;
 
 pub use self::nodes::Exposure;
+use super::admin_request::AdminRequest;
 use super::reply::Json;
 use super::revocation::peers;
-use super::route::Call;
 
 /// How many names a finding lists.
 const MAX_NAMES: usize = 20;
 
-/// An item of the checklist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-enum Check {
-    OpenRoutes,
-    ClientTls,
-    AdminAuth,
-    AdminTls,
-    Certificates,
-    Nodes,
-    Voters,
-    Zones,
-    Configuration,
-    Budgets,
-    Prices,
-    ProviderIds,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Report {
-    checks: Vec<Check>,
-    /// The checks without a finding.
-    passed: Vec<Check>,
-    findings: Vec<Finding>,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+/// A failed check, as nodes report it to each other.
+#[derive(Debug, Serialize, Deserialize)]
 struct Finding {
     check: Check,
     /// What is wrong.
@@ -53,56 +29,45 @@ struct Finding {
     action: String,
 }
 
-pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
+/// Handles `/v1/doctor`. Each node checks its own flags, and this node also checks the voters and the resources.
+pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Report> {
     let member = &admin.gateway.member;
     let config = admin.gateway.config.latest();
     let others = peers::others(member);
     let responses =
         join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
             .await;
+
     let mut findings = admin.exposure.findings(&admin.gateway);
-    let silent: Vec<u64> = others
-        .iter()
-        .zip(&responses)
-        .filter(|(_, response)| !matches!(response, Ok(_) | Err(peers::ConfirmError::OlderVersion)))
-        .map(|(peer, _)| peer.id)
-        .collect();
+    let mut silent = Vec::new();
     for (peer, response) in others.iter().zip(responses) {
-        findings.extend(response.unwrap_or_else(|error| {
-            let problem = format!("the node {} could not be checked: {error}", peer.member.name);
-            vec![Finding::new(
-                Check::Nodes,
-                problem,
-                "Start or upgrade it. If it is permanently lost, run `tollgate node remove`.",
-            )]
-        }));
+        match response {
+            Ok(more) => findings.extend(more),
+            Err(error) => {
+                if !matches!(error, peers::ConfirmError::OlderVersion) {
+                    silent.push(peer.id);
+                }
+                let problem = format!("the node {} could not be checked: {error}", peer.member.name);
+                let action = "Start or upgrade it. If it is permanently lost, run `tollgate node remove`.";
+                findings.push(Finding::new(Check::Nodes, problem, action));
+            }
+        }
     }
     findings.extend(nodes::quorum(member, &silent));
     findings.extend(configuration::findings(&config));
     findings.sort_by_key(|finding| finding.check);
-    // Too few voters cannot be spread over zones.
-    let has_failed = |check| {
-        findings.iter().any(|one| one.check == check || (one.check, check) == (Check::Voters, Check::Zones))
-    };
-    let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check));
-    Json(Report { checks: Check::ALL.to_vec(), passed: passed.collect(), findings })
-}
 
-impl Check {
-    const ALL: [Self; 12] = [
-        Self::OpenRoutes,
-        Self::ClientTls,
-        Self::AdminAuth,
-        Self::AdminTls,
-        Self::Certificates,
-        Self::Nodes,
-        Self::Voters,
-        Self::Zones,
-        Self::Configuration,
-        Self::Budgets,
-        Self::Prices,
-        Self::ProviderIds,
-    ];
+    let has_finding = |check| findings.iter().any(|finding| finding.check == check);
+    // Too few voters cannot be spread over zones.
+    let has_failed = |check| has_finding(check) || (check == Check::Zones && has_finding(Check::Voters));
+    let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check)).map(Extensible::Known).collect();
+
+    let findings = findings.into_iter().map(|Finding { check, problem, action }| doctor::Finding {
+        check: check.into(),
+        problem,
+        action,
+    });
+    Json(Report { checks: Check::ALL.map(Extensible::Known).into(), passed, findings: findings.collect() })
 }
 
 impl Finding {
@@ -110,7 +75,7 @@ impl Finding {
         Self { check, problem, action: action.to_owned() }
     }
 
-    /// A finding about the first of `names`, or `None` if there are none.
+    /// Builds a finding that lists up to `MAX_NAMES` of `names`. Returns `None` if there are no names.
     fn listing(
         check: Check,
         problem: &str,
@@ -118,9 +83,20 @@ impl Finding {
         action: &str,
     ) -> Option<Self> {
         let mut distinct = BTreeSet::new();
-        let has_more = names.into_iter().any(|name| distinct.insert(name) && distinct.len() > MAX_NAMES);
-        let names: Vec<String> =
-            distinct.into_iter().take(MAX_NAMES).chain(has_more.then(|| "and more".to_owned())).collect();
-        (!names.is_empty()).then(|| Self::new(check, format!("{problem}: {}", names.join(", ")), action))
+        for name in names {
+            distinct.insert(name);
+            if distinct.len() > MAX_NAMES {
+                break;
+            }
+        }
+        if distinct.is_empty() {
+            return None;
+        }
+
+        let mut listed: Vec<&str> = distinct.iter().take(MAX_NAMES).map(String::as_str).collect();
+        if distinct.len() > MAX_NAMES {
+            listed.push("and more");
+        }
+        Some(Self::new(check, format!("{problem}: {}", listed.join(", ")), action))
     }
 }

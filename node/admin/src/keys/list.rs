@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::keys::{KeyList, KeyStatus};
 use tollgate_config::people::Inactive;
 use tollgate_crds::KeyRecord;
 use tollgate_identity::person;
@@ -12,40 +11,18 @@ use tollgate_ratelimit::quota_state::rows::{Column, Granularity, TimePeriod};
 
 use super::short_name;
 use crate::Admin;
+use crate::admin_request::AdminRequest;
 use crate::listing::Listing;
 use crate::reply::{Json, JsonResult};
-use crate::route::Call;
 
 /// The search for each key's last use goes back through the newest segments until it has covered this many rows.
 const SEARCHED_ROWS: u64 = 1_000_000;
 
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct KeyList {
-    /// The number of keys on all pages.
-    total: usize,
-    keys: Vec<KeyStatus>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct KeyStatus {
-    consumer: String,
-    team: Option<String>,
-    user: Option<String>,
-    /// The key's name.
-    key: String,
-    not_after_ms: Option<u64>,
-    /// The hour of the last request with this key.
-    last_used: Option<String>,
-    /// Whether the key is revoked, but its Consumer still lists it. This node rejects it.
-    revoked: bool,
-    /// Whether the key is refused until its owner signs in: see `confirmWithin` of the SignIn.
-    lapsed: bool,
-}
-
 /// Lists the keys in the caller's scope.
-pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<KeyList> {
+pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminRequest) -> JsonResult<KeyList> {
     let config = admin.gateway.config.latest();
     let listing = Listing::parse(uri.query(), usize::MAX)?;
+
     let consumers = &config.snapshot.quota.consumers;
     let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
     keys.extend(consumers.revoked_keys().map(|record| (record, true)));
@@ -58,6 +35,7 @@ pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
             && listing.matches_search(text)
     });
     keys.sort_by(|(one, _), (other, _)| one.key.cmp(&other.key));
+
     // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin, principal.scope())
         .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error}"))
@@ -75,6 +53,7 @@ pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
     Ok(Json(KeyList { total: keys.len(), keys: statuses.collect() }))
 }
 
+/// A filter on the team, user or consumer compares that name. A filter on the model asks whether the key may use it.
 fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -> bool {
     let team = consumer.team.as_deref().unwrap_or_default();
     let user = consumer.user.as_deref().unwrap_or_default();
@@ -93,12 +72,17 @@ fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -
 fn last_used(admin: &Admin, scope: Option<Filter>) -> Result<HashMap<String, String>, LedgerQueryError> {
     let archiver = &admin.gateway.history.archiver;
     let mut rows = 0;
-    let too_old = archiver.archive().segments.iter().rev().find_map(|segment| {
+    let mut first_hour = 0;
+    for segment in archiver.archive().segments.iter().rev() {
         rows += segment.rows;
-        (rows > SEARCHED_ROWS).then_some(segment.first_hour)
-    });
+        if rows > SEARCHED_ROWS {
+            first_hour = segment.first_hour;
+            break;
+        }
+    }
+
     let query = Query {
-        hours: (too_old.unwrap_or(0), u32::MAX),
+        hours: (first_hour, u32::MAX),
         group_by: [Column::Consumer, Column::Key].map(Field::Column).into(),
         filters: scope.into_iter().collect(),
         allow_partial: true,

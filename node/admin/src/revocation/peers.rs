@@ -12,13 +12,15 @@ use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::peer::PeerRequest;
 
-use crate::nodes::{ClusterError, on_cluster_runtime};
+use crate::consensus::{ClusterError, on_cluster_runtime};
 
 /// How long a node waits for a change to become active before it responds.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The timeout of a request: a fixed time plus a number of round trips, which include connecting.
-const CALL_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
+/// The fixed part of a request's timeout.
+const BASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of round trips that are added to `BASE_TIMEOUT`. They include connecting.
+const TIMEOUT_ROUND_TRIPS: u32 = 5;
 /// How many nodes a starting node asks for their revocations.
 const STARTUP_PEERS: usize = 8;
 
@@ -71,7 +73,7 @@ pub fn fetch_at_startup(gateway: &Gateway) {
 
 /// Exchanges revocations with one random live node. Repeated on every node that has any, this reaches all nodes in a
 /// few rounds.
-pub(super) async fn exchange(member: &Member, config: &Config) {
+pub(crate) async fn exchange(member: &Member, config: &Config) {
     let mut peers = others(member);
     peers.retain(|peer| is_live(member, peer));
     if peers.is_empty() {
@@ -114,7 +116,7 @@ pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), 
 }
 
 /// Whether the key has been deleted from the configuration, so that its revocation is no longer needed.
-pub(super) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
+pub(crate) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
     active.view.revision >= revocation.revision
         && (active.snapshot.quota.consumers.by_hash(&revocation.hash).is_none()
             || tollgate_config::revoked_keys::hashes(&active.view.resources)
@@ -154,8 +156,10 @@ pub(crate) async fn query<T: DeserializeOwned>(
     let peer_query = member.node.peer_query().clone();
     let target = (peer.id, peer.member.address.clone());
     let query = request.encode();
-    let within = CALL_TIMEOUT.0 + CALL_TIMEOUT.1 * member.node.round_trip();
-    decode(&on_cluster_runtime(member, async move { peer_query.query(target, query, within).await }).await?)
+    let within = BASE_TIMEOUT + TIMEOUT_ROUND_TRIPS * member.node.round_trip();
+    let response =
+        on_cluster_runtime(member, async move { peer_query.query(target, query, within).await }).await?;
+    decode(&response)
 }
 
 /// An older version sends an empty or unrelated response.

@@ -3,17 +3,17 @@
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 use openidconnect::PkceCodeChallenge;
-use schemars::JsonSchema;
-use serde::Serialize;
+use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::sign_in::SignInConfig;
 use tollgate_crds::{KeySource, SignIn};
 use tollgate_identity::extract::CredentialFinder;
 use tollgate_identity::session::{TokenCipher, TokenKind};
 
 use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
-use crate::params::pairs;
+use crate::admin_request::AdminRequest;
+use crate::params::{Parameter, Values, pairs};
 use crate::principal::SESSION_COOKIE;
-use crate::reply::{ApiError, Content, Json, Reply, TEXT, response};
-use crate::route::{Call, Parameter, Values};
+use crate::reply::{Content, Json, Reply, TEXT, response};
 
 pub(crate) const LOGIN_PATH: &str = "/auth/login";
 pub(crate) const LOGIN_PARAMETERS: [Parameter; 2] = [
@@ -25,12 +25,6 @@ const VERIFIER_COOKIE: &str = "tollgate_sign_in";
 /// Both parameters travel in `state`, whose length providers limit.
 const MAX_PARAMETER_BYTES: usize = 300;
 
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct SignInConfig {
-    /// Null if sign-in is not configured.
-    login_url: Option<String>,
-}
-
 /// A redirect or a text for a person to read.
 pub(crate) struct Page {
     status: StatusCode,
@@ -38,11 +32,11 @@ pub(crate) struct Page {
     headers: Vec<(header::HeaderName, String)>,
 }
 
-pub(crate) async fn config(Call { admin, .. }: Call) -> Json<SignInConfig> {
+pub(crate) async fn config(AdminRequest { admin, .. }: AdminRequest) -> Json<SignInConfig> {
     Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url.clone() + LOGIN_PATH) })
 }
 
-pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {
+pub(crate) async fn login(AdminRequest { admin, uri, .. }: AdminRequest) -> Page {
     let redirect = async {
         let sign_in = settings(&admin)?;
         let bounded = |name| parameter(uri.query(), name).filter(|value| value.len() <= MAX_PARAMETER_BYTES);
@@ -62,11 +56,13 @@ pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {
     redirect.await.unwrap_or_else(|error| Page::failure(&error))
 }
 
-pub(crate) async fn callback(call: Call) -> Page {
-    respond_to_provider(call).await.unwrap_or_else(|error| Page::failure(&error))
+pub(crate) async fn callback(request: AdminRequest) -> Page {
+    respond_to_provider(request).await.unwrap_or_else(|error| Page::failure(&error))
 }
 
-async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<Page, ApiError> {
+async fn respond_to_provider(
+    AdminRequest { admin, uri, headers, .. }: AdminRequest,
+) -> Result<Page, ApiError> {
     let sign_in = settings(&admin)?;
     let query = uri.query();
     let state = read_state(&admin, &sign_in, &parameter(query, "state").unwrap_or_default())?;
@@ -74,6 +70,7 @@ async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<P
         let reason = ["error", "error_description"].map(|name| parameter(query, name).unwrap_or_default());
         ApiError::forbidden(format!("the provider has refused: {}", reason.join(" ").trim()))
     });
+
     let next = match &state.client {
         Client::Cli(Some(port)) => {
             return Ok(Page::redirect(format!("http://127.0.0.1:{port}/?{}", query.unwrap_or_default())));
@@ -87,10 +84,12 @@ async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<P
         }
         Client::Browser(next) => format!("{}/?{next}", sign_in.url),
     };
+
     let verifier = CredentialFinder { headers: &headers, query: "" }
         .find(&KeySource::Cookie(VERIFIER_COOKIE.to_owned()));
     let (person, _) =
         finish(&admin, &sign_in, state, code?, verifier.unwrap_or_default().into_owned()).await?;
+
     let session = TokenCipher::new(&admin.gateway.member, &sign_in).encrypt(
         TokenKind::Session,
         &person,
@@ -101,12 +100,12 @@ async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<P
         .with_cookie(&sign_in, VERIFIER_COOKIE, "", 0))
 }
 
-pub(crate) async fn logout(Call { admin, .. }: Call) -> Page {
+pub(crate) async fn logout(AdminRequest { admin, .. }: AdminRequest) -> Page {
     let page = Page { status: StatusCode::OK, text: "Signed out.\n".to_owned(), headers: Vec::new() };
-    settings(&admin).map_or_else(
-        |error| Page::failure(&error),
-        |sign_in| page.with_cookie(&sign_in, SESSION_COOKIE, "", 0),
-    )
+    match settings(&admin) {
+        Ok(sign_in) => page.with_cookie(&sign_in, SESSION_COOKIE, "", 0),
+        Err(error) => Page::failure(&error),
+    }
 }
 
 fn parameter(query: Option<&str>, name: &str) -> Option<String> {
