@@ -10,14 +10,17 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use super::consumers::ConsumerCheck;
+use super::content::{content_logs, guardrails};
+use super::context::Context;
 use super::endpoints::UpstreamResolver;
 use super::http_routes::HttpTableBuilder;
 use super::index::Index;
 use super::quota::Reach;
 use super::traffic_policies::TrafficPolicies;
 use super::{
-    attach, backends, client_traffic, egress, gateways, http_routes, mcp_routes, quota, roles, rules,
-    security, tenants,
+    attach, backends, billing_accounts, client_traffic, egress, gateways, http_routes, mcp_routes, quota,
+    roles, rules, security, tenants,
 };
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -31,7 +34,7 @@ pub(super) struct Base {
     /// The budgets of policies.
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     pub(super) reach: Reach,
-    pub(super) checks: Vec<quota::ConsumerCheck>,
+    pub(super) checks: Vec<ConsumerCheck>,
     pub(super) problems: Vec<Problem>,
 }
 
@@ -44,8 +47,12 @@ impl Base {
     ) -> Self {
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
-        let quota::Policies { budgets, capacities, guardrails, content_logs, checks } =
-            quota::compile_policies(&index, &routing, &mut problems);
+        let context = Context { index: &index, rules: routing.routes.rules(), backends: &routing.backends };
+        let mut checks = Vec::new();
+        let quota::Policies { budgets, capacities } =
+            quota::compile_policies(&context, &mut checks, &mut problems);
+        let guardrails = guardrails::compile(&context, &mut checks, &mut problems);
+        let content_logs = content_logs::compile(&context, &mut checks, &mut problems);
         let services = guardrails
             .iter()
             .flat_map(|one| &one.rules)
@@ -62,7 +69,7 @@ impl Base {
                 objectives: quota::objectives(&index),
                 ..routing.quota
             },
-            billing_accounts: quota::billing_accounts(&index, &routing.backends, &mut problems),
+            billing_accounts: billing_accounts::compile(&index, &routing.backends, &mut problems),
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
             sign_in_issuers: roles::sign_in_issuers(&index),
             admin_tokens: roles::admin_tokens(&index, &mut problems).into(),

@@ -16,8 +16,10 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::base::Base;
+use super::changes::Changes;
+use super::consumers::ConsumerSet;
 use super::index::{Index, Secrets, duplicate};
-use super::quota::{BudgetSet, Changes, ConsumerSet};
+use super::quota::{BudgetContext, BudgetSet};
 use super::settings::CompileSettings;
 use super::tenants::shared::SharedNamespaces;
 use crate::load::Loaded;
@@ -249,7 +251,7 @@ impl Compilation {
         let index = Index::new(&[], &self.secrets, &settings, &mut Vec::new());
         let changed_values = self.consumers.update(consumers, &index, &self.base, &mut self.table);
         self.budgets.mark_matching(&changed_values, &mut budgets);
-        let context = super::quota::BudgetContext::new(&index, &self.base, &self.consumers);
+        let context = BudgetContext::new(&index, &self.base, &self.consumers);
         self.budgets.update(budgets, &context, &mut self.table);
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::{self, Display};
 
 use super::cost::Measure;
+use super::security::describe::write_identities;
 use super::{
     ApiKey, Aws, AwsSource, AzureApp, AzureAppCredential, Backend, BetaFilter, Candidate, Cost, Egress,
     Google, GoogleAccount, GoogleFederation, HeaderEdits, Listener, LoadBalancing, OidcClient, Picker,
@@ -29,6 +30,7 @@ impl Display for Snapshot {
         for line in self.http.lines() {
             writeln!(f, "{line}")?;
         }
+        write_identities(f, &self.quota.consumers, &self.quota.issuers)?;
         self.quota.fmt(f)
     }
 }

@@ -2,13 +2,12 @@
 //!
 //! A request uses one snapshot from start to end. Snapshots are immutable, and only [`crate::compile`] creates them.
 
-mod access_rules;
 mod backend;
 mod billing_account;
 mod client_validation;
 mod clouds;
+mod content;
 mod cost;
-mod csrf;
 mod describe;
 mod early_headers;
 mod egress;
@@ -26,6 +25,7 @@ mod provider_account;
 mod quota;
 mod references;
 mod roles;
+mod security;
 mod sign_in;
 mod specificity;
 mod table;
@@ -41,7 +41,6 @@ use http::{HeaderName, HeaderValue};
 use rustls::sign::CertifiedKey;
 use tollgate_api::edit::BodyEdits;
 
-pub use access_rules::{AccessRequest, AccessRules};
 pub use backend::{
     ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, LoadBalancing,
     Picker, PickerFailureMode, Roots, Sensitive, UpstreamTls,
@@ -52,8 +51,8 @@ pub use clouds::{
     Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
     GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
 };
+pub use content::{ContentLog, Coverage, Guardrail, GuardrailRule, GuardrailService};
 pub use cost::{Cost, CostInputs, EvalError};
-pub use csrf::Csrf;
 pub use early_headers::EarlyHeaders;
 pub use egress::{Egress, Proxy, ProxyCredentials};
 pub use host::HostPattern;
@@ -71,29 +70,31 @@ pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
-    Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, Capacity, Claim, ClaimHeader,
-    CompiledBudget, Consumer, ConsumerTable, ContentLog, Cors, Coverage, ExtAuth, ExtAuthProtocol, Forbidden,
-    FoundPrice, Guardrail, GuardrailRule, GuardrailService, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord,
-    KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective, OwnPrices, Price, PriceOrigin, PriceTable,
-    Quota, ReservationMode, is_pool,
+    BudgetRequest, BudgetTable, Capacity, Claim, CompiledBudget, FoundPrice, ModelFacts, NO_SESSION,
+    Objective, OwnPrices, Price, PriceOrigin, PriceTable, Quota, ReservationMode, is_pool,
 };
 pub use references::ReferenceSet;
 pub use roles::{AdminToken, AdminTokenTable, Grant, Role};
+pub use security::{
+    Access, AccessRequest, AccessRules, Allowlist, ApiKeyAccess, ClaimHeader, Consumer, ConsumerTable, Cors,
+    Csrf, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection,
+    KeySource,
+};
 pub use sign_in::{Authorization, Person, SignIn};
 pub use table::RouteTable;
 pub use tags::Tags;
 pub use tenants::{RequestScope, TenantTable};
 
-pub(crate) use access_rules::{AccessRule, TokenCondition};
 pub(crate) use cost::{Expression, MAX_EXPRESSION_BYTES, Measure};
 pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
-    BudgetBuilder, Condition, Digest, Discount, DuplicateCredential, MissingDimension, OffPeak, Patch,
-    PathMatch, Position, PriceChange, PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
+    BudgetBuilder, Condition, Discount, MissingDimension, OffPeak, Patch, PathMatch, Position, PriceChange,
+    PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
 };
 pub(crate) use references::labels_match;
+pub(crate) use security::{AccessRule, Digest, DuplicateCredential, TokenCondition};
 pub(crate) use sign_in::RoleRule;
 pub(crate) use specificity::MatchSyntax;
 pub(crate) use table::{Attachment, DEFAULT_MODEL_OWNER, Listing, NewEntry, TableBuilder};

@@ -8,9 +8,10 @@ use imbl::{OrdMap, OrdSet};
 use tollgate_ratelimit::selector::{self, Dimension, Matcher};
 
 use super::budgets::{self, BudgetContext};
-use super::consumer_set::{Value, is_consumer_attribute};
-use super::{Changes, covers};
+use super::covers;
 use crate::compile::base::Base;
+use crate::compile::changes::Changes;
+use crate::compile::consumers::{Value, is_consumer_attribute};
 use crate::compile::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -159,14 +160,14 @@ impl BudgetSet {
 
 /// What the problems of a Budget depend on.
 #[derive(Default)]
-pub(super) struct Dependencies {
+pub(in crate::compile) struct Dependencies {
     /// The patterns that must match a Consumer.
-    pub(super) values: Vec<Value>,
+    pub(in crate::compile) values: Vec<Value>,
     is_routed: bool,
 }
 
 impl Dependencies {
-    pub(super) fn of(loaded: &Loaded, index: &Index<'_>) -> Self {
+    pub(in crate::compile) fn of(loaded: &Loaded, index: &Index<'_>) -> Self {
         let Resource::Budget(spec) = &loaded.resource else { return Self::default() };
         let mut found =
             Self { values: Vec::new(), is_routed: spec.on_exhausted == OnExhaustedSpec::NextPriority };

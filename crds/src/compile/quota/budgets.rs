@@ -19,8 +19,9 @@ use tollgate_ratelimit::window::start::{START_SEPARATOR, Start};
 use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
 
 use super::overrides::{self, OverrideError};
-use super::{ConsumerSet, amount, covers};
+use super::{amount, covers};
 use crate::compile::base::Base;
+use crate::compile::consumers::ConsumerSet;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
@@ -106,7 +107,11 @@ fn placeholder(context: &BudgetContext<'_>, loaded: &Loaded) -> Option<CompiledB
         .then(|| limit_to_tenant(context, loaded, with_defaults(loaded, budget, None)))
 }
 
-pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<Cost>) -> CompiledBudget {
+pub(in crate::compile) fn with_defaults(
+    loaded: &Loaded,
+    budget: Budget,
+    expression: Option<Cost>,
+) -> CompiledBudget {
     let is_backend = |matcher: &Matcher| matcher.dimension == Dimension::Backend;
     CompiledBudget {
         resource: format!("{} {}", loaded.kind, loaded.name),
@@ -129,7 +134,7 @@ pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<
 }
 
 /// Validates a budget and adds it. `path` is its field in the resource.
-pub(super) fn add(
+pub(in crate::compile) fn add(
     (loaded, path): (&Loaded, &str),
     compiled: CompiledBudget,
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),

@@ -9,9 +9,10 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension, matches};
 use tollgate_ratelimit::unit::Unit;
 
 use super::budgets::with_defaults;
-
-use super::{ConsumerCheck, Context, amount, covers};
+use super::{amount, covers};
 use crate::compile::annotations::choice;
+use crate::compile::consumers::ConsumerCheck;
+use crate::compile::context::Context;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
@@ -275,7 +276,7 @@ fn read_classes(
     Ok(classes)
 }
 
-pub(super) fn read_duration(
+pub(in crate::compile) fn read_duration(
     field: &str,
     text: Option<&GatewayDuration>,
     (min, max): (Duration, Duration),

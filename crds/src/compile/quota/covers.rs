@@ -25,7 +25,7 @@ pub(super) fn cover(
     BudgetSelector { matchers }
 }
 
-pub(super) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &BudgetMatch) -> Vec<Matcher> {
+pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &BudgetMatch) -> Vec<Matcher> {
     let BudgetMatch {
         organization,
         team,
@@ -75,7 +75,7 @@ pub(super) fn dimensions(per: &[DimensionSpec]) -> Vec<Dimension> {
 }
 
 /// Prefixes a name or pattern with `namespace`, unless it already includes a namespace.
-pub(super) fn qualified(namespace: &str, name: &str) -> String {
+pub(in crate::compile) fn qualified(namespace: &str, name: &str) -> String {
     if name.contains('/') { name.to_owned() } else { format!("{namespace}/{name}") }
 }
 

@@ -394,7 +394,7 @@ fn partial_rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> 
     })
 }
 
-pub(super) fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
+pub(in crate::compile) fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
     parse_usd(&format!("{} USD", &**price)).map_err(|_| {
         let expected = "a USD amount of at most 2,300,000,000 with at most 9 decimal places".to_owned();
         (field.to_owned(), excerpt(price), expected)

@@ -9,10 +9,10 @@ use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::Context;
 use super::budgets::{add, with_defaults};
 use super::measures::{self, CostUnit};
 use super::selectors::{self, Selection};
+use crate::compile::context::Context;
 use crate::compile::grants;
 use crate::compile::index::Entry;
 use crate::load::Loaded;

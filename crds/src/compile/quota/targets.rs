@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Context;
 use super::traffic::target_refs;
+use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::compile::targets::{Target, TargetError};
 use crate::load::Loaded;

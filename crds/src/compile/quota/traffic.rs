@@ -12,13 +12,13 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::Context;
 use super::budgets::{add, with_defaults};
-use super::consumers::concurrency_window;
 use super::measures;
 use super::prices::fingerprint;
 use super::selectors::{self, Selection};
 use super::targets::{self, Claim};
+use crate::compile::consumers::concurrency_window;
+use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::compile::targets::Targets;
 use crate::load::Loaded;

@@ -4,10 +4,10 @@
 //! | --- | --- | --- |
 //! | Consumer | valid only on its own routes and on listeners that accept the tenant | [`TenantTable`] |
 //! | Budget | covers only the tenant's Consumers and routes | `quota::budgets` |
-//! | BillingAccount | is refused | `quota::billing_accounts` |
+//! | BillingAccount | is refused | `billing_accounts` |
 //! | Capacity | covers only the tenant's backends | `quota::capacities` |
-//! | ContentLog | is rejected | `quota::content_logs` |
-//! | Guardrail | covers only the tenant's Consumers and routes | `quota::guardrails` |
+//! | ContentLog | is rejected | `content::content_logs` |
+//! | Guardrail | covers only the tenant's Consumers and routes | `content::guardrails` |
 //! | PriceList | prices only the tenant's backends | `quota::prices` |
 //! | Gateway | takes no port or hostname from another namespace | `listener_conflicts` |
 //! | route | takes no model or path from another namespace | [`routes`] |

@@ -87,7 +87,7 @@ impl BudgetTable {
     }
 
     /// Calls `read` with the request in the form that selectors match.
-    pub(super) fn with_attributes<T>(
+    pub(in crate::snapshot) fn with_attributes<T>(
         &self,
         request: &BudgetRequest<'_>,
         read: impl FnOnce(&RequestAttributes<'_>) -> T,

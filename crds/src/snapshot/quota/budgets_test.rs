@@ -12,8 +12,8 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::super::Consumer;
 use super::*;
+use crate::snapshot::Consumer;
 use crate::snapshot::{BudgetBuilder, Condition, MissingDimension, ReservationMode, Tier};
 
 const ROUTES: &str = "

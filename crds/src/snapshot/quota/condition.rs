@@ -58,7 +58,11 @@ impl Condition {
         }
     }
 
-    pub(super) fn matches(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
+    pub(in crate::snapshot) fn matches(
+        &self,
+        request: &BudgetRequest<'_>,
+        attributes: &RequestAttributes<'_>,
+    ) -> bool {
         match self {
             Self::Unless(selector, conditions, dimensions) => {
                 !(selector.matches(attributes)

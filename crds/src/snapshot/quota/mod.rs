@@ -1,28 +1,19 @@
-//! Consumers, token issuers, budgets and prices: the part of a snapshot used for authentication and admission.
+//! Budgets, capacities and prices: the part of a snapshot that is used for admission.
 //!
 //! ```text
-//! key or token ─ consumers, issuers ─▶ Consumer ┐
-//! rule, candidate, headers, address ────────────┴─ budgets ─▶ each matching budget and its bucket key
+//! consumer, rule, candidate, headers, address ─ budgets ─▶ each matching budget and its bucket key
+//! backend, model ─ capacities ─▶ the queues that the request passes
 //! backend, model, day ─ prices ─▶ the amount that a cost budget reserves and charges
 //! ```
 //!
-//! All tables are indexed, so a request scans neither all consumers nor all budgets, and a change copies only
-//! the parts of the tables that it touches.
+//! The budgets are indexed, so a request never scans them, and a change copies only the parts that it touches.
 
-mod access;
-mod allowed;
 mod budget_index;
 mod budget_table;
 mod budgets;
 mod capacity;
 mod condition;
-mod consumers;
-mod content_log;
-mod cors;
-mod coverage;
 mod describe;
-mod ext_auth;
-mod guardrail;
 mod model;
 mod patterns;
 mod price;
@@ -34,17 +25,11 @@ mod vendors;
 
 use std::sync::Arc;
 
-pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
-pub use allowed::{Allowlist, Forbidden};
+use super::{ConsumerTable, ContentLog, Guardrail, IssuerTable};
+
 pub use budget_table::BudgetTable;
 pub use budgets::{CompiledBudget, ReservationMode};
 pub use capacity::{Capacity, Claim, Objective, is_pool};
-pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
-pub use content_log::ContentLog;
-pub use cors::Cors;
-pub use coverage::Coverage;
-pub use ext_auth::{ExtAuth, ExtAuthProtocol};
-pub use guardrail::{Guardrail, GuardrailRule, GuardrailService};
 pub use model::ModelFacts;
 pub use price::{Price, PriceOrigin};
 pub use prices::{FoundPrice, OwnPrices, PriceTable};
@@ -54,7 +39,6 @@ pub use request::{BudgetRequest, NO_SESSION};
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use capacity::short_name;
 pub(crate) use condition::{Condition, PathMatch};
-pub(crate) use consumers::{Digest, DuplicateCredential};
 pub(crate) use price::{OffPeak, PriceOverride};
 pub(crate) use price_change::{Discount, Patch, PriceChange};
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};

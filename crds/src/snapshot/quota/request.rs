@@ -8,7 +8,7 @@ use std::sync::Arc;
 use http::{HeaderMap, Method};
 use tollgate_ratelimit::selector::RequestAttributes;
 
-use super::Consumer;
+use crate::snapshot::Consumer;
 use crate::snapshot::{Candidate, MODEL_HEADER, Rule};
 
 /// Stands for the session ID of a request that has none.

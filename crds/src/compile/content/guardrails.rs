@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use tollgate_guardrails::{Detector, InvalidRule, Phase, Rule, Scanner};
 
-use super::{ConsumerCheck, Context, coverage, guardrail_services};
+use super::{coverage, guardrail_services};
+use crate::compile::consumers::ConsumerCheck;
+use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
@@ -14,7 +16,7 @@ use crate::resources::{
 use crate::snapshot::{Coverage, Guardrail, GuardrailRule};
 
 /// The Guardrails by name.
-pub(super) fn compile(
+pub(in crate::compile) fn compile(
     context: &Context<'_, '_>,
     checks: &mut Vec<ConsumerCheck>,
     problems: &mut Vec<Problem>,

@@ -2,7 +2,9 @@
 
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher, matches};
 
-use super::{ConsumerCheck, Context, covers};
+use crate::compile::consumers::ConsumerCheck;
+use crate::compile::context::Context;
+use crate::compile::quota::covers;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::BudgetMatch;

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use tollgate_ratelimit::price::NANO_USD;
 
-use super::{covers, prices};
-use crate::compile::index::{Entry, Index};
-use crate::compile::key_values;
-use crate::compile::roles::{is_base_url, is_secure_url};
+use super::index::{Entry, Index};
+use super::key_values;
+use super::quota::{covers, nano_usd};
+use super::roles::{is_base_url, is_secure_url};
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{BillingAccountSpec, DailyCheck, Pattern, PriceText, ReportProvider};
 use crate::snapshot::{Backend, BackendScope, BillingAccount, Threshold};
 
-pub(in crate::compile) fn compile(
+pub(super) fn compile(
     index: &Index<'_>,
     backends: &[Arc<Backend>],
     problems: &mut Vec<Problem>,
@@ -71,7 +71,7 @@ fn account(
     }
     let threshold = |DailyCheck { threshold_percent, threshold_usd }: &DailyCheck| {
         let read = |field, text: &Option<PriceText>| {
-            text.as_ref().map_or(Ok(NANO_USD), |text| prices::nano_usd(field, text))
+            text.as_ref().map_or(Ok(NANO_USD), |text| nano_usd(field, text))
         };
         Ok(Threshold {
             nano_percent: read("spec.daily.thresholdPercent", threshold_percent)?,

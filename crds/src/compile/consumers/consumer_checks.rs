@@ -13,7 +13,7 @@ pub(in crate::compile) struct ConsumerCheck(Dimension, String, Problem);
 
 impl ConsumerCheck {
     /// The checks for the selector in a resource's field.
-    pub(super) fn all(
+    pub(in crate::compile) fn all(
         index: &Index<'_>,
         (loaded, field): (&Loaded, &str),
         selector: &BudgetSelector,

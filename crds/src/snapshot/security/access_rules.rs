@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use serde_json::Value;
 
-use super::mcp::permission::scopes;
-use super::{McpClaim, Network, Verdict};
+use crate::snapshot::mcp::permission::scopes;
+use crate::snapshot::{McpClaim, Network, Verdict};
 
 /// An ordered list of rules and a default decision.
 #[derive(Debug)]

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use tollgate_ratelimit::selector::{self, Dimension};
 
-use super::Changes;
-use super::consumers::{self, Credential, Prepared};
+use super::consumer::{self, Credential, Prepared};
 use crate::compile::base::Base;
+use crate::compile::changes::Changes;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -52,7 +52,7 @@ struct Staged {
 }
 
 /// Whether Budgets that match this dimension must match a Consumer.
-pub(super) const fn is_consumer_attribute(dimension: &Dimension) -> bool {
+pub(in crate::compile) const fn is_consumer_attribute(dimension: &Dimension) -> bool {
     matches!(
         dimension,
         Dimension::Organization
@@ -77,7 +77,7 @@ impl ConsumerSet {
     }
 
     /// Whether the pattern matches this attribute of any Consumer.
-    pub(super) fn has_match(&self, dimension: &Dimension, pattern: &str) -> bool {
+    pub(in crate::compile) fn has_match(&self, dimension: &Dimension, pattern: &str) -> bool {
         let (prefix, candidates) =
             pattern.split_once('*').map_or((pattern, 1), |(prefix, _)| (prefix, usize::MAX));
         if *dimension == Dimension::Consumer {
@@ -218,7 +218,7 @@ impl ConsumerSet {
                 self.losers.entry(taken).or_default().insert(Arc::clone(&name));
             }
             budgets =
-                consumers::concurrency_limits(entry, &mut problems).build(&Tier::Consumer(position.clone()));
+                consumer::concurrency_limits(entry, &mut problems).build(&Tier::Consumer(position.clone()));
         }
         for secret in secrets(&loaded) {
             self.secrets.insert(secret.clone());
@@ -236,7 +236,7 @@ impl ConsumerSet {
 impl Staged {
     fn new(name: &Arc<str>, loaded: Arc<Loaded>, index: &Index<'_>) -> Self {
         let mut problems = Vec::new();
-        let prepared = entry(&loaded).map(|entry| consumers::prepare(index, entry, &mut problems));
+        let prepared = entry(&loaded).map(|entry| consumer::prepare(index, entry, &mut problems));
         let credentials =
             prepared.as_ref().zip(entry(&loaded)).map(|(prepared, entry)| prepared.credentials(entry.spec));
         Self {
@@ -250,7 +250,7 @@ impl Staged {
 }
 
 /// `None` for a rejected Consumer, which has no keys.
-pub(super) fn entry(loaded: &Loaded) -> Option<Entry<'_, ConsumerSpec>> {
+pub(in crate::compile) fn entry(loaded: &Loaded) -> Option<Entry<'_, ConsumerSpec>> {
     if let Resource::Consumer(spec) = &loaded.resource { Some(Entry { loaded, spec }) } else { None }
 }
 
@@ -261,7 +261,9 @@ fn secrets(loaded: &Loaded) -> impl Iterator<Item = ResourceName> {
 }
 
 /// The values of a Consumer, except for its name.
-pub(super) fn attributes(Consumer { organization, team, user, labels, .. }: &Consumer) -> Vec<Value> {
+pub(in crate::compile) fn attributes(
+    Consumer { organization, team, user, labels, .. }: &Consumer,
+) -> Vec<Value> {
     let fixed = [(Dimension::Organization, organization), (Dimension::Team, team), (Dimension::User, user)];
     let fixed = fixed.into_iter().filter_map(|(dimension, value)| Some((dimension, value.as_ref()?)));
     let labels = labels.iter().map(|(name, value)| (Dimension::Label(name.clone()), value));

@@ -8,10 +8,9 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Rolling, Window};
 
-use super::super::{key_values, networks, tenants};
-use super::budgets;
-use super::covers;
 use crate::compile::index::{Entry, Index};
+use crate::compile::quota::{budgets, covers};
+use crate::compile::{key_values, networks, tenants};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{ApiKey, CertificateSubject, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
@@ -25,8 +24,8 @@ use crate::snapshot::{
 const SLOT_RECOVERY_MS: u64 = 60_000;
 
 /// A valid Consumer whose credentials are not registered yet.
-pub(super) struct Prepared {
-    pub(super) consumer: Arc<Consumer>,
+pub(in crate::compile) struct Prepared {
+    pub(in crate::compile) consumer: Arc<Consumer>,
     /// Each with its position in `apiKeys`. A key whose Secret cannot be read is missing.
     keys: Vec<(usize, Digest, KeyRecord)>,
     /// The issuer and the name of its client certificate.
@@ -42,7 +41,7 @@ pub(super) enum Credential {
 }
 
 /// A Consumer without a valid API key is kept, because it may still use a JWT.
-pub(super) fn prepare(
+pub(in crate::compile) fn prepare(
     index: &Index<'_>,
     Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
     problems: &mut Vec<Problem>,
@@ -243,6 +242,6 @@ pub(super) fn concurrency_limits(
 }
 
 /// The window of a concurrency budget. It only serves to recover the slots of a crashed node.
-pub(super) fn concurrency_window(max: Amount) -> Window {
+pub(in crate::compile) fn concurrency_window(max: Amount) -> Window {
     Window::Rolling(Rolling { period_ms: SLOT_RECOVERY_MS, burst: max })
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{ConsumerCheck, Context, coverage};
+use super::coverage;
+use crate::compile::consumers::ConsumerCheck;
+use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::compile::roles::period;
 use crate::load::Loaded;
@@ -15,7 +17,7 @@ const DEFAULT_MAX_BYTES: u64 = 4 << 20;
 const MAX_BYTES: u64 = 32 << 20;
 
 /// The ContentLogs by name.
-pub(super) fn compile(
+pub(in crate::compile) fn compile(
     context: &Context<'_, '_>,
     checks: &mut Vec<ConsumerCheck>,
     problems: &mut Vec<Problem>,

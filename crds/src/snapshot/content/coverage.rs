@@ -2,7 +2,7 @@
 
 use tollgate_ratelimit::selector::BudgetSelector;
 
-use super::{BudgetRequest, Condition, Quota};
+use crate::snapshot::{BudgetRequest, Condition, Quota};
 
 /// A compiled `match`.
 #[derive(Debug)]

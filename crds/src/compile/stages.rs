@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use tollgate_ratelimit::selector::{self, Dimension};
 
-use super::consumer_set::{attributes, entry};
-use super::{budget_set, consumers};
-use crate::compile::index::Index;
+use super::consumers::{self, attributes, entry};
+use super::index::Index;
+use super::quota::Dependencies;
 use crate::load::Loaded;
 
 /// Returns the stage of each resource. Each Consumer has its own stage. A Budget has the first stage by which all that
@@ -35,12 +35,7 @@ pub fn stages(resources: &[&Loaded]) -> Vec<usize> {
     };
     let stage = |(own, loaded): (usize, &&Loaded)| match loaded.kind {
         "Consumer" => own,
-        _ => budget_set::Dependencies::of(loaded, &index)
-            .values
-            .into_iter()
-            .filter_map(first_match)
-            .max()
-            .unwrap_or(0),
+        _ => Dependencies::of(loaded, &index).values.into_iter().filter_map(first_match).max().unwrap_or(0),
     };
     (1..).zip(resources).map(stage).collect()
 }

@@ -7,10 +7,10 @@ use http::{HeaderValue, Uri};
 use serde_json::Value;
 use tollgate_guardrails::service::Protocol;
 
-use super::Context;
-use super::capacities::read_duration;
+use crate::compile::context::Context;
 use crate::compile::endpoints::Upstream;
 use crate::compile::key_values;
+use crate::compile::quota::read_duration;
 use crate::compile::roles::is_base_url;
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem};

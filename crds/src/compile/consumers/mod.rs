@@ -1,0 +1,9 @@
+//! Compiles Consumers into the table that finds them by credential.
+
+mod consumer;
+mod consumer_checks;
+mod consumer_set;
+
+pub(super) use consumer::{concurrency_window, prepare};
+pub(super) use consumer_checks::ConsumerCheck;
+pub(super) use consumer_set::{ConsumerSet, Value, attributes, entry, is_consumer_attribute};
