@@ -41,7 +41,22 @@ pub struct SourceLocation {
 }
 
 /// The `field`, `value` and `expected` of a problem. The caller adds the resource and the start of the field's path.
-pub(crate) type FieldError = (String, String, String);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FieldError {
+    pub(crate) field: String,
+    pub(crate) value: String,
+    pub(crate) expected: String,
+}
+
+impl FieldError {
+    pub(crate) fn new(
+        field: impl Into<String>,
+        value: impl Into<String>,
+        expected: impl Into<String>,
+    ) -> Self {
+        Self { field: field.into(), value: value.into(), expected: expected.into() }
+    }
+}
 
 /// The maximum length of an offending value in a problem.
 const MAX_VALUE_CHARS: usize = 80;

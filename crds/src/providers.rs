@@ -41,17 +41,17 @@ impl Api {
 /// A line of `providers.txt`.
 #[derive(Debug)]
 pub struct Provider {
-    /// Its names. The first is the usual one.
+    /// The provider's names. The first is the usual one.
     pub prefixes: Vec<&'static str>,
-    /// How it is called.
+    /// The API that the provider serves.
     pub api: Api,
-    /// The path that its base URL omits.
+    /// The path that the base URL omits.
     pub suffix: &'static str,
-    /// Its base URL, unless it is self-hosted.
+    /// The base URL. `None` if the provider is self-hosted.
     pub default_url: Option<&'static str>,
     /// The variables in which LiteLLM looks for another base URL.
     pub url_variables: Vec<&'static str>,
-    /// The variables that may hold its API key.
+    /// The variables that may hold the API key.
     pub key_variables: Vec<&'static str>,
 }
 
@@ -61,7 +61,7 @@ pub static PROVIDERS: LazyLock<Vec<Provider>> = LazyLock::new(|| {
 });
 
 impl Provider {
-    /// Its usual name.
+    /// The provider's usual name.
     pub fn name(&self) -> &'static str {
         self.prefixes[0]
     }
@@ -72,6 +72,7 @@ pub fn named(prefix: &str) -> Option<&'static Provider> {
     PROVIDERS.iter().find(|provider| provider.prefixes.contains(&prefix))
 }
 
+/// Parses a line. Spaces separate its columns, commas separate the items of a column, and `-` is an empty column.
 fn parse(line: &'static str) -> Provider {
     let mut columns =
         line.split(' ').map(|column| column.split(',').filter(|item| *item != "-").collect::<Vec<_>>());

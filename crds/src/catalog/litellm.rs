@@ -1,5 +1,5 @@
-//! Reads LiteLLM's `model_prices_and_context_window.json`: <https://github.com/BerriAI/litellm>. Its prices are per token,
-//! under keys such as `input_cost_per_token_above_272k_tokens_priority`.
+//! Reads LiteLLM's `model_prices_and_context_window.json`: <https://github.com/BerriAI/litellm>. Its prices are per
+//! token, under keys such as `input_cost_per_token_above_272k_tokens_priority`.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,8 @@ pub(super) fn read(models: &Map<String, Value>) -> Import {
     models.sort_by_key(|(_, model)| rank(model));
     let mut import = Import::default();
     for (key, model) in models {
-        import.add(rank(model).map(|index| PROVIDERS[index].1), |vendor| read_model(vendor, key, model));
+        let provider = rank(model).map(|index| PROVIDERS[index]);
+        import.add(provider.map(|(_, vendor)| vendor), |vendor| read_model(vendor, key, model));
     }
     import
 }
@@ -153,12 +154,15 @@ fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
             let is_valid = from_hour < until_hour
                 && weekdays.len() <= 7
                 && weekdays.iter().all(|day| (1..=7).contains(day));
-            periods.push(is_valid.then(|| OffPeak {
+            if !is_valid {
+                return None;
+            }
+            periods.push(OffPeak {
                 weekdays: weekdays.clone(),
                 from_hour,
                 until_hour,
                 factor: factor.clone(),
-            })?);
+            });
         }
     }
     Some(periods)
@@ -178,12 +182,11 @@ fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, Tok
         let base = steps.entry(0).or_default();
         // If a tier omits an output price, use the standard price. Otherwise that output would be free.
         for kind in ["output", "audioOutput", "imageOutput"] {
-            base.extend(
-                standard
-                    .get(kind)
-                    .filter(|_| !base.contains_key(kind))
-                    .map(|price| (kind.to_owned(), price.clone())),
-            );
+            if !base.contains_key(kind)
+                && let Some(price) = standard.get(kind)
+            {
+                base.insert(kind.to_owned(), price.clone());
+            }
         }
         // Remove a price that equals its default, so that the default also applies to long inputs.
         for (kind, default) in [("reasoning", "output"), ("audioInput", "input")] {

@@ -52,7 +52,8 @@ impl Vendor {
     ];
 
     pub(crate) const fn name(self) -> &'static str {
-        Self::ALL[self as usize].1
+        let (_, name, _) = Self::ALL[self as usize];
+        name
     }
 
     /// Source: <https://openrouter.ai/docs/api-reference/streaming#stream-cancellation>

@@ -2,7 +2,8 @@
 
 use crate::{Loaded, Problem};
 
-/// The first of `values` applies if the annotation is invalid.
+/// Returns the entry of `values` that the annotation names, or the default if the resource lacks the annotation. If it
+/// names no entry, that is reported and the first entry applies.
 pub(super) fn choice<T: Copy + Default>(
     loaded: &Loaded,
     annotation: &str,
@@ -10,12 +11,13 @@ pub(super) fn choice<T: Copy + Default>(
     problems: &mut Vec<Problem>,
 ) -> T {
     let Some(given) = loaded.metadata().annotations.get(annotation) else { return T::default() };
-    let known = values.iter().find(|(name, _)| name.eq_ignore_ascii_case(given.trim()));
-    let (_, value) = known.unwrap_or_else(|| {
-        let names: Vec<&str> = values.iter().map(|(name, _)| *name).collect();
-        let expected = format!("one of {} ({} applies)", names.join(", "), names[0]);
-        problems.push(loaded.ignored(&format!("metadata.annotations[{annotation}]"), expected));
-        &values[0]
-    });
-    *value
+    if let Some((_, value)) = values.iter().find(|(name, _)| name.eq_ignore_ascii_case(given.trim())) {
+        return *value;
+    }
+
+    let (fallback_name, fallback) = values[0];
+    let names: Vec<&str> = values.iter().map(|(name, _)| *name).collect();
+    let expected = format!("one of {} ({fallback_name} applies)", names.join(", "));
+    problems.push(loaded.ignored(&format!("metadata.annotations[{annotation}]"), expected));
+    fallback
 }

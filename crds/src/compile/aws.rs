@@ -66,8 +66,12 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
             found |= in_profile;
             continue;
         }
-        let Some((name, value)) = line.split_once('=').filter(|_| in_profile) else { continue };
-        let value = Some(value.trim().to_owned()).filter(|value| !value.is_empty());
+        if !in_profile {
+            continue;
+        }
+        let Some((name, value)) = line.split_once('=') else { continue };
+        let value = value.trim();
+        let value = if value.is_empty() { None } else { Some(value.to_owned()) };
         match name.trim().to_ascii_lowercase().as_str() {
             "aws_access_key_id" => id = value,
             "aws_secret_access_key" => secret = value,

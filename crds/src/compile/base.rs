@@ -24,22 +24,26 @@ use super::{
 };
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{CompiledBudget, IssuerTable, ListenerTable, Quota, Snapshot, TableBuilder};
+use crate::snapshot::{
+    Backend, CompiledBudget, Guardrail, IssuerTable, ListenerTable, Quota, Snapshot, TableBuilder,
+};
 
 /// The part of a configuration that Consumers and Budgets refer to.
 #[derive(Default)]
 pub(super) struct Base {
-    /// Has no consumers and budgets.
+    /// The snapshot without its consumers and budgets.
     pub(super) snapshot: Snapshot,
     /// The budgets of policies.
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
+    /// What the compilation of a Budget needs to know about routes and prices.
     pub(super) reach: Reach,
+    /// The patterns of Capacities, Guardrails and ContentLogs that should match a Consumer.
     pub(super) checks: Vec<ConsumerCheck>,
     pub(super) problems: Vec<Problem>,
 }
 
 impl Base {
-    /// `tenants` are the tenant namespaces that have a Consumer.
+    /// Compiles the resources in `index`. `tenants` are the tenant namespaces that have a Consumer.
     pub(super) fn compile(
         mut index: Index<'_>,
         tenants: HashSet<String>,
@@ -47,20 +51,16 @@ impl Base {
     ) -> Self {
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
+
         let context = Context { index: &index, rules: routing.routes.rules(), backends: &routing.backends };
         let mut checks = Vec::new();
         let quota::Policies { budgets, capacities } =
             quota::compile_policies(&context, &mut checks, &mut problems);
         let guardrails = guardrails::compile(&context, &mut checks, &mut problems);
         let content_logs = content_logs::compile(&context, &mut checks, &mut problems);
-        let services = guardrails
-            .iter()
-            .flat_map(|one| &one.rules)
-            .filter_map(|rule| Some(&rule.service.as_ref()?.backend));
-        let own =
-            services.filter(|backend| !routing.backends.iter().any(|known| Arc::ptr_eq(known, backend)));
+
         let snapshot = Snapshot {
-            backends: routing.backends.iter().chain(own).cloned().collect(),
+            backends: with_service_backends(&routing.backends, &guardrails),
             quota: Quota {
                 prices,
                 capacities,
@@ -75,6 +75,7 @@ impl Base {
             admin_tokens: roles::admin_tokens(&index, &mut problems).into(),
             ..routing
         };
+
         let reach = Reach::new(&index, &snapshot);
         Self {
             snapshot: Snapshot { references: index.into_references(), ..snapshot },
@@ -86,6 +87,18 @@ impl Base {
     }
 }
 
+/// Returns `backends`, followed by the backends that only the services of Guardrails use.
+fn with_service_backends(backends: &[Arc<Backend>], guardrails: &[Arc<Guardrail>]) -> Arc<[Arc<Backend>]> {
+    let mut all = backends.to_vec();
+    for rule in guardrails.iter().flat_map(|guardrail| &guardrail.rules) {
+        let Some(service) = &rule.service else { continue };
+        if !backends.iter().any(|known| Arc::ptr_eq(known, &service.backend)) {
+            all.push(Arc::clone(&service.backend));
+        }
+    }
+    all.into()
+}
+
 /// Compiles the listeners, routes, backends and token issuers.
 fn compile_routing(
     index: &mut Index<'_>,
@@ -95,10 +108,12 @@ fn compile_routing(
     let access_policies = security::compile(index, problems);
     let client_policies = client_traffic::compile(index, problems);
     let index = &*index;
+
     let gateways = gateways::compile(index, &client_policies, problems);
     let routes = attach::routes(index, &index.routes, &gateways, problems);
     let http_routes = attach::routes(index, &index.http_routes, &gateways, problems);
     let mcp_routes = attach::routes(index, &index.mcp_routes, &gateways, problems);
+
     let upstreams = UpstreamResolver::new(index, problems);
     let prepared = backends::prepare((index, &upstreams), problems);
     let mut egress_by_backend = egress::by_backend(&routes, &prepared, problems);
@@ -107,6 +122,7 @@ fn compile_routing(
         (name, prepared.finish(egress))
     });
     let usable: BTreeMap<_, _> = usable.collect();
+
     let mut table = TableBuilder::default();
     let context = rules::Context {
         index,
@@ -119,6 +135,7 @@ fn compile_routing(
     }
     let unattached = routes.iter().filter(|route| route.parents.is_empty()).map(|route| route.loaded);
     block_unserved_models(index, unattached, &mut table);
+
     let context = http_routes::Context { index, upstreams: &upstreams, access_policies: &access_policies };
     let mut http = HttpTableBuilder::default();
     for route in &http_routes {
@@ -127,6 +144,7 @@ fn compile_routing(
     for route in &mcp_routes {
         mcp_routes::compile(&context, route, (&mut table, &mut http), problems);
     }
+
     tenants::routes::remove_conflicts(index, (&mut table.entries, &mut http.entries), problems);
     let table = table.build();
     let (http, http_backends) = http.finish();
@@ -134,7 +152,9 @@ fn compile_routing(
     let backends: Vec<_> =
         backends.chain(http_backends).chain(security::ext_auth::backends(table.rules())).collect();
     let tenants = tenants::table(index, with_consumers, &gateways, &access_policies.issuers);
-    let first_tenant = gateways.iter().filter(|one| !one.is_tenant).map(|one| one.entries.len()).sum();
+
+    let first_tenant =
+        gateways.iter().filter(|gateway| !gateway.is_tenant).map(|gateway| gateway.entries.len()).sum();
     let attached = [
         attach::listener_ids(&routes),
         attach::listener_ids(&http_routes),
@@ -145,6 +165,7 @@ fn compile_routing(
     for id in attached.into_iter().flatten() {
         listeners[id].attached_routes += 1;
     }
+
     Snapshot {
         listener_table: ListenerTable::new(&listeners, first_tenant).into(),
         listeners: listeners.into(),
@@ -157,6 +178,7 @@ fn compile_routing(
     }
 }
 
+/// Blocks the models that a rejected or unattached route names, so that another route's wildcard does not serve them.
 fn block_unserved_models<'a>(
     index: &Index<'a>,
     unattached: impl Iterator<Item = &'a Loaded>,

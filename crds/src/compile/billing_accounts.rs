@@ -12,6 +12,7 @@ use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{BillingAccountSpec, DailyCheck, Pattern, PriceText, ReportProvider};
 use crate::snapshot::{Backend, BackendScope, BillingAccount, Threshold};
 
+/// Compiles the valid BillingAccounts. If two of them cover the same backend, the older one applies.
 pub(super) fn compile(
     index: &Index<'_>,
     backends: &[Arc<Backend>],
@@ -20,35 +21,43 @@ pub(super) fn compile(
     let mut accounts: Vec<BillingAccount> = Vec::new();
     for entry @ Entry { loaded, .. } in index.billing_accounts.oldest_first() {
         let Some(account) = account(index, entry, problems) else { continue };
-        let has_key = |backend: &&Arc<Backend>| {
-            backend
-                .credential
-                .iter()
-                .flat_map(|own| &own.keys)
-                .any(|key| key.secret.expose() == account.admin_key.expose())
-        };
-        let covered = || backends.iter().filter(|backend| account.scope.covers(backend));
-        let taken = covered()
-            .find_map(|backend| Some((backend, accounts.iter().find(|other| other.scope.covers(backend))?)));
-        if let Some(backend) = backends.iter().find(has_key) {
+
+        if let Some(backend) = backends.iter().find(|backend| uses_admin_key(backend, &account)) {
             let expected =
                 format!("an admin key that serves no model traffic (the backend {} uses it)", backend.name);
             problems.push(loaded.problem("spec.adminKeyRef", "", expected));
-        } else if let Some((backend, other)) = taken {
-            let expected =
-                format!("backends that no other BillingAccount has ({} has {})", other.name, backend.name);
-            problems.push(loaded.problem("spec.backends", "", expected));
-        } else {
-            if covered().next().is_none() && !backends.is_empty() {
-                let expected = "the backends that this account pays for (none matches, so all its cost counts as bypass)";
-                problems.push(loaded.ignored("spec.backends", expected));
-            }
-            accounts.push(account);
+            continue;
         }
+
+        let covered: Vec<_> = backends.iter().filter(|backend| account.scope.covers(backend)).collect();
+        let conflict = covered.iter().find_map(|backend| {
+            let owner = accounts.iter().find(|other| other.scope.covers(backend))?;
+            Some((backend, owner))
+        });
+        if let Some((backend, owner)) = conflict {
+            let expected =
+                format!("backends that no other BillingAccount has ({} has {})", owner.name, backend.name);
+            problems.push(loaded.problem("spec.backends", "", expected));
+            continue;
+        }
+
+        if covered.is_empty() && !backends.is_empty() {
+            let expected =
+                "the backends that this account pays for (none matches, so all its cost counts as bypass)";
+            problems.push(loaded.ignored("spec.backends", expected));
+        }
+        accounts.push(account);
     }
     accounts.into()
 }
 
+/// Whether the backend sends the account's admin key with model requests.
+fn uses_admin_key(backend: &Backend, account: &BillingAccount) -> bool {
+    let Some(credential) = &backend.credential else { return false };
+    credential.keys.iter().any(|key| key.secret.expose() == account.admin_key.expose())
+}
+
+/// Compiles one account, without regard to the others. Returns `None` if it is invalid.
 fn account(
     index: &Index<'_>,
     Entry { loaded, spec }: Entry<'_, BillingAccountSpec>,
@@ -60,40 +69,49 @@ fn account(
         ReportProvider::Anthropic => ("anthropic", "https://api.anthropic.com"),
     };
     let url = url.as_deref().unwrap_or(own_url);
+
     if index.is_tenant(loaded) {
         let expected = "a namespace that is listed in platformNamespaces";
         problems.push(loaded.problem("metadata.namespace", excerpt(&loaded.name.namespace), expected));
         return None;
-    } else if !is_secure_url(url) || !is_base_url(url) {
+    }
+    if !is_secure_url(url) || !is_base_url(url) {
         let expected = "an https:// URL without a query, or an http:// URL of a loopback address";
         problems.push(loaded.problem("spec.url", excerpt(url), expected));
         return None;
     }
-    let threshold = |DailyCheck { threshold_percent, threshold_usd }: &DailyCheck| {
-        let read = |field, text: &Option<PriceText>| {
-            text.as_ref().map_or(Ok(NANO_USD), |text| nano_usd(field, text))
-        };
-        Ok(Threshold {
-            nano_percent: read("spec.daily.thresholdPercent", threshold_percent)?,
-            nano_usd: read("spec.daily.thresholdUSD", threshold_usd)?,
-        })
+
+    let daily = match daily.as_ref().map(threshold).transpose() {
+        Ok(daily) => daily,
+        Err(FieldError { field, value, expected }) => {
+            problems.push(loaded.problem(&field, value, expected));
+            return None;
+        }
     };
-    let daily: Result<_, FieldError> = daily.as_ref().map(threshold).transpose();
-    let daily = daily
-        .map_err(|(field, value, expected)| problems.push(loaded.problem(&field, value, expected)))
-        .ok()?;
-    let qualified = |names: &Vec<_>| {
-        names.iter().map(|name: &Pattern| covers::qualified(&loaded.name.namespace, name)).collect()
+    let qualify = |name: &Pattern| covers::qualified(&loaded.name.namespace, name);
+    let scope = match backends {
+        Some(names) => BackendScope::Names(names.iter().map(qualify).collect()),
+        None => BackendScope::Vendors(vec![vendor]),
     };
+
     Some(BillingAccount {
         name: loaded.name.clone(),
         provider: *provider,
         url: url.trim_end_matches('/').trim_end_matches("/v1").to_owned(),
         admin_key: key_values::local_secret(index, (loaded, "spec.adminKeyRef"), admin_key_ref, problems)?,
-        scope: backends.as_ref().map_or_else(
-            || BackendScope::Vendors(vec![vendor]),
-            |names| BackendScope::Names(qualified(names)),
-        ),
+        scope,
         daily,
+    })
+}
+
+/// Compiles the thresholds of the daily check. They default to 1 percent and 1 USD.
+fn threshold(DailyCheck { threshold_percent, threshold_usd }: &DailyCheck) -> Result<Threshold, FieldError> {
+    let read = |field, text: &Option<PriceText>| match text {
+        Some(text) => nano_usd(field, text),
+        None => Ok(NANO_USD),
+    };
+    Ok(Threshold {
+        nano_percent: read("spec.daily.thresholdPercent", threshold_percent)?,
+        nano_usd: read("spec.daily.thresholdUSD", threshold_usd)?,
     })
 }

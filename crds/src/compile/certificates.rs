@@ -189,7 +189,8 @@ pub(super) fn secret<'a>(
     if !group.is_empty() || &**kind != "Secret" {
         return Err("a Secret of the core group".to_owned());
     }
-    let target = ResourceName::new(namespace.as_ref().map_or(from.2, |namespace| namespace), &**name);
+    let (_, _, own_namespace) = from;
+    let target = ResourceName::new(namespace.as_ref().map_or(own_namespace, |namespace| namespace), &**name);
     grants::check(index, from, ("", "Secret"), &target)?;
     index.secret(&target)
 }

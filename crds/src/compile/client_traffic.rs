@@ -31,7 +31,8 @@ struct ClientSettings {
     validation: Option<Arc<ClientValidation>>,
 }
 
-/// Compiles every ClientTrafficPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the index.
+/// Compiles every ClientTrafficPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the
+/// index.
 pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> ClientPolicies {
     let mut policies = ClientPolicies::default();
     for policy @ Entry { loaded, spec } in index.client_policies.oldest_first() {

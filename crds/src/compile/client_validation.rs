@@ -50,6 +50,7 @@ pub(super) fn find<'s>(
 }
 
 impl Reader<'_, '_> {
+    /// Compiles the validation that a Gateway sets.
     pub(super) fn read_gateway(
         mut self,
         spec: &FrontendValidation,
@@ -60,6 +61,7 @@ impl Reader<'_, '_> {
         Ok(Arc::new(ClientValidation { is_mandatory: is_strict, accepts_invalid: !is_strict, ..trust }))
     }
 
+    /// Compiles the validation that a ClientTrafficPolicy sets.
     pub(super) fn read_policy(
         mut self,
         spec: &ClientValidationSpec,
@@ -74,6 +76,7 @@ impl Reader<'_, '_> {
             subject_alt_names,
             crl,
         } = spec;
+
         let mode = mode.unwrap_or(if *optional { VerifyIfGiven } else { RequireAndVerify });
         let accepts_invalid = matches!(mode, Request | RequireAny);
         let trust = if accepts_invalid && ca_certificate_refs.is_empty() {
@@ -81,6 +84,7 @@ impl Reader<'_, '_> {
         } else {
             self.trust(ca_certificate_refs, crl.as_ref())?
         };
+
         let mut hashes = self.hashes("spkiHashes", spki_hashes, |text| BASE64_STANDARD.decode(text).ok())?;
         hashes.extend(self.hashes("certificateHashes", certificate_hashes, |text| {
             hex::decode(text.replace(':', "")).ok()
@@ -91,10 +95,12 @@ impl Reader<'_, '_> {
             }
             None => Default::default(),
         };
+
         let is_mandatory = matches!(mode, RequireAny | RequireAndVerify);
         Ok(Arc::new(ClientValidation { is_mandatory, accepts_invalid, hashes, dns_names, uris, ..trust }))
     }
 
+    /// Returns a validation that only checks certificates against the referenced CAs and revocation lists.
     fn trust(
         &mut self,
         references: &[SecretReference],
@@ -103,16 +109,15 @@ impl Reader<'_, '_> {
         let authorities: Vec<CertificateDer<'static>> =
             self.pem("caCertificateRefs", references, "ca.crt")?;
         let mut roots = RootCertStore::empty();
-        if roots.add_parsable_certificates(authorities.iter().cloned()).1 > 0 || roots.is_empty() {
-            return Err(self.report(
-                "caCertificateRefs",
-                "",
-                "at least one CA certificate, and only valid ones",
-            ));
+        let (_added, invalid) = roots.add_parsable_certificates(authorities.iter().cloned());
+        if invalid > 0 || roots.is_empty() {
+            let expected = "at least one CA certificate, and only valid ones";
+            return Err(self.report("caCertificateRefs", "", expected));
         }
+
         let provider = Arc::new(ring::default_provider());
-        let builder =
-            self.with_revocations(WebPkiClientVerifier::builder_with_provider(roots.into(), provider), crl)?;
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+        let builder = self.with_revocations(builder, crl)?;
         let verifier = builder
             .build()
             .map_err(|error| self.report("crl.refs", "", &format!("valid lists ({error})")))?;
@@ -139,15 +144,17 @@ impl Reader<'_, '_> {
     ) -> Result<Vec<T>, InvalidValidation> {
         let mut all = Vec::new();
         for (i, reference) in references.iter().enumerate() {
-            let objects = self.read_pem(reference, key);
-            all.extend(
-                objects
-                    .map_err(|expected| self.report(&format!("{field}[{i}]"), &reference.name, &expected))?,
-            );
+            match self.read_pem(reference, key) {
+                Ok(objects) => all.extend(objects),
+                Err(expected) => {
+                    return Err(self.report(&format!("{field}[{i}]"), &reference.name, &expected));
+                }
+            }
         }
         Ok(all)
     }
 
+    /// Reads the PEM objects under `key` in one Secret or ConfigMap. An error is the `expected` text of a problem.
     fn read_pem<T: PemObject>(&mut self, reference: &SecretReference, key: &str) -> Result<Vec<T>, String> {
         let SecretReference { group, kind, name, namespace } = reference;
         let own = &self.loaded.name.namespace;
@@ -155,12 +162,16 @@ impl Reader<'_, '_> {
         grants::check(self.index, (self.loaded.group(), self.loaded.kind, own), (group, kind), &target)?;
         let (holder, field, text) =
             certificates::read_key(self.index, (group, kind), (&target, key), self.problems)?;
-        let objects = T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>();
-        let objects = objects.ok().filter(|all| !all.is_empty());
-        objects
-            .ok_or_else(|| certificates::report_invalid(holder, &field, "text in PEM format", self.problems))
+
+        match T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>() {
+            Ok(objects) if !objects.is_empty() => Ok(objects),
+            Ok(_) | Err(_) => {
+                Err(certificates::report_invalid(holder, &field, "text in PEM format", self.problems))
+            }
+        }
     }
 
+    /// Decodes a list of SHA-256 hashes.
     fn hashes(
         &mut self,
         field: &str,
@@ -174,6 +185,7 @@ impl Reader<'_, '_> {
         texts.iter().enumerate().map(read).collect()
     }
 
+    /// Compiles the conditions on one kind of subject alternative name.
     fn names(&mut self, field: &str, all: &[StringMatch]) -> Result<Vec<ValueMatch>, InvalidValidation> {
         let read = |(i, StringMatch { match_type, value }): (usize, &StringMatch)| {
             let matched = match match_type.unwrap_or(StringMatchType::Exact) {
@@ -193,6 +205,7 @@ impl Reader<'_, '_> {
         all.iter().enumerate().map(read).collect()
     }
 
+    /// Reports a problem at `field`, which is below the reader's path.
     fn report(&mut self, field: &str, value: &str, expected: &str) -> InvalidValidation {
         let field = format!("{}.{field}", self.path);
         report_once(self.problems, self.loaded.problem(&field, excerpt(value), expected));

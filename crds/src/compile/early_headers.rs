@@ -10,7 +10,7 @@ use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::snapshot::EarlyHeaders;
 
-/// Returns `None` if the policy does not have the field.
+/// Compiles the header changes of a policy. Returns `None` if the policy does not have the field.
 pub(super) fn compile(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<EarlyHeaders> {
     let operations = loaded.json()["spec"]["headers"]["earlyRequestHeaders"].as_object()?;
     let mut changes = EarlyHeaders::default();
@@ -27,6 +27,7 @@ pub(super) fn compile(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Ea
     Some(changes)
 }
 
+/// Adds one entry of an operation, such as `set`, to `changes`. Returns `None` if the entry cannot be applied.
 fn add_entry(changes: &mut EarlyHeaders, operation: &str, entry: &Value) -> Option<()> {
     match operation {
         "remove" => changes.removed.push(name_pattern("Exact", entry)?),
@@ -45,6 +46,7 @@ fn add_entry(changes: &mut EarlyHeaders, operation: &str, entry: &Value) -> Opti
     Some(())
 }
 
+/// Builds a case-insensitive pattern for header names. `kind` is the type of Envoy Gateway's string match.
 fn name_pattern(kind: &str, value: &Value) -> Option<Regex> {
     let text = value.as_str().filter(|text| !text.is_empty())?;
     let literal = regex::escape(text);

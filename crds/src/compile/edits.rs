@@ -64,12 +64,16 @@ fn merge_level<N: Clone + PartialEq, V: Clone>(
     upper: Level<'_, N, V>,
     lower: Level<'_, N, V>,
 ) -> (Vec<(N, V)>, Vec<N>) {
-    let sets = |(set, _): Level<'_, N, V>, name: &N| set.iter().any(|(other, _)| other == name);
-    let mentions = |level: Level<'_, N, V>, name: &N| sets(level, name) || level.1.contains(name);
-    let set: Vec<(N, V)> =
-        upper.0.iter().chain(lower.0.iter().filter(|(name, _)| !mentions(upper, name))).cloned().collect();
+    let (upper_set, upper_remove) = upper;
+    let (lower_set, lower_remove) = lower;
+
+    let is_in_upper =
+        |name: &N| upper_set.iter().any(|(other, _)| other == name) || upper_remove.contains(name);
+    let inherited = lower_set.iter().filter(|(name, _)| !is_in_upper(name));
+    let set: Vec<(N, V)> = upper_set.iter().chain(inherited).cloned().collect();
+
     let mut remove: Vec<N> = Vec::new();
-    for name in upper.1.iter().chain(lower.1) {
+    for name in upper_remove.iter().chain(lower_remove) {
         if !set.iter().any(|(other, _)| other == name) && !remove.contains(name) {
             remove.push(name.clone());
         }
@@ -107,7 +111,8 @@ fn read_headers(
     edits
 }
 
-/// Marks an operator's header as sensitive, which removes its value from errors, unless it is known to be no credential.
+/// Marks an operator's header as sensitive, which removes its value from errors, unless it is known to be no
+/// credential.
 pub(super) fn marked_as_secret(name: HeaderName, mut value: HeaderValue) -> (HeaderName, HeaderValue) {
     const PUBLIC: [&str; 7] = [
         "accept",

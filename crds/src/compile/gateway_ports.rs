@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::snapshot::ResourceName;
 
-/// A tenant gets at most this fraction of the ports.
+/// A tenant gets at most one in this many ports of the range.
 const TENANT_SHARE: usize = 8;
 
 /// The assigned ports. They are stored, so that they are the same in all clusters and survive restarts.
@@ -23,7 +23,7 @@ pub struct GatewayPorts {
 }
 
 impl GatewayPorts {
-    /// No assignments.
+    /// Creates a table without assignments.
     pub const fn new(range: RangeInclusive<u16>) -> Self {
         Self { range, assigned: BTreeMap::new(), last: 0 }
     }
@@ -35,33 +35,55 @@ impl GatewayPorts {
 
     /// Frees the ports that are not `wanted`, and assigns the missing ones while there are any.
     pub fn assign(&mut self, wanted: &BTreeMap<String, BTreeSet<u16>>, is_tenant: impl Fn(&str) -> bool) {
+        self.free_unwanted(wanted);
+
+        let mut used: BTreeSet<u16> = self.assigned.values().flat_map(BTreeMap::values).copied().collect();
+        let tenant_limit = self.range.len().div_ceil(TENANT_SHARE);
+        for (gateway, ports) in wanted {
+            let namespace = namespace_of(gateway);
+            for port in ports {
+                let is_assigned = self.assigned.get(gateway).is_some_and(|ports| ports.contains_key(port));
+                if is_assigned || used.len() == self.range.len() {
+                    continue;
+                }
+                if is_tenant(namespace) && self.count_in(namespace) >= tenant_limit {
+                    continue;
+                }
+
+                let Some(node_port) = self.next_free(&used) else { return };
+                self.assigned.entry(gateway.clone()).or_default().insert(*port, node_port);
+                used.insert(node_port);
+                self.last = node_port;
+            }
+        }
+    }
+
+    /// Removes the assignments that are not wanted, or whose node port is outside the range.
+    fn free_unwanted(&mut self, wanted: &BTreeMap<String, BTreeSet<u16>>) {
         for (gateway, ports) in &mut self.assigned {
-            ports.retain(|port, own| {
-                self.range.contains(own) && wanted.get(gateway).is_some_and(|all| all.contains(port))
+            ports.retain(|port, node_port| {
+                self.range.contains(node_port) && wanted.get(gateway).is_some_and(|all| all.contains(port))
             });
         }
         self.assigned.retain(|_, ports| !ports.is_empty());
-        let mut used: BTreeSet<u16> = self.assigned.values().flat_map(BTreeMap::values).copied().collect();
-        for (gateway, port) in
-            wanted.iter().flat_map(|(name, ports)| ports.iter().map(move |port| (name, port)))
-        {
-            let is_assigned = self.assigned.get(gateway).is_some_and(|ports| ports.contains_key(port));
-            if is_assigned || used.len() == self.range.len() {
-                continue;
-            }
-            let namespace = gateway.split('/').next().unwrap_or_default();
-            let own = self.assigned.iter().filter(|(name, _)| name.split('/').next() == Some(namespace));
-            let held: usize = own.map(|(_, ports)| ports.len()).sum();
-            if is_tenant(namespace) && held >= self.range.len().div_ceil(TENANT_SHARE) {
-                continue;
-            }
-            let free = self.range.clone().filter(|own| !used.contains(own));
-            let Some(next) = free.min_by_key(|own| *own <= self.last) else { return };
-            self.assigned.entry(gateway.clone()).or_default().insert(*port, next);
-            used.insert(next);
-            self.last = next;
-        }
     }
+
+    /// Returns the number of node ports that the Gateways of a namespace have.
+    fn count_in(&self, namespace: &str) -> usize {
+        let in_namespace = self.assigned.iter().filter(|(gateway, _)| namespace_of(gateway) == namespace);
+        in_namespace.map(|(_, ports)| ports.len()).sum()
+    }
+
+    /// Returns the first free port after the latest assignment, or else the first free port of the range.
+    fn next_free(&self, used: &BTreeSet<u16>) -> Option<u16> {
+        let free = || self.range.clone().filter(|port| !used.contains(port));
+        free().find(|port| *port > self.last).or_else(|| free().next())
+    }
+}
+
+/// Returns the first part of `namespace/name`.
+fn namespace_of(gateway: &str) -> &str {
+    gateway.split('/').next().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -22,12 +22,13 @@ pub(super) fn check(
             })
     };
     let (_, kind, namespace) = from;
+    let (_, target_kind) = to;
     let mut grants = index.grants.iter().filter(|grant| grant.loaded.name.namespace == target.namespace);
     if namespace == target.namespace || grants.any(|grant| allows(grant.spec)) {
         return Ok(());
     }
     Err(format!(
-        "a ReferenceGrant in namespace {} that allows a reference from {kind} in namespace {namespace} to {} {}",
-        target.namespace, to.1, target.name
+        "a ReferenceGrant in namespace {} that allows a reference from {kind} in namespace {namespace} to {target_kind} {}",
+        target.namespace, target.name
     ))
 }

@@ -90,7 +90,9 @@ pub(super) fn compile(
         let mut candidates = Vec::new();
         let mut candidate_changes = Vec::new();
         let mut invalid_weight = 0;
-        for (number, reference) in backend_refs.iter().enumerate().filter(|_| rule_filters.is_some()) {
+        // A rule with invalid filters gets no backends, so it responds with an error.
+        let backend_refs = if rule_filters.is_some() { backend_refs.as_slice() } else { &[] };
+        for (number, reference) in backend_refs.iter().enumerate() {
             let path = format!("{path}.backendRefs[{number}]");
             if let Some((candidate, changes)) = candidate(context, loaded, (&path, reference), http, problems)
             {
@@ -190,7 +192,7 @@ fn read_matches(
     }
     let read = |(i, matcher): (usize, &HttpRouteMatch)| match read_match(matcher) {
         Ok(read) => Some(read),
-        Err((field, value, expected)) => {
+        Err(FieldError { field, value, expected }) => {
             problems.push(loaded.problem(&format!("{path}.matches[{i}].{field}"), excerpt(&value), expected));
             None
         }
@@ -203,7 +205,7 @@ fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     let path = match path {
         None => PathCondition::Prefix(String::new()),
         Some(HttpPathMatch { match_type, value }) => {
-            let error = |expected: String| ("path.value".to_owned(), value.clone(), expected);
+            let error = |expected: String| FieldError::new("path.value", value.clone(), expected);
             if *match_type != PathMatchType::RegularExpression && !value.starts_with('/') {
                 return Err(error("a path that begins with a slash".to_owned()));
             }
@@ -218,8 +220,9 @@ fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     };
     let mut conditions = Vec::with_capacity(headers.len());
     for (i, header) in headers.iter().enumerate() {
-        let condition = read_header(header)
-            .map_err(|(name, expected)| (format!("headers[{i}].{name}"), header.value.clone(), expected))?;
+        let condition = read_header(header).map_err(|(name, expected)| {
+            FieldError::new(format!("headers[{i}].{name}"), header.value.clone(), expected)
+        })?;
         // Gateway API: if a header name is repeated, only its first entry applies.
         if conditions.iter().all(|known: &HeaderMatch| known.name != condition.name) {
             conditions.push(condition);
@@ -229,14 +232,15 @@ fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     for (i, HttpQueryParamMatch { match_type, name, value }) in query_params.iter().enumerate() {
         let condition = match match_type {
             HeaderMatchType::Exact => ValueMatch::Exact(value.clone()),
-            HeaderMatchType::RegularExpression => ValueMatch::pattern(value)
-                .map_err(|expected| (format!("queryParams[{i}].value"), value.clone(), expected))?,
+            HeaderMatchType::RegularExpression => ValueMatch::pattern(value).map_err(|expected| {
+                FieldError::new(format!("queryParams[{i}].value"), value.clone(), expected)
+            })?,
         };
         query.push((name.to_string(), condition));
     }
     let method = method.as_ref().map(|method| {
         let read = Method::from_bytes(method.as_bytes());
-        read.map_err(|_| ("method".to_owned(), method.clone(), "a valid HTTP method".to_owned()))
+        read.map_err(|_| FieldError::new("method", method.clone(), "a valid HTTP method"))
     });
     Ok(HttpMatch { path, method: method.transpose()?, headers: conditions, query })
 }

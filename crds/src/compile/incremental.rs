@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | the base | another kind of resource, a Secret that it uses, or the set of tenants with Consumers |
 //! | a Consumer | itself, its Secrets, the token issuers, or a Consumer with the same key or subject |
-//! | a Budget | itself, the existence of a name that it matches, or what it depends on in [`Reach`](super::quota::Reach) |
+//! | a Budget | itself, the existence of a name that it matches, or the routes and prices that it depends on |
 //!
 //! A full compilation is an update of the empty configuration.
 
@@ -31,7 +31,7 @@ use crate::snapshot::{BudgetTable, Position, ReferenceSet, Snapshot};
 pub struct Compilation {
     /// `None` until the first update.
     settings: Option<Arc<CompileSettings>>,
-    /// The resources of the base.
+    /// The resources from which the base is compiled: all but Secrets, Consumers and Budgets.
     others: Arc<Vec<Arc<Loaded>>>,
     secrets: Secrets,
     /// The number of Consumers by tenant namespace, or by `None` for the platform.
@@ -40,6 +40,7 @@ pub struct Compilation {
     base: Arc<Base>,
     consumers: ConsumerSet,
     budgets: BudgetSet,
+    /// The budgets from all sources: policies, Consumers and Budgets.
     table: BudgetTable,
 }
 
@@ -48,7 +49,7 @@ pub struct Compilation {
 pub struct Replacement {
     /// The version that was compiled, if any.
     pub old: Option<Arc<Loaded>>,
-    /// `None` removes the resource.
+    /// The version to compile. `None` removes the resource.
     pub new: Option<Arc<Loaded>>,
 }
 
@@ -69,19 +70,22 @@ impl Compilation {
         let mut next = if self.settings.as_deref() == Some(settings) {
             self.clone()
         } else {
+            // The settings can affect every resource, so all are compiled again.
             let mut empty = Self::empty(settings, &mut pending);
             self.resources().for_each(|loaded| empty.add(loaded, &mut pending));
             empty
         };
+
         let removed: Vec<_> = changes.iter().filter_map(|change| change.old.as_ref()).collect();
         next.remove(&removed, &mut pending);
         for loaded in changes.iter().filter_map(|change| change.new.as_ref()) {
             next.add(loaded, &mut pending);
         }
+
         if pending.is_base_outdated {
             Arc::make_mut(&mut next.others).sort_by_cached_key(|loaded| Position(Arc::clone(loaded)));
         }
-        pending.is_base_outdated |= !next.has_tenants_of(self);
+        pending.is_base_outdated |= !next.has_same_tenants_as(self);
         next.compile(pending);
         next
     }
@@ -100,6 +104,8 @@ impl Compilation {
                 compilation.add(&loaded, &mut pending);
                 continue;
             }
+
+            // Of the resources with one name, the first valid one applies.
             let first =
                 by_name.entry((loaded.kind, loaded.name.clone())).or_insert_with(|| Arc::clone(&loaded));
             if first.is_rejected() {
@@ -108,6 +114,7 @@ impl Compilation {
                 problems.push(duplicate(&loaded));
             }
         }
+
         for loaded in by_name.values() {
             compilation.add(loaded, &mut pending);
         }
@@ -120,7 +127,7 @@ impl Compilation {
         let mut snapshot = self.base.snapshot.clone();
         snapshot.quota.consumers = self.consumers.table.clone();
         snapshot.quota.budgets = self.table.clone();
-        // An invalid Consumer or SignIn counts too.
+        // Authentication is required once the platform has a Consumer or a SignIn, even an invalid one.
         if self.consumer_counts.contains_key(&None) || !snapshot.sign_in_issuers.is_empty() {
             snapshot.quota.consumers.require_auth();
         }
@@ -143,9 +150,10 @@ impl Compilation {
             .chain(self.base.checks.iter().filter_map(|check| check.problem(&self.consumers)))
             .chain(self.consumers.problems())
             .chain(self.budgets.problems());
-        // Each resource that uses an invalid Secret reports it.
-        let mut of_secrets = HashSet::new();
-        all.filter(|problem| !problem.resource.starts_with("Secret ") || of_secrets.insert(*problem))
+
+        // Each resource that uses an invalid Secret reports it, so the duplicates are removed.
+        let mut secret_problems = HashSet::new();
+        all.filter(|problem| !problem.resource.starts_with("Secret ") || secret_problems.insert(*problem))
             .cloned()
             .collect()
     }
@@ -161,6 +169,7 @@ impl Compilation {
         }
     }
 
+    /// Returns a configuration without resources, whose base is still to be compiled.
     fn empty(settings: &CompileSettings, pending: &mut Pending) -> Self {
         pending.is_base_outdated = true;
         Self { settings: Some(Arc::new(settings.clone())), ..Self::default() }
@@ -174,22 +183,24 @@ impl Compilation {
             .chain(self.budgets.resources())
     }
 
-    fn has_tenants_of(&self, other: &Self) -> bool {
+    /// Whether the same tenants have Consumers in both configurations.
+    fn has_same_tenants_as(&self, other: &Self) -> bool {
         self.consumer_counts.ptr_eq(&other.consumer_counts)
             || self.consumer_counts.keys().flatten().eq(other.consumer_counts.keys().flatten())
     }
 
+    /// Returns the resource's namespace if it belongs to a tenant.
     fn tenant_of(&self, loaded: &Loaded) -> Option<String> {
-        self.settings
-            .as_ref()
-            .filter(|settings| settings.is_tenant(loaded))
-            .map(|_| loaded.name.namespace.clone())
+        let settings = self.settings.as_ref()?;
+        if settings.is_tenant(loaded) { Some(loaded.name.namespace.clone()) } else { None }
     }
 
+    /// Adds a resource, and notes in `pending` what must be compiled because of it.
     fn add(&mut self, loaded: &Arc<Loaded>, pending: &mut Pending) {
         if self.settings.as_ref().is_some_and(|settings| settings.platform_namespaces.is_empty()) {
             self.shared.add(loaded);
         }
+
         let name = &loaded.name;
         let loaded = Arc::clone(loaded);
         match loaded.kind {
@@ -201,7 +212,9 @@ impl Compilation {
                 *self.consumer_counts.entry(self.tenant_of(&loaded)).or_default() += 1;
                 pending.consumers.insert(String::from(name).into(), Some(loaded));
             }
-            "Budget" => _ = pending.budgets.insert(String::from(name).into(), Some(loaded)),
+            "Budget" => {
+                pending.budgets.insert(String::from(name).into(), Some(loaded));
+            }
             _ => {
                 Arc::make_mut(&mut self.others).push(loaded);
                 pending.is_base_outdated = true;
@@ -209,6 +222,7 @@ impl Compilation {
         }
     }
 
+    /// Removes resources, and notes in `pending` what must be compiled because of that.
     fn remove(&mut self, resources: &[&Arc<Loaded>], pending: &mut Pending) {
         let mut others = HashSet::new();
         for loaded in resources {
@@ -217,24 +231,36 @@ impl Compilation {
                 "Secret" => pending.secrets.extend(self.secrets.remove(&loaded.name)),
                 "Consumer" => {
                     let tenant = self.tenant_of(loaded);
-                    self.consumer_counts = self
-                        .consumer_counts
-                        .alter(|count| count.filter(|count| *count > 1).map(|count| count - 1), tenant);
+                    match self.consumer_counts.get_mut(&tenant) {
+                        Some(count) if *count > 1 => *count -= 1,
+                        Some(_) | None => {
+                            self.consumer_counts.remove(&tenant);
+                        }
+                    }
                     pending.consumers.insert(String::from(&loaded.name).into(), None);
                 }
-                "Budget" => _ = pending.budgets.insert(String::from(&loaded.name).into(), None),
-                _ => _ = others.insert(Arc::as_ptr(loaded)),
+                "Budget" => {
+                    pending.budgets.insert(String::from(&loaded.name).into(), None);
+                }
+                _ => {
+                    others.insert(Arc::as_ptr(loaded));
+                }
             }
         }
+
         if !others.is_empty() {
             Arc::make_mut(&mut self.others).retain(|loaded| !others.contains(&Arc::as_ptr(loaded)));
             pending.is_base_outdated = true;
         }
     }
 
-    fn compile(&mut self, Pending { is_base_outdated, secrets, mut consumers, mut budgets }: Pending) {
+    /// Compiles the base if it is outdated, then the Consumers, and then the Budgets. Each step can add work to the
+    /// later ones.
+    fn compile(&mut self, pending: Pending) {
+        let Pending { is_base_outdated, secrets, mut consumers, mut budgets } = pending;
         let settings = self.settings.clone().unwrap_or_default();
         let old = Arc::clone(&self.base);
+
         if is_base_outdated || secrets.iter().any(|secret| old.snapshot.references.contains(secret)) {
             let mut problems = Vec::new();
             let index = Index::new(&self.others, &self.secrets, &settings, &mut problems);
@@ -245,12 +271,14 @@ impl Compilation {
             self.consumers.mark_after_base_change(&old, &self.base, &mut consumers);
             self.budgets.mark_after_base_change(&old, &self.base, &mut budgets);
         }
+
         for secret in secrets {
             self.consumers.mark_users_of(&secret.name, &mut consumers);
         }
         let index = Index::new(&[], &self.secrets, &settings, &mut Vec::new());
-        let changed_values = self.consumers.update(consumers, &index, &self.base, &mut self.table);
-        self.budgets.mark_matching(&changed_values, &mut budgets);
+        let changed_attributes = self.consumers.update(consumers, &index, &self.base, &mut self.table);
+
+        self.budgets.mark_matching(&changed_attributes, &mut budgets);
         let context = BudgetContext::new(&index, &self.base, &self.consumers);
         self.budgets.update(budgets, &context, &mut self.table);
     }

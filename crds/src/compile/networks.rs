@@ -11,12 +11,14 @@ pub(super) fn read(
     texts: &[String],
     problems: &mut Vec<Problem>,
 ) -> Option<Vec<Network>> {
-    let parse = |(i, text): (usize, &String)| {
-        Network::parse(text.trim()).or_else(|| {
+    let mut networks = Vec::new();
+    for (i, text) in texts.iter().enumerate() {
+        let Some(network) = Network::parse(text.trim()) else {
             let expected = "an IP address, or a range such as 10.0.0.0/8";
             problems.push(loaded.problem(&format!("{field}[{i}]"), excerpt(text), expected));
-            None
-        })
-    };
-    texts.iter().enumerate().map(parse).collect()
+            return None;
+        };
+        networks.push(network);
+    }
+    Some(networks)
 }

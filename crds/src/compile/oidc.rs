@@ -26,7 +26,9 @@ pub(super) fn read(
     let Oidc { provider: OidcProvider { issuer, token_endpoint }, client_id, client_secret, scopes } = oidc;
     report_ignored_fields(loaded, path, problems);
     let before = problems.len();
-    if let Some(grant) = grant_type.as_ref().filter(|grant| *grant != GRANT_TYPE) {
+    if let Some(grant) = grant_type
+        && grant != GRANT_TYPE
+    {
         problems.push(loaded.problem(&format!("{path}.grantType"), excerpt(grant), GRANT_TYPE));
     }
     let urls = [("issuer", Some(issuer)), ("tokenEndpoint", token_endpoint.as_ref())];

@@ -51,12 +51,16 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         problems.push(loaded.problem("spec.url", excerpt(url), expected));
     }
     let lifetime = token_lifetime.as_ref().map_or(DEFAULT_TOKEN_LIFETIME, GatewayDuration::to_duration);
-    if let Some(text) = token_lifetime.as_ref().filter(|_| !TOKEN_LIFETIMES.contains(&lifetime)) {
+    if let Some(text) = token_lifetime
+        && !TOKEN_LIFETIMES.contains(&lifetime)
+    {
         problems.push(loaded.problem("spec.tokenLifetime", excerpt(text), "a duration from 10s to 24h"));
     }
     let confirmation = confirm_within.as_deref().and_then(period);
     // `tollgate token` asks the provider only once per lifetime.
-    if let Some(text) = confirm_within.as_ref().filter(|_| confirmation < Some(lifetime)) {
+    if let Some(text) = confirm_within
+        && confirmation.is_none_or(|period| period < lifetime)
+    {
         problems.push(loaded.problem(
             "spec.confirmWithin",
             excerpt(text),

@@ -68,7 +68,9 @@ pub(super) fn compile(
             models_created_at,
             exclude_from_models_endpoint,
         } = rule;
-        if let Some(timeouts) = timeouts.as_ref().filter(|timeouts| timeouts.request.is_some()) {
+        if let Some(timeouts) = timeouts
+            && timeouts.request.is_some()
+        {
             read_timeouts(route.loaded, &path, timeouts, problems); // Only to report problems.
         }
         let on_full = super::quota::on_full(route.loaded, name.as_deref(), problems);
@@ -141,7 +143,8 @@ pub(super) fn read_timeouts(
 
 /// Converts a timeout to a limit. `0s` means no limit.
 pub(super) fn timeout_limit(duration: &GatewayDuration) -> Option<Duration> {
-    Some(duration.to_duration()).filter(|length| !length.is_zero())
+    let limit = duration.to_duration();
+    if limit.is_zero() { None } else { Some(limit) }
 }
 
 /// Returns the conditions of each valid match. A rule without matches gets one empty list, which matches everything.
@@ -242,13 +245,14 @@ fn candidate(
         Some(_) => ((POOL_GROUP, "InferencePool"), context.index.pools.find(&target).is_some()),
         None => ((AI_GROUP, "AIServiceBackend"), context.index.service_backends.find(&target).is_some()),
     };
+    let (_, target_kind) = to;
     let found =
         grants::check(context.index, (AI_GROUP, "AIGatewayRoute", own_ns), to, &target).and_then(|()| {
             if !exists {
-                return Err(context.index.missing(to.1, &target));
+                return Err(context.index.missing(target_kind, &target));
             }
             let usable = context.backends.get(&backends::backend_name(loaded, reference));
-            usable.ok_or_else(|| format!("a valid {} (see the problems reported for {target})", to.1))
+            usable.ok_or_else(|| format!("a valid {target_kind} (see the problems reported for {target})"))
         });
     let edits = edits::read(loaded, path, (header_mutation.as_ref(), body_mutation.as_ref()), problems);
     let usable = found

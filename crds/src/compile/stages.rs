@@ -1,41 +1,56 @@
-//! Orders resources that are too many to store at once, so that no key is ever valid without its Budgets.
+//! Splits resources that are too many to store at once into stages. They are stored in the order of their stages, so
+//! that no key is ever valid without its Budgets.
 
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::selector::{self, Dimension};
 
-use super::consumers::{self, attributes, entry};
+use super::consumers::{self, Attribute, attributes, entry};
 use super::index::Index;
 use super::quota::Dependencies;
 use crate::load::Loaded;
 
-/// Returns the stage of each resource. Each Consumer has its own stage. A Budget has the first stage by which all that
-/// it matches exists, and everything else has stage 0.
+/// Returns the stage of each resource. Each Consumer has a stage of its own. A Budget has the first stage by which each
+/// of its patterns matches a Consumer. Everything else has stage 0.
 pub fn stages(resources: &[&Loaded]) -> Vec<usize> {
     let index = Index::default();
-    let mut first = BTreeMap::new();
-    for (stage, loaded) in (1..).zip(resources) {
-        let Some(entry) = entry(loaded) else { continue };
-        let consumer = consumers::prepare(&index, entry, &mut Vec::new()).consumer;
-        for value in attributes(&consumer)
-            .into_iter()
-            .chain([(Dimension::Consumer, consumer.full_name.as_str().into())])
-        {
-            first.entry(value).or_insert(stage);
+    let first_stages = first_stages(resources, &index);
+
+    let mut stages = Vec::with_capacity(resources.len());
+    for (own_stage, loaded) in (1..).zip(resources) {
+        if loaded.kind == "Consumer" {
+            stages.push(own_stage);
+        } else {
+            let patterns = Dependencies::of(loaded, &index).patterns;
+            let matches = patterns.iter().filter_map(|pattern| first_match(&first_stages, pattern));
+            stages.push(matches.max().unwrap_or(0));
         }
     }
-    let first_match = |pattern: (Dimension, Box<str>)| {
-        if !pattern.1.contains('*') {
-            return first.get(&pattern).copied();
+    stages
+}
+
+/// For each attribute, returns the stage of the first Consumer that has it.
+fn first_stages(resources: &[&Loaded], index: &Index<'_>) -> BTreeMap<Attribute, usize> {
+    let mut first_stages = BTreeMap::new();
+    for (stage, loaded) in (1..).zip(resources) {
+        let Some(entry) = entry(loaded) else { continue };
+        let consumer = consumers::prepare(index, entry, &mut Vec::new()).consumer;
+
+        let name = Attribute::new(Dimension::Consumer, consumer.full_name.as_str());
+        for attribute in attributes(&consumer).into_iter().chain([name]) {
+            first_stages.entry(attribute).or_insert(stage);
         }
-        let matching = first.iter().filter(|((dimension, value), _)| {
-            *dimension == pattern.0 && selector::matches(&pattern.1, value)
-        });
-        matching.map(|(_, stage)| *stage).min()
-    };
-    let stage = |(own, loaded): (usize, &&Loaded)| match loaded.kind {
-        "Consumer" => own,
-        _ => Dependencies::of(loaded, &index).values.into_iter().filter_map(first_match).max().unwrap_or(0),
-    };
-    (1..).zip(resources).map(stage).collect()
+    }
+    first_stages
+}
+
+/// Returns the first stage in which a Consumer matches `pattern`.
+fn first_match(first_stages: &BTreeMap<Attribute, usize>, pattern: &Attribute) -> Option<usize> {
+    if !pattern.is_wildcard() {
+        return first_stages.get(pattern).copied();
+    }
+    let matching = first_stages.iter().filter(|(attribute, _)| {
+        attribute.dimension == pattern.dimension && selector::matches(&pattern.value, &attribute.value)
+    });
+    matching.map(|(_, stage)| *stage).min()
 }

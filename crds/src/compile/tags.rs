@@ -31,7 +31,8 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
     tags
 }
 
-fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str> {
+/// Adds one `name=value` pair of an annotation. An error is the `expected` text of a problem.
+fn add(Tags(tags): &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str> {
     let (name, value) = pair.split_once('=').ok_or("comma-separated name=value pairs")?;
     let name = name.trim();
     let value = value.trim();
@@ -39,24 +40,25 @@ fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str
     if name.is_empty() || name.len() > MAX_NAME_BYTES || !is_plain {
         return Err("tag names of 1 to 32 letters, digits, `-`, `_` and `.`");
     }
-    if name == PROVISIONAL_TAG.0 {
+    let (reserved_name, _) = PROVISIONAL_TAG;
+    if name == reserved_name {
         return Err("a tag name other than `tollgate.price`, which is reserved");
     }
     if value.is_empty() || value.len() > MAX_VALUE_BYTES {
         return Err("tag values of 1 to 64 bytes");
     }
-    if tags.0.len() >= MAX_TAGS && !tags.0.contains_key(name) {
+    if tags.len() >= MAX_TAGS && !tags.contains_key(name) {
         return Err("at most 8 tags");
     }
     if annotation == TAGS_ANNOTATION {
-        tags.0.entry(name.to_owned()).or_default().value = Some(value.to_owned());
+        tags.entry(name.to_owned()).or_default().value = Some(value.to_owned());
         return Ok(());
     }
     let header: HeaderName = value.parse().map_err(|_| "a valid header name after each `=`")?;
     if CREDENTIAL_SUFFIXES.iter().any(|ending| header.as_str().ends_with(ending)) {
         return Err("a header that does not carry credentials");
     }
-    tags.0.entry(name.to_owned()).or_default().header = Some(header);
+    tags.entry(name.to_owned()).or_default().header = Some(header);
     Ok(())
 }
 

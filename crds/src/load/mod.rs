@@ -54,7 +54,8 @@ pub struct Loaded {
     pub(crate) created_at_s: u64,
     /// The identity that the store has given a Consumer, or 0.
     pub stored_identity: u64,
-    /// They take most of the memory, so a valid Consumer or Budget drops them, and parses its source again if needed.
+    /// The details take most of the memory, so a valid Consumer or Budget drops them, and parses its source again if
+    /// they are needed.
     details: OnceLock<Box<Details>>,
     source: ResourceSource,
 }
@@ -95,13 +96,14 @@ pub const API_SERVER: &str = "kubernetes";
 pub(crate) type Variables<'a> = Option<&'a dyn Fn(&str) -> Option<String>>;
 
 fn read(file: &str, text: &str, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
-    let mut all = (Vec::new(), Vec::new());
+    let mut all_loaded = Vec::new();
+    let mut all_problems = Vec::new();
     for document in documents(file, text) {
         let (loaded, problems) = read_document(document.source(), variables);
-        all.0.extend(loaded);
-        all.1.extend(problems);
+        all_loaded.extend(loaded);
+        all_problems.extend(problems);
     }
-    all
+    (all_loaded, all_problems)
 }
 
 /// One document of a file, which is not parsed yet.
@@ -164,12 +166,16 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
     };
     let read = yaml::read(&source.text, source.line, variables.is_some().then_some(&recording_lookup));
     let (mut tree, mut errors) = read.unwrap_or_else(|error| (None, vec![error]));
-    let secret = tree.as_mut().filter(|_| variables.is_some());
-    let warnings =
-        secret.map(|tree| secret_variables::substitute(tree, &recording_lookup)).unwrap_or_default();
-    let backend = tree.as_mut().filter(|_| variables.is_some());
-    errors.extend(backend.and_then(|tree| provider::expand(tree, &recording_lookup)));
+
+    let mut warnings = Vec::new();
+    if variables.is_some()
+        && let Some(tree) = &mut tree
+    {
+        warnings = secret_variables::substitute(tree, &recording_lookup);
+        errors.extend(provider::expand(tree, &recording_lookup));
+    }
     source.variables = variables.is_some().then(|| used.into_inner());
+
     let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
     let problem = |error: yaml::DocumentError| Problem {
         resource: source.label.clone(),
@@ -182,6 +188,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
     let mut problems: Vec<Problem> = errors.into_iter().map(problem).collect();
     let warning = |error| Problem { severity: Severity::Ignored, ..problem(error) };
     problems.extend(warnings.into_iter().map(warning));
+
     let mut loaded = Vec::new();
     let origin = object::Origin { label: source.label.clone(), is_complete, source: &source };
     match tree {
@@ -217,8 +224,8 @@ impl Loaded {
         }
     }
 
-    /// The object as JSON, with variables substituted. It may contain secrets. A Consumer or Budget keeps it from now on,
-    /// so a loop over them should use [`Loaded::to_json`].
+    /// The object as JSON, with variables substituted. It may contain secrets. A Consumer or Budget keeps it from now
+    /// on, so a loop over them should use [`Loaded::to_json`].
     pub fn json(&self) -> &Value {
         &self.details().json
     }
@@ -284,7 +291,8 @@ impl Loaded {
         self.source.file == API_SERVER
     }
 
-    /// What tells a Consumer apart from earlier ones with its name. 0 for other kinds, and if an earlier release created it.
+    /// The number that tells a Consumer apart from earlier ones with the same name. It is 0 for other kinds, and for a
+    /// Consumer that an earlier release created.
     pub fn identity(&self) -> u64 {
         let Resource::Consumer(spec) = &self.resource else { return self.stored_identity };
         let declared =

@@ -88,7 +88,7 @@ pub(super) fn load(
         return;
     };
     let is_list = fields.get("kind").and_then(Value::as_str).is_some_and(|kind| kind.ends_with("List"));
-    if let (true, Some(Value::Array(items))) = (is_list, fields.get_mut("items")) {
+    if is_list && let Some(Value::Array(items)) = fields.get_mut("items") {
         let items = std::mem::take(items);
         let mut item_lines = lines.take("items");
         for (index, item) in items.into_iter().enumerate() {
@@ -131,7 +131,9 @@ fn load_one(
         }
     };
     // The JSON is what the cluster stores, and every node reads that without short forms.
-    if let Some(stored) = json.as_object_mut().filter(|_| origin.source.variables.is_some()) {
+    if origin.source.variables.is_some()
+        && let Some(stored) = json.as_object_mut()
+    {
         known.shape().correct_quotes(stored);
         known.shape().correct_quotes(&mut fields);
     }

@@ -7,24 +7,26 @@ use super::yaml::{DocumentError, Tree};
 use crate::problem::excerpt;
 use crate::providers::{self, Api, PROVIDERS};
 
-/// Returns an error if the provider is unknown, or needs something that is missing.
+/// Replaces `spec.provider` in an AIServiceBackend. Returns an error if the provider is unknown, or needs a setting
+/// that is missing.
 pub(super) fn expand(
     (object, lines): &mut Tree,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Option<DocumentError> {
-    let is_backend = object["kind"] == KIND;
-    let spec = object.get_mut("spec").filter(|_| is_backend)?.as_object_mut()?;
-    let name = spec.remove("provider")?;
-    let expected = complete(spec, name.as_str().unwrap_or_default(), variable).err()?;
+    if object["kind"] != KIND {
+        return None;
+    }
+    let spec = object.get_mut("spec")?.as_object_mut()?;
+    let provider = spec.remove("provider")?;
+    let name = provider.as_str().unwrap_or_default();
+
+    let Err(expected) = complete(spec, name, variable) else { return None };
     let field = "spec.provider".to_owned();
-    Some(DocumentError {
-        line: lines.find(&field).0,
-        field,
-        value: excerpt(name.as_str().unwrap_or_default()),
-        expected,
-    })
+    let (line, _) = lines.find(&field);
+    Some(DocumentError { line, field, value: excerpt(name), expected })
 }
 
+/// Adds the fields that `spec` lacks for the provider `name`. An error is the `expected` text of a problem.
 fn complete(
     spec: &mut Map<String, Value>,
     name: &str,
@@ -32,28 +34,31 @@ fn complete(
 ) -> Result<(), String> {
     let Some(provider) = providers::named(name) else {
         let usable = PROVIDERS.iter().filter(|provider| provider.api.schema().is_some());
-        return Err(format!(
-            "one of {}",
-            usable.map(providers::Provider::name).collect::<Vec<_>>().join(", ")
-        ));
+        let names: Vec<_> = usable.map(providers::Provider::name).collect();
+        return Err(format!("one of {}", names.join(", ")));
     };
     let schema_name = provider.api.schema();
     let schema_name =
         schema_name.ok_or("schema and a BackendSecurityPolicy instead (a cloud needs more than a key)")?;
+
     let mut schema = json!({"name": schema_name});
     if !spec.contains_key("url") && !spec.contains_key("backendRef") {
         let base = provider.default_url.ok_or(format!("a url next to it ({name} has no public address)"))?;
         let url = format!("{base}{}", provider.suffix);
-        if url.matches('/').count() == 2 {
+        let has_no_path = url.matches('/').count() == 2;
+        if has_no_path {
             schema["prefix"] = "/".into();
         }
         spec.insert("url".to_owned(), url.into());
     }
     spec.entry("schema").or_insert(schema);
+
     if !spec.contains_key("apiKey") {
         let mut keys = provider.key_variables.iter().filter_map(|name| variable(name));
         match keys.find(|key| !key.is_empty()) {
-            Some(key) => _ = spec.insert("apiKey".to_owned(), key.into()),
+            Some(key) => {
+                spec.insert("apiKey".to_owned(), key.into());
+            }
             None if provider.api == Api::Local => {}
             None => {
                 return Err(format!(

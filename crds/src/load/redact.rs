@@ -1,7 +1,7 @@
 //! Hides the secrets of a resource, by the marks in its schema, and restores them when that view is applied again.
 //!
-//! A resource may be invalid, with a secret in a misspelled or misplaced field. What the schema does not know is therefore
-//! hidden if it stands beside a secret field, or has the name of one.
+//! A resource may be invalid, with a secret in a misspelled or misplaced field. A field that the schema does not know
+//! is therefore hidden if it stands beside a secret field, or has the name of one.
 
 use std::collections::BTreeSet;
 
@@ -22,34 +22,50 @@ impl ResourceSource {
     /// The resource for display. Variables are not substituted.
     pub fn redacted(&self, audience: Audience) -> Value {
         let Some(mut value) = self.to_raw_json() else { return Value::Null };
-        let kind = value["kind"].as_str().filter(|kind| object::shape_of(kind).is_some()).map(str::to_owned);
-        let kind = kind.or_else(|| Some(intended::kind(&value)?.kind.to_owned())).unwrap_or_default();
+        let kind = kind_of(&value).unwrap_or_default();
         let is_all_secret =
             kind == "Secret" || self.item.is_some_and(|item| item.hidden) || !value.is_object();
-        let view = View { audience, has_variables: self.variables.is_some() };
-        let shape = object::shape_of(&kind);
         if is_all_secret {
             hide_all(&mut value);
             return value;
-        } else if kind == inline_backend::KIND {
+        }
+
+        let is_backend = kind == inline_backend::KIND;
+        if is_backend {
             hide_inline_backend(&mut value);
         }
-        value.pointer_mut(LAST_APPLIED).into_iter().for_each(hide);
+        if let Some(copy) = value.pointer_mut(LAST_APPLIED) {
+            hide(copy);
+        }
+
+        let view = View { audience, has_variables: self.variables.is_some() };
+        let shape = object::shape_of(&kind);
         for (name, field) in value.as_object_mut().into_iter().flatten() {
-            let is_short_form = kind == inline_backend::KIND && name == "spec";
-            let key =
-                field.as_object_mut().filter(|_| is_short_form).and_then(|spec| spec.get("apiKey").cloned());
-            if !HEAD_FIELDS.contains(&name.as_str()) {
-                view.redact(name, field, shape.and_then(|shape| shape.child(name)));
+            if HEAD_FIELDS.contains(&name.as_str()) {
+                continue;
             }
-            if let Some(key) = key {
-                field["apiKey"] = key;
+            // `hide_inline_backend` has already decided what to show of `spec.apiKey`, which is not in the schema.
+            let api_key = if is_backend && name == "spec" { field.get("apiKey").cloned() } else { None };
+            view.redact(name, field, shape.and_then(|shape| shape.child(name)));
+            if let Some(api_key) = api_key {
+                field["apiKey"] = api_key;
             }
         }
         value
     }
 }
 
+/// Returns the resource's kind if it is a known one, or else the kind that was probably meant.
+fn kind_of(value: &Value) -> Option<String> {
+    if let Some(kind) = value["kind"].as_str()
+        && object::shape_of(kind).is_some()
+    {
+        return Some(kind.to_owned());
+    }
+    Some(intended::kind(value)?.kind.to_owned())
+}
+
+/// Hides the secrets of a resource from one audience.
 #[derive(Clone, Copy)]
 struct View {
     audience: Audience,
@@ -57,6 +73,7 @@ struct View {
 }
 
 impl View {
+    /// Hides the secrets in the field `name`. `shape` is the field's schema, if it has one.
     fn redact(self, name: &str, value: &mut Value, shape: Option<&Shape>) {
         let shape = shape.filter(|shape| !matches!(shape.kind, ShapeKind::Any));
         let secrecy = match shape {
@@ -64,11 +81,13 @@ impl View {
             Some(Shape { secrecy: Some(Secrecy::AdminOnly), .. }) if name == "hash" && !is_hash(value) => {
                 Some(Secrecy::Value)
             }
-            Some(shape) => {
-                shape.secrecy.or((holds_secret(shape) && !fits(shape, value)).then_some(Secrecy::Value))
-            }
+            Some(Shape { secrecy: Some(secrecy), .. }) => Some(*secrecy),
+            // The value has the wrong type, so the secret field cannot be found in it.
+            Some(shape) if holds_secret(shape) && !fits(shape, value) => Some(Secrecy::Value),
+            Some(_) => None,
             None => SECRET_NAMES.contains(&name).then_some(Secrecy::Value),
         };
+
         match (secrecy, value) {
             (Some(secrecy), value) => self.hide(secrecy, value),
             (None, Value::Array(items)) => {
@@ -88,7 +107,8 @@ impl View {
         }
     }
 
-    /// The name of a variable is no secret, but its default may be one.
+    /// Hides a value, unless it is only the name of a variable. A variable with a default is hidden, because the
+    /// default may be secret.
     fn hide(self, secrecy: Secrecy, value: &mut Value) {
         let is_variable =
             |text: &str| self.has_variables && scalar::is_one_variable(text) && !text.contains(":-");
@@ -109,6 +129,7 @@ fn holds_secret(shape: &Shape) -> bool {
     shape.child("").is_some_and(holds_secret)
 }
 
+/// Whether the value is the object or list that the schema expects.
 const fn fits(shape: &Shape, value: &Value) -> bool {
     matches!(
         (&shape.kind, value),
@@ -128,7 +149,9 @@ fn hide(value: &mut Value) {
 fn hide_all(value: &mut Value) {
     let Some(fields) = value.as_object_mut() else { return hide(value) };
     for (name, field) in fields {
-        if let (Some(metadata), "metadata") = (field.as_object_mut(), name.as_str()) {
+        if name == "metadata"
+            && let Some(metadata) = field.as_object_mut()
+        {
             let private = metadata.iter_mut().filter(|(name, _)| !PUBLIC_METADATA.contains(&name.as_str()));
             private.for_each(|(_, value)| hide(value));
         } else if !["apiVersion", "kind", "type", "immutable"].contains(&name.as_str()) {
@@ -146,8 +169,8 @@ fn hide_inline_backend(value: &mut Value) {
                 let private =
                     spec.iter_mut().filter(|(name, field)| !inline_backend::is_displayable(name, field));
                 private.for_each(|(_, field)| hide(field));
-                if let Some(url) =
-                    spec.get_mut("url").filter(|url| !url.as_str().is_some_and(scalar::is_one_variable))
+                if let Some(url) = spec.get_mut("url")
+                    && !url.as_str().is_some_and(scalar::is_one_variable)
                 {
                     Secrecy::Url.redact(url, Audience::Others);
                 }
@@ -194,22 +217,29 @@ pub(super) fn problem_value(kind: &str, path: &str, value: String) -> String {
 }
 
 impl Loaded {
-    /// Returns the source with each redacted value replaced by that of `stored`, or `None` if it has no such value.
+    /// Returns the source with each redacted value replaced by the value in `stored`. Returns `None` if nothing was
+    /// replaced, and an error if `stored` lacks a value.
     pub fn with_secrets_of(&self, stored: Option<&Self>) -> Result<Option<ResourceSource>, Box<Problem>> {
-        let shape = object::shape_of(self.kind).filter(|_| self.source.text.contains(REDACTED));
-        let Some((shape, mut value)) = shape.zip(self.source.to_raw_json()) else { return Ok(None) };
+        if !self.source.text.contains(REDACTED) {
+            return Ok(None);
+        }
+        let Some(shape) = object::shape_of(self.kind) else { return Ok(None) };
+        let Some(mut value) = self.source.to_raw_json() else { return Ok(None) };
         let before = value.clone();
-        let is_url_restored = self.kind != inline_backend::KIND || restore_inline_url(&mut value, stored);
+
+        let not_stored = |field: &str| {
+            let expected = "the value itself, not the placeholder that `tollgate get` shows";
+            Box::new(self.problem(field, "", expected))
+        };
+        if self.kind == inline_backend::KIND && !restore_inline_url(&mut value, stored) {
+            return Err(not_stored("spec.url"));
+        }
+
         let stored = stored.map(Self::to_json).unwrap_or_default();
         let restorer = Restorer { has_variables: self.source.variables.is_some() };
-        let result = restorer.restore(String::new(), (&mut value, &stored), (shape, None));
-        (if is_url_restored { result } else { Err("spec.url".to_owned()) }).map_err(|field| {
-            Box::new(self.problem(
-                &field,
-                "",
-                "the value itself, not the placeholder that `tollgate get` shows",
-            ))
-        })?;
+        restorer
+            .restore(String::new(), (&mut value, &stored), (shape, None))
+            .map_err(|field| not_stored(&field))?;
         Ok((value != before).then(|| self.source.with_text(&value.to_string())))
     }
 }
@@ -218,15 +248,16 @@ impl Loaded {
 fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
     let Some(Value::String(url)) = value.pointer_mut("/spec/url") else { return true };
     let written = stored.and_then(|stored| stored.source.to_raw_json()).unwrap_or_default();
-    if let Some(written) = written["spec"]["url"]
-        .as_str()
-        .filter(|written| !written.contains('$') && redact_url(written) == *url)
+    if let Some(written) = written["spec"]["url"].as_str()
+        && !written.contains('$')
+        && redact_url(written) == *url
     {
         written.clone_into(url);
     }
     !url.contains(REDACTED)
 }
 
+/// Replaces the placeholders in a resource with the stored secrets.
 #[derive(Clone, Copy)]
 struct Restorer {
     has_variables: bool,
@@ -243,20 +274,27 @@ impl Restorer {
         let secrecy = shape.secrecy.or(inherited);
         match value {
             Value::Object(fields) => fields.iter_mut().try_for_each(|(name, field)| {
-                let (Some(child), mut path) = (shape.child(name), path.clone()) else { return Ok(()) };
+                let Some(child) = shape.child(name) else { return Ok(()) };
+                let mut path = path.clone();
                 push_key(&mut path, name);
                 self.restore(path, (field, &stored[name]), (child, secrecy))
             }),
             Value::Array(items) => items.iter_mut().enumerate().try_for_each(|(i, item)| {
-                let (Some(child), mut path) = (shape.child(""), path.clone()) else { return Ok(()) };
+                let Some(child) = shape.child("") else { return Ok(()) };
+                let mut path = path.clone();
                 push_index(&mut path, i);
                 let stored = counterpart(item, i, stored);
                 self.restore(path, (item, stored), (child, secrecy))
             }),
-            Value::String(text) if let Some(secrecy) = secrecy.filter(|_| text.contains(REDACTED)) => {
+            Value::String(text)
+                if let Some(secrecy) = secrecy
+                    && text.contains(REDACTED) =>
+            {
+                // The stored value is used only if it would be shown as exactly this text.
                 let mut shown = stored.clone();
                 secrecy.redact(&mut shown, Audience::Others);
-                match stored.as_str().filter(|_| shown == *text) {
+                let secret = if shown == *text { stored.as_str() } else { None };
+                match secret {
                     Some(secret) if self.has_variables => *text = secret.replace('$', "$$"),
                     Some(secret) => secret.clone_into(text),
                     None if secrecy == Secrecy::Url || text == REDACTED => return Err(path),

@@ -12,7 +12,11 @@ pub(super) fn substitute(
     (object, lines): &mut Tree,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<DocumentError> {
-    let annotations = object["metadata"]["annotations"].as_object().filter(|_| object["kind"] == "Secret");
+    if object["kind"] != "Secret" {
+        return Vec::new();
+    }
+
+    let annotations = object["metadata"]["annotations"].as_object();
     let mut values = Map::new();
     let mut warnings = Vec::new();
     for (annotation, name) in annotations.into_iter().flatten() {
@@ -26,7 +30,8 @@ pub(super) fn substitute(
             None => format!("{PREFIX}env/KEY (values cannot come from files)"),
         };
         let field = format!("metadata.annotations[{annotation}]");
-        warnings.push(DocumentError { line: lines.find(&field).0, field, value: String::new(), expected });
+        let (line, _) = lines.find(&field);
+        warnings.push(DocumentError { line, field, value: String::new(), expected });
     }
     if let Value::Object(object) = object
         && !values.is_empty()

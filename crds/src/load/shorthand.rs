@@ -22,7 +22,9 @@ use crate::snapshot::MODEL_HEADER;
 /// Expands all shorthands. Invalid input is left unchanged for schema validation to report.
 pub(super) fn expand(object: &mut Value, lines: &Lines) {
     let Some(kind) = object["kind"].as_str().map(str::to_owned) else { return };
-    if let (None, Some(known)) = (object.get("apiVersion"), kinds().iter().find(|known| known.kind == kind)) {
+    if object.get("apiVersion").is_none()
+        && let Some(known) = kinds().iter().find(|known| known.kind == kind)
+    {
         object["apiVersion"] = known.api_version().into();
     }
     let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return };

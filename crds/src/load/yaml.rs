@@ -41,7 +41,8 @@ pub(super) fn read(
 pub(super) fn read_with_repeats(text: &str) -> Result<(Value, Vec<String>), DocumentError> {
     let mut reader = Reader { first_line: 1, repeated_keys: Some(Vec::new()), ..Reader::default() };
     feed(&mut reader, text)?;
-    Ok((reader.root.unwrap_or_default().0, reader.repeated_keys.unwrap_or_default()))
+    let (value, _lines) = reader.root.unwrap_or_default();
+    Ok((value, reader.repeated_keys.unwrap_or_default()))
 }
 
 fn feed(reader: &mut Reader<'_>, text: &str) -> Result<(), DocumentError> {
@@ -178,29 +179,30 @@ impl Reader<'_> {
         if anchor > 0 {
             self.anchors.insert(anchor, (tree.clone(), self.nodes - nodes_before));
         }
+        let (value, own_lines) = tree;
         // An alias can expand to a deep value, so check the total depth here.
-        if self.open.len() + depth(&tree.0, MAX_DEPTH) > MAX_DEPTH {
+        if self.open.len() + depth(&value, MAX_DEPTH) > MAX_DEPTH {
             return Err(error_at(line, "", &format!("at most {MAX_DEPTH} levels of nesting")));
         }
         self.forget_repeated_key();
         let Some(open) = self.open.last_mut() else {
-            self.root = Some(tree);
+            self.root = Some((value, own_lines));
             return Ok(());
         };
         match &mut open.kind {
             OpenKind::List(items, lines) => {
-                items.push(tree.0);
-                lines.push(tree.1);
+                items.push(value);
+                lines.push(own_lines);
             }
             OpenKind::Map { fields, lines, key, merged } => match key.take() {
-                None => *key = Some((key_text(&tree.0, line)?, line)),
-                Some((name, _)) if name == "<<" => merged.push(tree),
+                None => *key = Some((key_text(&value, line)?, line)),
+                Some((name, _)) if name == "<<" => merged.push((value, own_lines)),
                 Some((name, key_line)) => {
-                    if fields.insert(name.clone(), tree.0).is_some() {
+                    if fields.insert(name.clone(), value).is_some() {
                         return Err(error_at(key_line, &name, "unique keys in a mapping"));
                     }
                     // Record the line of the key, because a nested mapping starts on the line after it.
-                    lines.push((name, Lines { line: key_line, ..tree.1 }));
+                    lines.push((name, Lines { line: key_line, ..own_lines }));
                 }
             },
         }
@@ -209,7 +211,10 @@ impl Reader<'_> {
 
     /// Removes the earlier value of the key that is waiting for its value, if repeated keys are allowed.
     fn forget_repeated_key(&mut self) {
-        let open = self.open.last_mut().filter(|_| self.repeated_keys.is_some()).map(|open| &mut open.kind);
+        if self.repeated_keys.is_none() {
+            return;
+        }
+        let open = self.open.last_mut().map(|open| &mut open.kind);
         if let Some(OpenKind::Map { fields, key: Some((name, _)), .. }) = open
             && fields.remove(name).is_some()
         {
@@ -279,7 +284,9 @@ fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (val
     match (value, from.children) {
         (Value::Object(more), Children::Map(more_lines)) => {
             for (name, line) in more_lines {
-                if let (Some(value), false) = (more.get(&name), fields.contains_key(&name)) {
+                if let Some(value) = more.get(&name)
+                    && !fields.contains_key(&name)
+                {
                     fields.insert(name.clone(), value.clone());
                     lines.push((name, line));
                 }

@@ -87,7 +87,8 @@ impl Checker<'_> {
     }
 
     fn restore_string(&self, value: &mut Value, shape: &Shape) {
-        if let (ShapeKind::String(_) | ShapeKind::IntegerOrString, false) = (&shape.kind, value.is_string())
+        if matches!(shape.kind, ShapeKind::String(_) | ShapeKind::IntegerOrString)
+            && !value.is_string()
             && let Some(text) = (self.texts)(&self.path)
         {
             *value = Value::String(text.to_owned());
@@ -103,7 +104,9 @@ impl Checker<'_> {
         // An API server drops nulls of fields that can't be null.
         fields.retain(|_, value| !value.is_null());
         for (name, field) in &shape.fields {
-            if let (Some(default), false) = (&field.default, fields.contains_key(name)) {
+            if let Some(default) = &field.default
+                && !fields.contains_key(name)
+            {
                 fields.insert(name.clone(), default.clone());
             }
         }
@@ -231,8 +234,8 @@ impl Shape {
 }
 
 impl ShapeKind {
-    /// The value with this type, if it has another one and its meaning is clear. A name such as `1.10` or `007` has lost
-    /// digits as a number, so only amounts become strings.
+    /// The value with this type, if it has another one and its meaning is clear. A name such as `1.10` or `007` has
+    /// lost digits as a number, so only amounts become strings.
     fn convert(&self, value: &Value) -> Option<Value> {
         match (self, value) {
             (Self::Integer { .. } | Self::IntegerEnum(_), Value::String(text)) => {

@@ -12,9 +12,9 @@ const MIN_KEY_BYTES: usize = 20;
 /// What is hidden of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Secrecy {
-    /// Its whole value.
+    /// The whole value.
     Value,
-    /// Its whole value, except from admins. It is no credential, but may help to guess one.
+    /// The whole value, except from admins. Such a value is no credential, but may help to guess one.
     AdminOnly,
     /// The parts of a URL or path that may be a key.
     Url,
@@ -23,7 +23,7 @@ pub(crate) enum Secrecy {
 /// Who sees a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// Somebody who can change it.
+    /// Somebody who can change the resource.
     Admins,
     /// Anybody else, or a log.
     Others,
@@ -55,14 +55,21 @@ impl Secrecy {
 
 /// Hides the parts of a URL that can hold a key: the login, the query, and long path segments with a digit.
 pub fn redact_url(url: &str) -> String {
-    let (base, query) = url.find(['?', '#']).map_or((url, ""), |at| (&url[..at], &url[at..=at]));
-    let authority = base.find("://").map(|at| base[..at].matches('/').count() + 2);
+    let (base, query) = url.split_at(url.find(['?', '#']).unwrap_or(url.len()));
+    // A host name may be long and have digits, but it is never a key.
+    let host_position = base.find("://").map(|at| base[..at].matches('/').count() + 2);
     let segments = base.split('/').enumerate().map(|(i, segment)| match segment.rsplit_once('@') {
-        Some((_, host)) => format!("{REDACTED}@{host}"),
-        None if Some(i) != authority && may_be_key(segment) => REDACTED.to_owned(),
+        Some((_login, host)) => format!("{REDACTED}@{host}"),
+        None if Some(i) != host_position && may_be_key(segment) => REDACTED.to_owned(),
         None => segment.to_owned(),
     });
-    segments.collect::<Vec<_>>().join("/") + query + if query.is_empty() { "" } else { REDACTED }
+
+    let mut redacted = segments.collect::<Vec<_>>().join("/");
+    if let Some(separator) = query.chars().next() {
+        redacted.push(separator);
+        redacted.push_str(REDACTED);
+    }
+    redacted
 }
 
 /// Whether a segment of a configured path counts as a secret.

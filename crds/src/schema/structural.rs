@@ -56,7 +56,9 @@ fn unwrap_optional(fields: &mut Map<String, Value>) {
     for name in ["anyOf", "allOf"] {
         let Some(Value::Array(choices)) = fields.get(name) else { continue };
         let mut non_null = choices.iter().filter(|choice| choice.get("type") != Some(&json!("null")));
-        if let (Some(Value::Object(only)), None) = (non_null.next().cloned(), non_null.next()) {
+        if let Some(Value::Object(only)) = non_null.next().cloned()
+            && non_null.next().is_none()
+        {
             fields.remove(name);
             for (key, value) in only {
                 fields.entry(key).or_insert(value);

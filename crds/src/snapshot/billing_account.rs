@@ -9,45 +9,45 @@ use crate::resources::ReportProvider;
 /// A valid BillingAccount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BillingAccount {
-    /// Its name.
+    /// The BillingAccount's name.
     pub name: ResourceName,
-    /// Whose API it has.
+    /// The provider whose API serves the reports.
     pub provider: ReportProvider,
     /// The API's address, without `/v1`.
     pub url: String,
-    /// Reads the reports.
+    /// The key with which the reports are read.
     pub admin_key: Sensitive,
-    /// The backends that it pays for.
+    /// The backends that the account pays for.
     pub scope: BackendScope,
-    /// Set if the leader checks it daily.
+    /// The threshold of the leader's daily check. If `None`, the account is not checked daily.
     pub daily: Option<Threshold>,
 }
 
-/// Some backends.
+/// A set of backends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackendScope {
-    /// Those of these vendors.
+    /// All backends of these vendors.
     Vendors(Vec<&'static str>),
-    /// Those that match one of these patterns for `namespace/name`.
+    /// The backends whose `namespace/name` matches one of these patterns.
     Names(Vec<String>),
 }
 
-/// The difference on one day that causes an alert. It must exceed both.
+/// The difference between a day's reported cost and the ledger that causes an alert. It must exceed both values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold {
-    /// In billionths of a percent of the day's cost.
+    /// The relative difference, in billionths of a percent of the day's cost.
     pub nano_percent: u64,
-    /// In nano-dollars.
+    /// The absolute difference, in nano-dollars.
     pub nano_usd: Amount,
 }
 
 impl BackendScope {
-    /// Whether it has the backend.
+    /// Whether the set contains the backend.
     pub fn covers(&self, backend: &Backend) -> bool {
         self.covers_name(&backend.name.to_string(), backend.vendor().unwrap_or_default())
     }
 
-    /// Whether it has the backend with this name and vendor, which may no longer exist.
+    /// Whether the set contains the backend with this name and vendor. That backend may no longer exist.
     pub fn covers_name(&self, name: &str, vendor: &str) -> bool {
         match self {
             Self::Vendors(vendors) => vendors.contains(&vendor),

@@ -46,15 +46,18 @@ impl ClientValidation {
     ) -> Result<(), Error> {
         let verifier = self.verifier.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         verifier.verify_client_cert(leaf, intermediates, now)?;
+
         let parsed = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let is_listed = |der: &[u8]| self.hashes.iter().any(|hash| hash == digest(&SHA256, der).as_ref());
         let has_hash =
             self.hashes.is_empty() || is_listed(leaf) || is_listed(&parsed.subject_public_key_info());
+
         let matches =
             |allowed: &[ValueMatch], name: &str| allowed.iter().any(|one| one.matches(name.as_bytes()));
         let has_name = (self.dns_names.is_empty() && self.uris.is_empty())
             || parsed.valid_dns_names().any(|name| matches(&self.dns_names, name))
             || parsed.valid_uri_names().any(|name| matches(&self.uris, name));
+
         if has_hash && has_name {
             Ok(())
         } else {
@@ -73,6 +76,7 @@ pub fn certificate_names(certificate: &CertificateDer<'_>) -> Vec<String> {
 
 /// Returns `None` unless the content of a distinguished name has exactly one common name.
 fn common_name(subject: &[u8]) -> Option<String> {
+    // `subject` lacks the header of its DER sequence, which the parser needs.
     let sequence =
         yasna::construct_der(|writer| writer.write_sequence(|content| content.next().write_der(subject)));
     let mut found = Vec::new();
@@ -80,15 +84,19 @@ fn common_name(subject: &[u8]) -> Option<String> {
         attribute.read_sequence(|pair| {
             let kind = pair.next().read_oid()?;
             let value = pair.next().read_tagged_der()?;
-            found.extend(
-                (kind.components()[..] == COMMON_NAME).then(|| String::from_utf8(value.value().to_vec())),
-            );
+            if kind.components()[..] == COMMON_NAME {
+                found.push(String::from_utf8(value.value().to_vec()));
+            }
             Ok(())
         })
     };
     yasna::parse_ber(&sequence, |name| name.read_sequence_of(|part| part.read_set_of(&mut read_attribute)))
         .ok()?;
-    found.pop().filter(|_| found.is_empty())?.ok()
+
+    if found.len() != 1 {
+        return None;
+    }
+    found.pop()?.ok()
 }
 
 #[cfg(test)]

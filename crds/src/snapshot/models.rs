@@ -14,7 +14,12 @@ impl Snapshot {
     /// request for a model reaches the rule.
     pub fn wildcard_models(&self, rule: &Rule, is_routed: impl Fn(&str) -> bool) -> BTreeSet<String> {
         let mut models = BTreeSet::new();
-        for candidate in first_choices(rule).filter(|_| rule.any_model) {
+        if !rule.any_model {
+            return models;
+        }
+
+        for candidate in first_choices(rule) {
+            // Finds a name that a client can request so that `upstream` is sent to this candidate.
             let requested = |upstream: &str| {
                 let names = candidate.model_override.as_ref().map(|name| name.sources(upstream));
                 names.unwrap_or_else(|| vec![upstream.to_owned()]).into_iter().find(|name| is_routed(name))

@@ -33,11 +33,20 @@ pub enum AddressDetection {
 impl Network {
     /// Parses `10.0.0.0/8` or a single address.
     pub fn parse(text: &str) -> Option<Self> {
-        let (address, bits) =
-            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+        let (address, bits) = match text.split_once('/') {
+            Some((address, bits)) => (address, Some(bits)),
+            None => (text, None),
+        };
         let address: IpAddr = address.parse().ok()?;
         let max_bits = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(max_bits), |bits| bits.parse().ok()).filter(|bits| *bits <= max_bits)?;
+        let bits = match bits {
+            Some(bits) => bits.parse().ok()?,
+            None => max_bits,
+        };
+        if bits > max_bits {
+            return None;
+        }
+
         // Clients' addresses are compared in their canonical form.
         Some(match address.to_canonical() {
             mapped if mapped != address && bits >= 96 => Self { address: mapped, prefix_len: bits - 96 },
@@ -65,9 +74,8 @@ impl AddressDetection {
     /// The client's address, for a request from the socket address `peer`. `None` if the request must be refused.
     pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Option<IpAddr> {
         match self {
-            Self::Hops(hops) => {
-                Some(hops.checked_sub(1).and_then(|skip| forwarded_for(headers).nth(skip)).unwrap_or(peer))
-            }
+            Self::Hops(0) => Some(peer),
+            Self::Hops(hops) => Some(forwarded_for(headers).nth(hops - 1).unwrap_or(peer)),
             Self::Proxies(proxies) => {
                 let is_proxy = |address| proxies.iter().any(|network| network.contains(address));
                 let mut client = peer;
@@ -82,7 +90,7 @@ impl AddressDetection {
             Self::Header { name, is_required } => {
                 let sent = headers.get_all(name).iter().next_back();
                 let address = sent.and_then(|value| parse_address(value.as_bytes()));
-                address.or((!is_required).then_some(peer))
+                if *is_required { address } else { Some(address.unwrap_or(peer)) }
             }
         }
     }

@@ -13,8 +13,10 @@ const MIN_KEY_BYTES: usize = 20;
 impl Backend {
     /// The account of the API key with this number. Without a number, a backend with several keys has no identity.
     pub fn account(&self, key: Option<u32>) -> String {
-        self.identity(key)
-            .map_or_else(|| self.biller().to_owned(), |identity| format!("{}:{identity}", self.biller()))
+        match self.identity(key) {
+            Some(identity) => format!("{}:{identity}", self.biller()),
+            None => self.biller().to_owned(),
+        }
     }
 
     /// The account of requests with the client's own credential.
@@ -22,17 +24,19 @@ impl Backend {
         format!("{}:{CLIENT_IDENTITY}", self.biller())
     }
 
-    /// The identities of all its credentials. `None` stands for one that has none.
+    /// The identity of each of the backend's credentials. `None` stands for a credential without one.
     pub fn identities(&self) -> Vec<Option<String>> {
         let keys = self.credential.iter().flat_map(|credential| &credential.keys);
         let identities: Vec<_> = keys.map(|key| self.identity(Some(key.number))).collect();
         if identities.is_empty() { vec![self.identity(None)] } else { identities }
     }
 
+    /// The first part of an account's name: the vendor, or the backend's name if the vendor is unknown.
     fn biller(&self) -> &str {
         self.vendor().unwrap_or(&self.name.name)
     }
 
+    /// The second part of an account's name: a cloud account, project or resource, or else the end of an API key.
     fn identity(&self, key: Option<u32>) -> Option<String> {
         if let Some(aws) = &self.aws {
             return match &aws.source {
@@ -42,14 +46,20 @@ impl Backend {
                 AwsSource::DefaultChain => None,
             };
         }
+
         let project = self.google.as_ref().map(|google| &*google.project);
         let service_account = self.openai.as_ref().map(|federation| &*federation.service_account_id);
         if let Some(name) = project.or(service_account).or_else(|| self.azure_resource()) {
             return Some(name.to_owned());
         }
+
         let keys = &self.credential.as_ref()?.keys;
-        let used = keys.iter().find(|one| keys.len() == 1 || Some(one.number) == key)?.secret.expose();
-        key_identity(Some(used).filter(|secret| secret.len() >= MIN_KEY_BYTES)?)
+        let used = keys.iter().find(|candidate| keys.len() == 1 || Some(candidate.number) == key)?;
+        let secret = used.secret.expose();
+        if secret.len() < MIN_KEY_BYTES {
+            return None;
+        }
+        key_identity(secret)
     }
 
     fn azure_resource(&self) -> Option<&str> {

@@ -67,12 +67,16 @@ impl ReferenceSet {
 
     /// The Secrets that only one of the two sets has. `None` if the sets differ in other kinds too.
     pub fn differing_secrets(&self, other: &Self) -> Option<Vec<ResourceName>> {
-        let [mut one, mut other] = [self.clone(), other.clone()];
-        let [before, after] =
-            [&mut one, &mut other].map(|set| set.names.remove("Secret").unwrap_or_default());
-        (one == other).then(|| {
-            before.diff(&after).map(|(DiffItem::Add(name) | DiffItem::Remove(name))| name.clone()).collect()
-        })
+        let mut own_rest = self.clone();
+        let mut other_rest = other.clone();
+        let own_secrets = own_rest.names.remove("Secret").unwrap_or_default();
+        let other_secrets = other_rest.names.remove("Secret").unwrap_or_default();
+        if own_rest != other_rest {
+            return None;
+        }
+
+        let differences = own_secrets.diff(&other_secrets);
+        Some(differences.map(|(DiffItem::Add(name) | DiffItem::Remove(name))| name.clone()).collect())
     }
 
     /// Whether `object` is referenced.

@@ -91,8 +91,8 @@ pub struct Authorization {
 }
 
 impl Snapshot {
-    /// The SignIn whose rules apply to the tokens of `issuer`, if any. An error means that the rules are unknown, because
-    /// the SignIn is invalid. It is a message for the person.
+    /// The SignIn whose rules apply to the tokens of `issuer`, if any. An error means that the rules are unknown,
+    /// because the SignIn is invalid. It is a message for the person.
     pub fn sign_in_for(&self, issuer: &str) -> Result<Option<&SignIn>, &'static str> {
         let is_same = |other: &str| other.trim_end_matches('/') == issuer.trim_end_matches('/');
         match &self.sign_in {
@@ -256,8 +256,9 @@ impl RoleRule {
             return Some(team.clone());
         }
         let (prefix, suffix) = self.group.as_ref()?.split_once('*')?;
-        Some(team.replace('*', group.strip_prefix(prefix)?.strip_suffix(suffix)?))
-            .filter(|team| is_name(team))
+        let matched = group.strip_prefix(prefix)?.strip_suffix(suffix)?;
+        let team = team.replace('*', matched);
+        is_name(&team).then_some(team)
     }
 }
 

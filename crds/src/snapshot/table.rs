@@ -152,8 +152,8 @@ impl RouteTable {
         None
     }
 
-    /// Returns the rules that serve some model for a host, in order of precedence. If `headers` is given, a rule's other
-    /// conditions must match them. Scans all rules of the host.
+    /// Returns the rules that serve some model for a host, in order of precedence. If `headers` is given, a rule's
+    /// other conditions must match them. Scans all rules of the host.
     pub fn rules_of_host(
         &self,
         listener_id: ListenerId,

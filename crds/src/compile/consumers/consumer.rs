@@ -26,21 +26,35 @@ const SLOT_RECOVERY_MS: u64 = 60_000;
 /// A valid Consumer whose credentials are not registered yet.
 pub(in crate::compile) struct Prepared {
     pub(in crate::compile) consumer: Arc<Consumer>,
-    /// Each with its position in `apiKeys`. A key whose Secret cannot be read is missing.
-    keys: Vec<(usize, Digest, KeyRecord)>,
-    /// The issuer and the name of its client certificate.
-    certificate: Option<(String, String)>,
+    /// The API keys, without those whose Secret cannot be read.
+    keys: Vec<PreparedKey>,
+    /// The issuer and the name of the Consumer's client certificate.
+    certificate: Option<Subject>,
+}
+
+/// An API key that is not registered yet.
+struct PreparedKey {
+    /// The key's position in `spec.apiKeys`.
+    position: usize,
+    digest: Digest,
+    record: KeyRecord,
+}
+
+/// A name that an issuer vouches for: the subject of a token, or a name in a client certificate.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Subject {
+    pub(super) issuer: String,
+    pub(super) name: String,
 }
 
 /// Something that identifies at most one Consumer.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Credential {
     Key(Digest),
-    /// The issuer and the subject of a token.
-    Subject(Box<(String, String)>),
+    Subject(Box<Subject>),
 }
 
-/// A Consumer without a valid API key is kept, because it may still use a JWT.
+/// Compiles a Consumer and reads its keys. A Consumer without a valid API key is kept, because it may still use a JWT.
 pub(in crate::compile) fn prepare(
     index: &Index<'_>,
     Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
@@ -75,27 +89,29 @@ pub(in crate::compile) fn prepare(
         end_user: None,
         is_tenant: index.is_tenant(loaded),
     });
-    let keys = api_keys.iter().enumerate().filter_map(|(i, key)| {
+    let mut keys = Vec::new();
+    for (position, key) in api_keys.iter().enumerate() {
         let ApiKey { name, secret_ref, hash, not_after, limited_to } = key;
         let value = (hash.as_deref(), secret_ref.as_ref());
-        let field = format!("spec.apiKeys[{i}]");
-        let digest = key_values::digest(index, (loaded, &field), value, problems)?;
+        let field = format!("spec.apiKeys[{position}]");
+        let Some(digest) = key_values::digest(index, (loaded, &field), value, problems) else { continue };
+
+        let allowlist = allowed(loaded, &field, limited_to, problems);
         let record = KeyRecord {
             consumer: Arc::clone(&consumer),
             key: format!("{}/{name}", loaded.name).into(),
             not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
-            allowlist: Some(allowed(loaded, &field, limited_to, problems))
-                .filter(|limits| *limits != Allowlist::default())
-                .map(Arc::new),
+            allowlist: if allowlist == Allowlist::default() { None } else { Some(Arc::new(allowlist)) },
         };
-        Some((i, digest, record))
-    });
-    let keys = keys.collect();
+        keys.push(PreparedKey { position, digest, record });
+    }
+
     let certificate =
         certificate.as_ref().and_then(|spec| certificate_subject(&consumer, loaded, spec, problems));
     Prepared { consumer, keys, certificate }
 }
 
+/// Returns the valid entries of `modelAliases`, and reports the others.
 fn aliases(
     loaded: &Loaded,
     written: &BTreeMap<String, Pattern>,
@@ -103,47 +119,46 @@ fn aliases(
 ) -> BTreeMap<String, String> {
     let is_name =
         |name: &str| !name.is_empty() && !name.contains(|letter: char| letter == '*' || letter.is_control());
-    let valid = written.iter().filter(|(alias, model)| {
-        let is_valid = is_name(alias) && is_name(model);
-        if !is_valid {
+
+    let mut valid = BTreeMap::new();
+    for (alias, model) in written {
+        if is_name(alias) && is_name(model) {
+            valid.insert(alias.clone(), model.to_string());
+        } else {
             let field = format!("spec.modelAliases[{}]", excerpt(alias));
             problems.push(loaded.problem(&field, excerpt(model), "an alias and a model without wildcards"));
         }
-        is_valid
-    });
-    valid.map(|(alias, model)| (alias.clone(), model.to_string())).collect()
+    }
+    valid
 }
 
+/// Returns the subject under which a client certificate identifies the Consumer.
 fn certificate_subject(
     consumer: &Consumer,
     loaded: &Loaded,
     CertificateSubject { gateway, name }: &CertificateSubject,
     problems: &mut Vec<Problem>,
-) -> Option<(String, String)> {
+) -> Option<Subject> {
     let gateway = covers::qualified(&loaded.name.namespace, gateway);
     if consumer.is_tenant && gateway.split('/').next() != Some(&loaded.name.namespace) {
         let expected = "a Gateway in the Consumer's namespace";
         problems.push(loaded.problem("spec.certificate.gateway", excerpt(&gateway), expected));
         return None;
     }
-    Some((ConsumerTable::certificate_issuer(&gateway), name.clone()))
+    Some(Subject { issuer: ConsumerTable::certificate_issuer(&gateway), name: name.clone() })
 }
 
 impl Prepared {
+    /// Returns all credentials that the Consumer claims.
     pub(super) fn credentials(&self, spec: &ConsumerSpec) -> Box<[Credential]> {
-        let subject = spec.jwt.iter().map(|JwtSubject { issuer, subject }| {
-            Credential::Subject(Box::new((issuer.clone(), subject.clone())))
-        });
-        let certificate = self.certificate.clone().map(|subject| Credential::Subject(Box::new(subject)));
-        self.keys
-            .iter()
-            .map(|(_, digest, _)| Credential::Key(*digest))
-            .chain(subject)
-            .chain(certificate)
-            .collect()
+        let keys = self.keys.iter().map(|key| Credential::Key(key.digest));
+        let token =
+            spec.jwt.as_ref().map(|jwt| Subject { issuer: jwt.issuer.clone(), name: jwt.subject.clone() });
+        let subjects = token.into_iter().chain(self.certificate.clone());
+        keys.chain(subjects.map(|subject| Credential::Subject(Box::new(subject)))).collect()
     }
 
-    /// Adds the Consumer, and those of its credentials that have no owner. Returns the others.
+    /// Adds the Consumer to `table`, with its credentials. Returns the credentials that another Consumer already owns.
     pub(super) fn register(
         self,
         Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
@@ -153,24 +168,27 @@ impl Prepared {
     ) -> Vec<Credential> {
         let mut taken = Vec::new();
         table.add(&self.consumer);
-        for (i, digest, record) in self.keys {
+
+        for PreparedKey { position, digest, record } in self.keys {
             if let Err(DuplicateCredential { owner }) = table.add_key(digest, record) {
                 let expected = format!("a unique key (this key already belongs to {owner})");
                 problems.push(loaded.problem(
-                    &format!("spec.apiKeys[{i}]"),
-                    excerpt(&spec.api_keys[i].name),
+                    &format!("spec.apiKeys[{position}]"),
+                    excerpt(&spec.api_keys[position].name),
                     expected,
                 ));
                 taken.push(Credential::Key(digest));
             }
         }
-        if let Some((issuer, name)) = self.certificate
+
+        if let Some(Subject { issuer, name }) = self.certificate
             && let Err(DuplicateCredential { owner }) = table.add_subject((&issuer, &name), &self.consumer)
         {
             let expected = format!("a unique name (this certificate already belongs to {owner})");
             problems.push(loaded.problem("spec.certificate.name", excerpt(&name), expected));
-            taken.push(Credential::Subject(Box::new((issuer, name))));
+            taken.push(Credential::Subject(Box::new(Subject { issuer, name })));
         }
+
         let Some(JwtSubject { issuer, subject }) = &spec.jwt else { return taken };
         if issuers.find(issuer).is_empty() {
             let expected =
@@ -180,18 +198,19 @@ impl Prepared {
         if let Err(DuplicateCredential { owner }) = table.add_subject((issuer, subject), &self.consumer) {
             let expected = format!("a unique subject (this subject already belongs to {owner})");
             problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
-            taken.push(Credential::Subject(Box::new((issuer.clone(), subject.clone()))));
+            taken.push(Credential::Subject(Box::new(Subject {
+                issuer: issuer.clone(),
+                name: subject.clone(),
+            })));
         }
         taken
     }
 }
 
-fn allowed(
-    loaded: &Loaded,
-    field: &str,
-    LimitedTo { models, routes, gateways, backends, backend_labels, addresses, requests_at_once: _ }: &LimitedTo,
-    problems: &mut Vec<Problem>,
-) -> Allowlist {
+/// Compiles the `limitedTo` below `field`.
+fn allowed(loaded: &Loaded, field: &str, limited_to: &LimitedTo, problems: &mut Vec<Problem>) -> Allowlist {
+    let LimitedTo { models, routes, gateways, backends, backend_labels, addresses, requests_at_once: _ } =
+        limited_to;
     let qualify = |names: &[Pattern]| {
         names.iter().map(|name| covers::qualified(&loaded.name.namespace, name)).collect()
     };

@@ -1,4 +1,4 @@
-//! Warns about a `match` that no Consumer fits. It is no error, because the team may come later.
+//! Warns about a `match` that no Consumer fits. This is not an error, because the Consumer may be added later.
 
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 
@@ -8,31 +8,51 @@ use crate::compile::index::Index;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 
-/// A value that is matched, and the problem to report while no Consumer has it.
-pub(in crate::compile) struct ConsumerCheck(Dimension, String, Problem);
+/// One pattern of a resource's `match` that should fit at least one Consumer.
+///
+/// The resource is compiled before the Consumers, and is not compiled again when they change. It therefore keeps this
+/// check, which is evaluated whenever the problems are listed.
+pub(in crate::compile) struct ConsumerCheck {
+    /// The Consumer attribute that the pattern applies to.
+    dimension: Dimension,
+    pattern: String,
+    /// The warning to report while no Consumer matches.
+    warning: Problem,
+}
 
 impl ConsumerCheck {
-    /// The checks for the selector in a resource's field.
-    pub(in crate::compile) fn all(
+    /// Returns a check for each Consumer pattern in `selector`, which was compiled from `field` of `loaded`.
+    pub(in crate::compile) fn for_selector(
         index: &Index<'_>,
-        (loaded, field): (&Loaded, &str),
+        loaded: &Loaded,
+        field: &str,
         selector: &BudgetSelector,
     ) -> Vec<Self> {
         let has_sign_in = index.sign_ins.iter().next().is_some();
         let mut checks = Vec::new();
+
         for Matcher { dimension, patterns } in &selector.matchers {
-            let is_claim = has_sign_in
-                && matches!(dimension, Dimension::Organization | Dimension::Team | Dimension::User);
-            for pattern in patterns.iter().filter(|_| is_consumer_attribute(dimension) && !is_claim) {
+            if !is_consumer_attribute(dimension) {
+                continue;
+            }
+            // People who sign in bring these attributes in their token's claims, so no Consumer needs to have them.
+            if has_sign_in && matches!(dimension, Dimension::Organization | Dimension::Team | Dimension::User)
+            {
+                continue;
+            }
+
+            for pattern in patterns {
                 let expected =
                     format!("a value that a Consumer has (no {dimension} matches {})", excerpt(pattern));
-                checks.push(Self(dimension.clone(), pattern.clone(), loaded.ignored(field, expected)));
+                let warning = loaded.ignored(field, expected);
+                checks.push(Self { dimension: dimension.clone(), pattern: pattern.clone(), warning });
             }
         }
         checks
     }
 
+    /// Returns the warning if none of `consumers` matches the pattern.
     pub(in crate::compile) fn problem(&self, consumers: &ConsumerSet) -> Option<&Problem> {
-        (!consumers.has_match(&self.0, &self.1)).then_some(&self.2)
+        if consumers.has_match(&self.dimension, &self.pattern) { None } else { Some(&self.warning) }
     }
 }

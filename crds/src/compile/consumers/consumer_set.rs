@@ -1,5 +1,5 @@
 //! The compiled Consumers, and which of them a change affects. Consumers that claim the same key or subject are always
-//! compiled together, so that its owner does not depend on the order of their changes.
+//! compiled together, so that the owner of a credential does not depend on the order of their changes.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -16,8 +16,23 @@ use crate::problem::Problem;
 use crate::resources::{ConsumerSpec, Resource};
 use crate::snapshot::{BudgetTable, CompiledBudget, Consumer, ConsumerTable, Position, ResourceName, Tier};
 
-/// An attribute of a Consumer, and its value or a pattern.
-pub(in crate::compile) type Value = (Dimension, Box<str>);
+/// An attribute of a Consumer, such as its team, with a value or with a pattern for values.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::compile) struct Attribute {
+    pub(in crate::compile) dimension: Dimension,
+    pub(in crate::compile) value: Box<str>,
+}
+
+impl Attribute {
+    pub(in crate::compile) fn new(dimension: Dimension, value: impl Into<Box<str>>) -> Self {
+        Self { dimension, value: value.into() }
+    }
+
+    /// Whether the value is a pattern with a wildcard.
+    pub(in crate::compile) fn is_wildcard(&self) -> bool {
+        self.value.contains('*')
+    }
+}
 
 /// All Consumers, including invalid ones.
 #[derive(Clone, Default)]
@@ -30,11 +45,12 @@ pub(in crate::compile) struct ConsumerSet {
     by_name: OrdMap<Arc<str>, Arc<Compiled>>,
     /// The Consumers that claim a credential which already has an owner.
     losers: imbl::HashMap<Credential, OrdSet<Arc<str>>>,
-    /// The number of Consumers with each value. Names are in the table instead.
-    values: OrdMap<Value, u32>,
+    /// The number of Consumers with each attribute. Consumer names are not counted here, because `table` has them.
+    attribute_counts: OrdMap<Attribute, u32>,
     problems: OrdMap<Position, Arc<[Problem]>>,
 }
 
+/// A registered Consumer, with what is needed to remove it again.
 struct Compiled {
     loaded: Arc<Loaded>,
     credentials: Box<[Credential]>,
@@ -45,13 +61,13 @@ struct Compiled {
 struct Staged {
     name: Arc<str>,
     loaded: Arc<Loaded>,
-    /// `None` if it is invalid.
+    /// `None` if the Consumer is invalid.
     prepared: Option<Prepared>,
     credentials: Box<[Credential]>,
     problems: Vec<Problem>,
 }
 
-/// Whether Budgets that match this dimension must match a Consumer.
+/// Whether the values of this dimension come from Consumers, so that a pattern for it should match one.
 pub(in crate::compile) const fn is_consumer_attribute(dimension: &Dimension) -> bool {
     matches!(
         dimension,
@@ -78,59 +94,69 @@ impl ConsumerSet {
 
     /// Whether the pattern matches this attribute of any Consumer.
     pub(in crate::compile) fn has_match(&self, dimension: &Dimension, pattern: &str) -> bool {
-        let (prefix, candidates) =
-            pattern.split_once('*').map_or((pattern, 1), |(prefix, _)| (prefix, usize::MAX));
+        // The values are sorted, so only those that start with the text before the first wildcard are compared.
+        let (prefix, max_candidates) = match pattern.split_once('*') {
+            Some((prefix, _)) => (prefix, usize::MAX),
+            None => (pattern, 1),
+        };
+
         if *dimension == Dimension::Consumer {
-            return self
-                .table
-                .names_from(prefix)
-                .take(candidates)
-                .any(|name| selector::matches(pattern, name));
+            let mut names = self.table.names_from(prefix).take(max_candidates);
+            return names.any(|name| selector::matches(pattern, name));
         }
-        let later = self.values.range((dimension.clone(), Box::from(prefix))..).map(|(value, _)| value);
-        let similar = later.take_while(|(other, value)| other == dimension && value.starts_with(prefix));
-        similar.take(candidates).any(|(_, value)| selector::matches(pattern, value))
+
+        self.attribute_counts
+            .range(Attribute::new(dimension.clone(), prefix)..)
+            .map(|(attribute, _count)| attribute)
+            .take_while(|attribute| attribute.dimension == *dimension && attribute.value.starts_with(prefix))
+            .take(max_candidates)
+            .any(|attribute| selector::matches(pattern, &attribute.value))
     }
 
-    /// Adds the Consumers with a token subject if the issuers have changed.
+    /// Adds the Consumers that have a token subject to `changes`, if an issuer of such a subject was added or removed.
     pub(in crate::compile) fn mark_after_base_change(&self, old: &Base, new: &Base, changes: &mut Changes) {
-        let [old, new] = [old, new].map(|base| &base.snapshot.quota.issuers);
-        if self
+        let old_issuers = &old.snapshot.quota.issuers;
+        let new_issuers = &new.snapshot.quota.issuers;
+        let has_changed = self
             .table
             .subject_issuers()
-            .any(|issuer| old.find(issuer).is_empty() != new.find(issuer).is_empty())
-        {
-            let has_subject =
-                |compiled: &Compiled| entry(&compiled.loaded).is_some_and(|entry| entry.spec.jwt.is_some());
-            self.by_name
-                .iter()
-                .filter(|(_, compiled)| has_subject(compiled))
-                .for_each(|(name, _)| self.mark(name, changes));
+            .any(|issuer| old_issuers.find(issuer).is_empty() != new_issuers.find(issuer).is_empty());
+        if !has_changed {
+            return;
+        }
+
+        for (name, compiled) in &self.by_name {
+            if entry(&compiled.loaded).is_some_and(|entry| entry.spec.jwt.is_some()) {
+                self.mark(name, changes);
+            }
         }
     }
 
-    /// Adds the Consumers that refer to the Secret.
+    /// Adds the Consumers that refer to the Secret to `changes`.
     pub(in crate::compile) fn mark_users_of(&self, secret: &ResourceName, changes: &mut Changes) {
         self.users_of(secret).for_each(|name| self.mark(name, changes));
     }
 
+    /// Returns the names of the Consumers that refer to the Secret.
     fn users_of<'a>(&'a self, secret: &'a ResourceName) -> impl Iterator<Item = &'a Arc<str>> {
         let later = self.secret_users.range((secret.clone(), Arc::from(""))..);
         later.take_while(move |(used, _)| used == secret).map(|(_, name)| name)
     }
 
+    /// Adds a Consumer's current version to `changes`, unless they already have another.
     fn mark(&self, name: &Arc<str>, changes: &mut Changes) {
         changes.entry(Arc::clone(name)).or_insert_with(|| self.get(name).cloned());
     }
 
-    /// Compiles the changes. Returns the values that the first Consumer has got, or the last has lost.
+    /// Compiles the changed Consumers. Returns the attributes that appeared or disappeared: those that no Consumer had
+    /// before, and those that no Consumer has any more.
     pub(in crate::compile) fn update(
         &mut self,
         changes: Changes,
         index: &Index<'_>,
         base: &Base,
         budgets: &mut BudgetTable,
-    ) -> BTreeSet<Value> {
+    ) -> BTreeSet<Attribute> {
         let mut staged = Vec::new();
         let mut toggled = BTreeSet::new();
         let mut seen: HashSet<Arc<str>> = changes.keys().cloned().collect();
@@ -138,6 +164,8 @@ impl ConsumerSet {
         while let Some((name, loaded)) = queue.pop() {
             let old = self.by_name.get(&name).cloned();
             let new = loaded.map(|loaded| Staged::new(&name, loaded, index));
+
+            // Every other Consumer that claims one of these credentials must be compiled again too.
             let credentials = old
                 .iter()
                 .flat_map(|old| &old.credentials)
@@ -147,18 +175,21 @@ impl ConsumerSet {
                     queue.push((Arc::clone(&rival), self.get(&rival).cloned()));
                 }
             }
+
             if let Some(old) = old {
                 self.remove(&name, &old, &mut toggled);
                 budgets.replace(&old.budgets, &[]);
             }
             staged.extend(new);
         }
-        // The first Consumer with a key or subject keeps it.
+
+        // The first Consumer to register a credential owns it: the platform's before a tenant's, and then the oldest.
         staged.sort_by_cached_key(|Staged { loaded, .. }| {
             (index.is_tenant(loaded), loaded.created_at_s, Position(Arc::clone(loaded)))
         });
-        for one in staged {
-            budgets.replace(&[], &self.register(one, base, &mut toggled).budgets);
+        for consumer in staged {
+            let compiled = self.register(consumer, base, &mut toggled);
+            budgets.replace(&[], &compiled.budgets);
         }
         toggled
     }
@@ -167,21 +198,22 @@ impl ConsumerSet {
     fn claimants(&self, credential: &Credential) -> impl Iterator<Item = Arc<str>> {
         let owner = match credential {
             Credential::Key(digest) => self.table.by_digest(digest).map(|record| &record.consumer),
-            Credential::Subject(subject) => self.table.by_subject(&subject.0, &subject.1),
+            Credential::Subject(subject) => self.table.by_subject(&subject.issuer, &subject.name),
         };
         let losers = self.losers.get(credential).into_iter().flatten().cloned();
         owner.map(|owner| owner.full_name.as_str().into()).into_iter().chain(losers)
     }
 
-    /// Frees the Consumer's credentials whoever owns them, because all their claimants are registered again.
-    fn remove(&mut self, name: &Arc<str>, old: &Compiled, toggled: &mut BTreeSet<Value>) {
+    /// Removes a Consumer. Its credentials are freed whoever owns them, because all their claimants are registered
+    /// again.
+    fn remove(&mut self, name: &Arc<str>, old: &Compiled, toggled: &mut BTreeSet<Attribute>) {
         self.by_name.remove(name);
         self.problems.remove(&Position(Arc::clone(&old.loaded)));
         for credential in &old.credentials {
             self.losers.remove(credential);
             match credential {
                 Credential::Key(digest) => self.table.remove_key(digest),
-                Credential::Subject(subject) => self.table.remove_subject(&subject.0, &subject.1),
+                Credential::Subject(subject) => self.table.remove_subject(&subject.issuer, &subject.name),
             }
         }
         for secret in secrets(&old.loaded) {
@@ -190,36 +222,47 @@ impl ConsumerSet {
                 self.secrets.remove(&secret);
             }
         }
+
         let Some(consumer) = self.table.remove(name) else { return };
-        toggle(toggled, (Dimension::Consumer, (**name).into()));
-        for value in attributes(&consumer) {
-            if self.values.get_mut(&value).filter(|count| **count > 1).map(|count| *count -= 1).is_none() {
-                self.values.remove(&value);
-                toggle(toggled, value);
+        toggle(toggled, Attribute::new(Dimension::Consumer, &**name));
+        for attribute in attributes(&consumer) {
+            match self.attribute_counts.get_mut(&attribute) {
+                Some(count) if *count > 1 => *count -= 1,
+                Some(_) | None => {
+                    self.attribute_counts.remove(&attribute);
+                    toggle(toggled, attribute);
+                }
             }
         }
     }
 
-    fn register(&mut self, staged: Staged, base: &Base, toggled: &mut BTreeSet<Value>) -> Arc<Compiled> {
+    /// Adds a Consumer. The credentials that it loses to an earlier Consumer are recorded in `losers`.
+    fn register(&mut self, staged: Staged, base: &Base, toggled: &mut BTreeSet<Attribute>) -> Arc<Compiled> {
         let Staged { name, loaded, prepared, credentials, mut problems } = staged;
         let position = Position(Arc::clone(&loaded));
         let mut budgets = Box::default();
-        if let Some((prepared, entry)) = prepared.zip(entry(&loaded)) {
-            toggle(toggled, (Dimension::Consumer, (*name).into()));
-            for value in attributes(&prepared.consumer) {
-                if self.values.get_mut(&value).map(|count| *count += 1).is_none() {
-                    self.values.insert(value.clone(), 1);
-                    toggle(toggled, value);
+
+        if let Some(prepared) = prepared
+            && let Some(entry) = entry(&loaded)
+        {
+            toggle(toggled, Attribute::new(Dimension::Consumer, &*name));
+            for attribute in attributes(&prepared.consumer) {
+                if let Some(count) = self.attribute_counts.get_mut(&attribute) {
+                    *count += 1;
+                } else {
+                    self.attribute_counts.insert(attribute.clone(), 1);
+                    toggle(toggled, attribute);
                 }
             }
-            for taken in
-                prepared.register(entry, &base.snapshot.quota.issuers, &mut self.table, &mut problems)
-            {
+
+            let issuers = &base.snapshot.quota.issuers;
+            for taken in prepared.register(entry, issuers, &mut self.table, &mut problems) {
                 self.losers.entry(taken).or_default().insert(Arc::clone(&name));
             }
             budgets =
                 consumer::concurrency_limits(entry, &mut problems).build(&Tier::Consumer(position.clone()));
         }
+
         for secret in secrets(&loaded) {
             self.secrets.insert(secret.clone());
             self.secret_users.insert((secret, Arc::clone(&name)));
@@ -227,6 +270,7 @@ impl ConsumerSet {
         if !problems.is_empty() {
             self.problems.insert(position, problems.into());
         }
+
         let compiled = Arc::new(Compiled { loaded, credentials, budgets });
         self.by_name.insert(name, Arc::clone(&compiled));
         compiled
@@ -236,43 +280,42 @@ impl ConsumerSet {
 impl Staged {
     fn new(name: &Arc<str>, loaded: Arc<Loaded>, index: &Index<'_>) -> Self {
         let mut problems = Vec::new();
-        let prepared = entry(&loaded).map(|entry| consumer::prepare(index, entry, &mut problems));
-        let credentials =
-            prepared.as_ref().zip(entry(&loaded)).map(|(prepared, entry)| prepared.credentials(entry.spec));
-        Self {
-            name: Arc::clone(name),
-            loaded,
-            prepared,
-            credentials: credentials.unwrap_or_default(),
-            problems,
+        let mut prepared = None;
+        let mut credentials = Box::default();
+        if let Some(entry) = entry(&loaded) {
+            let consumer = consumer::prepare(index, entry, &mut problems);
+            credentials = consumer.credentials(entry.spec);
+            prepared = Some(consumer);
         }
+        Self { name: Arc::clone(name), loaded, prepared, credentials, problems }
     }
 }
 
-/// `None` for a rejected Consumer, which has no keys.
+/// Returns the Consumer's spec, or `None` if the Consumer was rejected.
 pub(in crate::compile) fn entry(loaded: &Loaded) -> Option<Entry<'_, ConsumerSpec>> {
     if let Resource::Consumer(spec) = &loaded.resource { Some(Entry { loaded, spec }) } else { None }
 }
 
+/// Returns the Secrets that hold a Consumer's keys.
 fn secrets(loaded: &Loaded) -> impl Iterator<Item = ResourceName> {
     let keys = entry(loaded).into_iter().flat_map(|entry| &entry.spec.api_keys);
     keys.filter_map(|key| key.secret_ref.as_ref())
         .map(|secret| ResourceName::new(&*loaded.name.namespace, &*secret.name))
 }
 
-/// The values of a Consumer, except for its name.
+/// Returns the attributes of a Consumer, except for its name.
 pub(in crate::compile) fn attributes(
     Consumer { organization, team, user, labels, .. }: &Consumer,
-) -> Vec<Value> {
+) -> Vec<Attribute> {
     let fixed = [(Dimension::Organization, organization), (Dimension::Team, team), (Dimension::User, user)];
     let fixed = fixed.into_iter().filter_map(|(dimension, value)| Some((dimension, value.as_ref()?)));
     let labels = labels.iter().map(|(name, value)| (Dimension::Label(name.clone()), value));
-    fixed.chain(labels).map(|(dimension, value)| (dimension, value.as_str().into())).collect()
+    fixed.chain(labels).map(|(dimension, value)| Attribute::new(dimension, value.as_str())).collect()
 }
 
-/// A value that is lost and got again has not changed.
-fn toggle(toggled: &mut BTreeSet<Value>, value: Value) {
-    if !toggled.remove(&value) {
-        toggled.insert(value);
+/// Records that an attribute appeared or disappeared. Doing both within one update cancels out.
+fn toggle(toggled: &mut BTreeSet<Attribute>, attribute: Attribute) {
+    if !toggled.remove(&attribute) {
+        toggled.insert(attribute);
     }
 }

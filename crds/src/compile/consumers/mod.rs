@@ -6,4 +6,4 @@ mod consumer_set;
 
 pub(super) use consumer::{concurrency_window, prepare};
 pub(super) use consumer_checks::ConsumerCheck;
-pub(super) use consumer_set::{ConsumerSet, Value, attributes, entry, is_consumer_attribute};
+pub(super) use consumer_set::{Attribute, ConsumerSet, attributes, entry, is_consumer_attribute};

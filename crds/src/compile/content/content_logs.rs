@@ -16,7 +16,7 @@ const DEFAULT_RETENTION: &str = "7d";
 const DEFAULT_MAX_BYTES: u64 = 4 << 20;
 const MAX_BYTES: u64 = 32 << 20;
 
-/// The ContentLogs by name.
+/// Compiles the ContentLogs, sorted by name.
 pub(in crate::compile) fn compile(
     context: &Context<'_, '_>,
     checks: &mut Vec<ConsumerCheck>,
@@ -24,52 +24,85 @@ pub(in crate::compile) fn compile(
 ) -> Arc<[Arc<ContentLog>]> {
     let index = context.index;
     let mut all = Vec::new();
-    for Entry { loaded, spec } in index.content_logs.iter() {
+    for entry in index.content_logs.iter() {
+        let loaded = entry.loaded;
         if index.is_tenant(loaded) {
             let expected =
                 "a namespace that is listed in platformNamespaces, because all share the nodes' disks";
             problems.push(loaded.problem("metadata.namespace", excerpt(&loaded.name.namespace), expected));
             continue;
         }
-        let ContentLogSpec { covers, sample_percent, retention, max_size, on_full, export, spans } = spec;
-        let max_bytes = max_size.as_ref().map_or(Some(DEFAULT_MAX_BYTES), QuantityText::bytes);
-        let max_bytes = max_bytes
-            .filter(|bytes| (1..=MAX_BYTES).contains(bytes))
-            .and_then(|bytes| usize::try_from(bytes).ok());
-        if let Some(size) = max_size.as_ref().filter(|_| max_bytes.is_none()) {
-            problems.push(loaded.problem("spec.maxSize", excerpt(size), "from 1 byte to 32Mi"));
-        }
-        all.push(ContentLog {
-            name: loaded.name.to_string().into(),
-            coverage: coverage::compile(context, (loaded, covers), checks, problems),
-            sample_percent: sample_percent.unwrap_or(100),
-            retention: max_bytes.and(period(retention.as_deref().unwrap_or(DEFAULT_RETENTION))),
-            max_bytes: max_bytes.unwrap_or(0),
-            is_required: *on_full == ContentOnFull::Refuse,
-            is_exported: *export,
-            spans: spans.clone(),
-        });
+        all.push(read(context, entry, checks, problems));
     }
-    let refuses = |loaded: &Loaded| {
-        loaded.kind == "ContentLog"
-            && loaded.is_rejected()
-            && !index.is_tenant(loaded)
-            && loaded.to_json()["spec"]["onFull"]
-                .as_str()
-                .is_some_and(|action| !action.eq_ignore_ascii_case("Drop"))
-    };
+
     for loaded in index.all() {
-        all.extend(refuses(loaded).then(|| ContentLog {
-            name: loaded.name.to_string().into(),
-            coverage: coverage::of_rejected(context, loaded),
-            sample_percent: 100,
-            retention: None,
-            max_bytes: 0,
-            is_required: true,
-            is_exported: false,
-            spans: Vec::new(),
-        }));
+        let is_rejected_log = loaded.kind == "ContentLog" && loaded.is_rejected();
+        if is_rejected_log && !index.is_tenant(loaded) && refuses_when_full(loaded) {
+            all.push(placeholder(context, loaded));
+        }
     }
+
     all.sort_by(|one, other| one.name.cmp(&other.name));
     all.into_iter().map(Arc::new).collect()
+}
+
+fn read(
+    context: &Context<'_, '_>,
+    Entry { loaded, spec }: Entry<'_, ContentLogSpec>,
+    checks: &mut Vec<ConsumerCheck>,
+    problems: &mut Vec<Problem>,
+) -> ContentLog {
+    let ContentLogSpec { covers, sample_percent, retention, max_size, on_full, export, spans } = spec;
+
+    let max_bytes = read_max_bytes(max_size.as_ref());
+    if max_bytes.is_none()
+        && let Some(size) = max_size
+    {
+        problems.push(loaded.problem("spec.maxSize", excerpt(size), "from 1 byte to 32Mi"));
+    }
+    let retention = period(retention.as_deref().unwrap_or(DEFAULT_RETENTION));
+
+    ContentLog {
+        name: loaded.name.to_string().into(),
+        coverage: coverage::compile(context, loaded, covers, checks, problems),
+        sample_percent: sample_percent.unwrap_or(100),
+        // Without a retention, the ContentLog counts as invalid.
+        retention: if max_bytes.is_some() { retention } else { None },
+        max_bytes: max_bytes.unwrap_or(0),
+        is_required: *on_full == ContentOnFull::Refuse,
+        is_exported: *export,
+        spans: spans.clone(),
+    }
+}
+
+/// Reads `maxSize`. Returns `None` if it is invalid.
+fn read_max_bytes(max_size: Option<&QuantityText>) -> Option<usize> {
+    let bytes = match max_size {
+        Some(size) => size.bytes()?,
+        None => DEFAULT_MAX_BYTES,
+    };
+    if !(1..=MAX_BYTES).contains(&bytes) {
+        return None;
+    }
+    usize::try_from(bytes).ok()
+}
+
+/// Whether a rejected ContentLog sets `onFull` to anything but `Drop`. That may be a misspelled `Refuse`.
+fn refuses_when_full(loaded: &Loaded) -> bool {
+    let json = loaded.to_json();
+    json["spec"]["onFull"].as_str().is_some_and(|action| !action.eq_ignore_ascii_case("Drop"))
+}
+
+/// Stands in for a rejected ContentLog. It must store its requests and cannot, so they are refused.
+fn placeholder(context: &Context<'_, '_>, loaded: &Loaded) -> ContentLog {
+    ContentLog {
+        name: loaded.name.to_string().into(),
+        coverage: coverage::of_rejected(context, loaded),
+        sample_percent: 100,
+        retention: None,
+        max_bytes: 0,
+        is_required: true,
+        is_exported: false,
+        spans: Vec::new(),
+    }
 }

@@ -10,25 +10,25 @@ use crate::problem::{Problem, excerpt};
 use crate::resources::BudgetMatch;
 use crate::snapshot::{Condition, Coverage, short_name};
 
+/// Compiles a valid resource's `match`, and checks that its patterns match something.
 pub(super) fn compile(
     context: &Context<'_, '_>,
-    (loaded, covers): (&Loaded, &BudgetMatch),
+    loaded: &Loaded,
+    covers: &BudgetMatch,
     checks: &mut Vec<ConsumerCheck>,
     problems: &mut Vec<Problem>,
 ) -> Coverage {
     let coverage = read(context, loaded, covers);
-    checks.extend(ConsumerCheck::all(context.index, (loaded, "spec.match"), &coverage.selector));
+    checks.extend(ConsumerCheck::for_selector(context.index, loaded, "spec.match", &coverage.selector));
     report_unmatched(context, loaded, &coverage.selector, problems);
     coverage
 }
 
-/// All requests, unless the resource's `match` can still be read.
+/// Returns the coverage of a rejected resource: its `match` if that can still be read, or else all requests.
 pub(super) fn of_rejected(context: &Context<'_, '_>, loaded: &Loaded) -> Coverage {
-    read(
-        context,
-        loaded,
-        &serde_json::from_value(loaded.to_json()["spec"]["match"].clone()).unwrap_or_default(),
-    )
+    let written = loaded.to_json()["spec"]["match"].clone();
+    let covers: BudgetMatch = serde_json::from_value(written).unwrap_or_default();
+    read(context, loaded, &covers)
 }
 
 fn read(context: &Context<'_, '_>, loaded: &Loaded, covers: &BudgetMatch) -> Coverage {
@@ -41,25 +41,30 @@ fn read(context: &Context<'_, '_>, loaded: &Loaded, covers: &BudgetMatch) -> Cov
     }
 }
 
-/// A typo would cover nothing.
+/// Warns about route and backend patterns that match nothing, because a typo would leave requests uncovered.
 fn report_unmatched(
     context: &Context<'_, '_>,
     loaded: &Loaded,
     selector: &BudgetSelector,
     problems: &mut Vec<Problem>,
 ) {
-    for Matcher { dimension, patterns } in selector.matchers.iter().filter(|_| !context.rules.is_empty()) {
+    if context.rules.is_empty() {
+        return;
+    }
+
+    for Matcher { dimension, patterns } in &selector.matchers {
         let names: Vec<String> = if *dimension == Dimension::Route {
             context.rules.iter().map(|rule| rule.route.to_string()).collect()
         } else if *dimension == Dimension::Backend {
             let all = context
                 .backends
                 .iter()
-                .flat_map(|one| short_name(&one.name).into_iter().chain([one.name.clone()]));
+                .flat_map(|backend| short_name(&backend.name).into_iter().chain([backend.name.clone()]));
             all.map(|name| name.to_string()).collect()
         } else {
             continue;
         };
+
         for pattern in patterns.iter().filter(|pattern| !names.iter().any(|name| matches(pattern, name))) {
             let expected = format!("an existing {dimension} (none matches {})", excerpt(pattern));
             problems.push(loaded.ignored("spec.match", expected));

@@ -1,5 +1,6 @@
 //! Compiles the external checks of Guardrails.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +15,10 @@ use crate::compile::quota::read_duration;
 use crate::compile::roles::is_base_url;
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem};
-use crate::resources::{GuardrailServiceSpec, NameText, ServiceApi};
+use crate::resources::{GuardrailServiceSpec, NameText, ServiceApi, Untyped};
 use crate::snapshot::{Backend, Egress, Endpoint, GuardrailService, ResourceName, Roots, UpstreamTls};
 
-const TIMEOUT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_mins(1));
+const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Presidio gives 0.4 to a phone number without context, and less to what is only a run of digits.
 const DEFAULT_THRESHOLD_PERCENT: u8 = 40;
@@ -25,7 +26,8 @@ const DEFAULT_THRESHOLD_PERCENT: u8 = 40;
 /// Reads the service of the rule with the index `rule`. An error's field is below `service`.
 pub(super) fn read(
     context: &Context<'_, '_>,
-    (loaded, rule): (&Loaded, usize),
+    loaded: &Loaded,
+    rule: usize,
     spec: &GuardrailServiceSpec,
     problems: &mut Vec<Problem>,
 ) -> Result<GuardrailService, FieldError> {
@@ -51,17 +53,19 @@ pub(super) fn read(
         }
         _ => return Err(invalid("", "either url with an optional apiKeyRef, or backend")),
     };
+
     let api_key = spec.api_key_ref.as_ref().map(|reference| {
         let field = format!("spec.rules[{rule}].service.apiKeyRef");
         let key = key_values::local_secret(context.index, (loaded, &field), reference, problems);
         key.filter(|key| HeaderValue::from_str(key.expose().trim()).is_ok())
             .ok_or_else(|| invalid(".apiKeyRef", "a key that is a valid HTTP header value"))
     });
+
     let path = protocol.path(&base);
     Ok(GuardrailService {
         identity: format!("{} {:?} {path} {protocol:?}", loaded.name, backend.endpoints),
         api_key: api_key.transpose()?,
-        timeout: read_duration(".timeout", spec.timeout.as_ref(), TIMEOUT)?.unwrap_or(DEFAULT_TIMEOUT),
+        timeout: read_duration(".timeout", spec.timeout.as_ref(), &TIMEOUT_RANGE)?.unwrap_or(DEFAULT_TIMEOUT),
         fails_open: spec.fail_open,
         protocol,
         backend,
@@ -69,6 +73,7 @@ pub(super) fn read(
     })
 }
 
+/// Compiles the settings of the service's API. A setting that belongs to another API is an error.
 fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
     let GuardrailServiceSpec {
         api,
@@ -86,19 +91,25 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         model,
         categories,
     } = spec;
+
+    // For each API, whether one of the settings that belong to it is set.
     let settings = [
         (ServiceApi::Generic, !parameters.is_empty()),
         (ServiceApi::Presidio, language.is_some() || !entities.is_empty() || threshold.is_some()),
         (ServiceApi::Bedrock, identifier.is_some() || version.is_some()),
         (ServiceApi::Moderation, model.is_some() || !categories.is_empty()),
     ];
-    if let Some((other, _)) = settings.into_iter().find(|(of, is_set)| of != api && *is_set) {
+    if let Some((other, _)) = settings.into_iter().find(|(owner, is_set)| owner != api && *is_set) {
         return Err(invalid("", &format!("only the settings of its type, and none of {other:?}")));
     }
+
     let texts = |names: &[NameText]| names.iter().map(|name| name.to_string()).collect();
     Ok(match api {
         ServiceApi::Generic => Protocol::Generic {
-            parameters: parameters.iter().map(|(name, value)| (name, value.0.clone())).collect::<Value>(),
+            parameters: parameters
+                .iter()
+                .map(|(name, Untyped(value))| (name, value.clone()))
+                .collect::<Value>(),
         },
         ServiceApi::Presidio => Protocol::Presidio {
             language: language.as_deref().unwrap_or("en").to_owned(),
@@ -118,9 +129,13 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
     })
 }
 
-/// A backend for a URL, and the URL's path.
+/// Returns a backend for a URL, and the URL's path. Returns `None` if the URL is invalid.
 fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
-    let uri = url.parse::<Uri>().ok().filter(|_| is_base_url(url))?;
+    if !is_base_url(url) {
+        return None;
+    }
+    let uri: Uri = url.parse().ok()?;
+
     let is_https = uri.scheme_str() == Some("https");
     let host = uri.host()?.trim_matches(['[', ']']);
     let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
@@ -136,12 +151,10 @@ fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
         tls,
         ..Upstream::default()
     };
-    Some((
-        Arc::new(Backend { egress: Egress::Environment, ..upstream.into_backend(name) }),
-        uri.path().to_owned(),
-    ))
+    let backend = Backend { egress: Egress::Environment, ..upstream.into_backend(name) };
+    Some((Arc::new(backend), uri.path().to_owned()))
 }
 
 fn invalid(field: &str, expected: &str) -> FieldError {
-    (field.to_owned(), String::new(), expected.to_owned())
+    FieldError::new(field, "", expected)
 }

@@ -15,7 +15,7 @@ use crate::resources::{
 };
 use crate::snapshot::{Coverage, Guardrail, GuardrailRule};
 
-/// The Guardrails by name.
+/// Compiles the Guardrails, including invalid ones, sorted by name.
 pub(in crate::compile) fn compile(
     context: &Context<'_, '_>,
     checks: &mut Vec<ConsumerCheck>,
@@ -24,22 +24,30 @@ pub(in crate::compile) fn compile(
     let index = context.index;
     let mut all = Vec::new();
     for entry @ Entry { loaded, spec } in index.guardrails.iter() {
-        let empty =
-            without_rules(loaded, coverage::compile(context, (loaded, &spec.covers), checks, problems));
-        let (rules, scanners) = read(context, entry, problems).unwrap_or_else(|(field, value, expected)| {
-            let expected = format!("{expected} (until then, the requests that it matches are refused)");
-            problems.push(loaded.problem(&format!("spec.rules{field}"), excerpt(&value), expected));
-            Default::default()
-        });
-        all.push(Arc::new(Guardrail { rules, scanners, ..empty }));
+        let coverage = coverage::compile(context, loaded, &spec.covers, checks, problems);
+        let mut guardrail = without_rules(loaded, coverage);
+        match read(context, entry, problems) {
+            Ok((rules, scanners)) => {
+                guardrail.rules = rules;
+                guardrail.scanners = scanners;
+            }
+            Err(FieldError { field, value, expected }) => {
+                let expected = format!("{expected} (until then, the requests that it matches are refused)");
+                problems.push(loaded.problem(&format!("spec.rules{field}"), excerpt(&value), expected));
+            }
+        }
+        all.push(Arc::new(guardrail));
     }
+
     for loaded in index.all().filter(|loaded| loaded.kind == "Guardrail" && loaded.is_rejected()) {
         all.push(Arc::new(without_rules(loaded, coverage::of_rejected(context, loaded))));
     }
+
     all.sort_by(|one, other| one.name.cmp(&other.name));
     all.into()
 }
 
+/// Returns a Guardrail without rules, which refuses the requests that it covers.
 fn without_rules(loaded: &Loaded, coverage: Coverage) -> Guardrail {
     Guardrail {
         name: loaded.name.to_string().into(),
@@ -49,6 +57,7 @@ fn without_rules(loaded: &Loaded, coverage: Coverage) -> Guardrail {
     }
 }
 
+/// Compiles the rules of a Guardrail, and their scanners. An error's field is below `spec.rules`.
 fn read(
     context: &Context<'_, '_>,
     Entry { loaded, spec }: Entry<'_, GuardrailSpec>,
@@ -71,37 +80,54 @@ fn read(
         } = spec;
         let invalid = |field: &str, expected: &str| {
             let value = if field == ".name" { name.to_string() } else { String::new() };
-            Err((format!("[{i}]{field}"), value, expected.to_owned()))
+            Err(FieldError::new(format!("[{i}]{field}"), value, expected))
         };
+
         let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
+        let has_one_kind = if service.is_some() { !is_built_in && except.is_empty() } else { is_built_in };
         let blocks_unreadable = *unreadable == Unreadable::Block;
         if specs[..i].iter().any(|earlier| *earlier.name == **name) {
             return invalid(".name", "a name that no other rule has");
-        } else if is_built_in == service.is_some() || service.is_some() && !except.is_empty() {
+        }
+        if !has_one_kind {
             return invalid("", "either service, or any of detect, patterns and words with optional except");
-        } else if *restore && (*action != GuardrailAction::Mask || !apply_to.includes(Phase::Request)) {
+        }
+        if *restore && (*action != GuardrailAction::Mask || !apply_to.includes(Phase::Request)) {
             return invalid(".restore", "a rule that masks requests");
-        } else if blocks_unreadable && *action == GuardrailAction::Monitor {
+        }
+        if blocks_unreadable && *action == GuardrailAction::Monitor {
             return invalid(".unreadable", "Allow, because Monitor never blocks");
         }
+
         let service =
-            service.as_ref().map(|spec| guardrail_services::read(context, (loaded, i), spec, problems));
-        let located = |(field, value, expected)| (format!("[{i}].service{field}"), value, expected);
+            service.as_ref().map(|spec| guardrail_services::read(context, loaded, i, spec, problems));
+        let service = service
+            .transpose()
+            .map_err(|error| FieldError { field: format!("[{i}].service{}", error.field), ..error })?;
         rules.push(Arc::new(GuardrailRule {
             name: format!("{}/{}", loaded.name, &**name).into(),
             action: *action,
             restores: *restore,
             blocks_unreadable,
-            service: service.transpose().map_err(located)?,
+            service,
             apply_to: *apply_to,
         }));
     }
-    let both = || Ok([scanner(specs, Phase::Request)?, scanner(specs, Phase::Response)?]);
-    Ok((rules, scanners.get_or_init(both).clone()?))
+
+    // Building the scanners is slow, so the spec keeps them for later compilations.
+    let build = || Ok([scanner(specs, Phase::Request)?, scanner(specs, Phase::Response)?]);
+    let scanners = scanners.get_or_init(build).clone()?;
+    Ok((rules, scanners))
 }
 
+/// Builds the scanner for the built-in rules that apply to `phase`. Returns `None` if there are none.
 fn scanner(specs: &[GuardrailRuleSpec], phase: Phase) -> Result<Option<Arc<Scanner>>, FieldError> {
     let applies = |spec: &GuardrailRuleSpec| spec.service.is_none() && spec.apply_to.includes(phase);
+    if !specs.iter().any(applies) {
+        return Ok(None);
+    }
+
+    // The other rules become empty ones, so that a finding has the index of its rule in `specs`.
     let rule = |spec: &GuardrailRuleSpec| Rule {
         detectors: spec.detect.iter().copied().map(detector).collect(),
         patterns: spec.patterns.clone(),
@@ -110,15 +136,18 @@ fn scanner(specs: &[GuardrailRuleSpec], phase: Phase) -> Result<Option<Arc<Scann
     };
     let rules: Vec<Rule> =
         specs.iter().map(|spec| if applies(spec) { rule(spec) } else { Rule::default() }).collect();
-    let scanner = specs.iter().any(applies).then(|| Scanner::new(&rules).map(Arc::new));
-    scanner.transpose().map_err(|error| match error {
-        InvalidRule::Pattern { rule, text, reason } => {
-            (format!("[{rule}]"), text, format!("a valid regular expression or word ({reason})"))
-        }
+
+    let scanner = Scanner::new(&rules).map_err(|error| match error {
+        InvalidRule::Pattern { rule, text, reason } => FieldError::new(
+            format!("[{rule}]"),
+            text,
+            format!("a valid regular expression or word ({reason})"),
+        ),
         InvalidRule::TooLarge(reason) => {
-            (String::new(), String::new(), format!("fewer or smaller patterns and words ({reason})"))
+            FieldError::new("", "", format!("fewer or smaller patterns and words ({reason})"))
         }
-    })
+    })?;
+    Ok(Some(Arc::new(scanner)))
 }
 
 const fn detector(name: DetectorName) -> Detector {

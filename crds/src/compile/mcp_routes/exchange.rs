@@ -26,7 +26,7 @@ pub(super) fn read(
     let path = ".securityPolicy.tokenExchange";
     if spec.security_policy.as_ref().is_none_or(|policy| policy.oauth.is_none()) {
         let expected = "securityPolicy.oauth on the route (it provides the user token to exchange)";
-        return Err((path.to_owned(), String::new(), expected.to_owned()));
+        return Err(FieldError::new(path, "", expected));
     }
     let McpTokenExchange {
         sts_endpoint,
@@ -43,7 +43,9 @@ pub(super) fn read(
         let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
         let found = certificates::secret(index, from, reference);
         let text = found.and_then(|found| certificates::text(found, key, &mut Vec::new()));
-        text.map_err(|expected| (format!("{path}.{field}"), excerpt(&reference.name), expected))
+        text.map_err(|expected| {
+            FieldError::new(format!("{path}.{field}"), excerpt(&reference.name), expected)
+        })
     };
     let client = client_auth.as_ref().map(|McpClientAuth { client_id, client_secret_ref }| {
         let secret = secret("clientAuth.clientSecretRef", client_secret_ref, "clientSecret")?;
@@ -55,12 +57,12 @@ pub(super) fn read(
         }
         let field = "actorToken.clientAssertionJWT";
         let jwt = client_assertion_jwt.as_ref();
-        let jwt = jwt.ok_or_else(|| (format!("{path}.{field}"), String::new(), "a token".to_owned()))?;
+        let jwt = jwt.ok_or_else(|| FieldError::new(format!("{path}.{field}"), "", "a token"))?;
         let McpActorJwt { issuer, subject, private_key_ref, signing_algorithm, lifetime } = jwt;
         let algorithm = signing_algorithm.unwrap_or(SigningAlgorithm::RS256);
         if algorithm == SigningAlgorithm::ES512 {
             let expected = "another algorithm (ES512 is not supported)".to_owned();
-            return Err((format!("{path}.{field}.signingAlgorithm"), "ES512".to_owned(), expected));
+            return Err(FieldError::new(format!("{path}.{field}.signingAlgorithm"), "ES512", expected));
         }
         Ok(Actor::Signed {
             issuer: issuer.clone(),
@@ -103,7 +105,7 @@ pub(super) fn aws_signing(
     let mut problems = Vec::new();
     let aws = aws::read(index, loaded, Some(&spec), &mut problems).ok_or_else(|| {
         let expected = problems.pop().map_or_else(String::new, |problem| problem.expected);
-        (format!("{path}.credentialsFile"), String::new(), expected)
+        FieldError::new(format!("{path}.credentialsFile"), "", expected)
     })?;
     // The default service is the first label of the host, such as `aws-mcp` in `aws-mcp.us-east-1.api.aws`.
     let from_host = upstream.endpoints.iter().find_map(|endpoint| match endpoint {

@@ -39,7 +39,7 @@ pub(super) fn compile(
         let path = format!("spec.backendRefs[{i}]");
         match read_server(context, loaded, (spec, reference), http) {
             Ok(server) => servers.push(server),
-            Err((field, value, expected)) => {
+            Err(FieldError { field, value, expected }) => {
                 report_once(problems, loaded.problem(&format!("{path}{field}"), value, expected));
             }
         }
@@ -81,7 +81,7 @@ fn read_server(
     let kind = kind.as_deref().unwrap_or("Service");
     let upstream = grants::check(context.index, (AI_GROUP, "MCPRoute", own_ns), (group, kind), &target)
         .and_then(|()| context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded)))
-        .map_err(|expected| (".name".to_owned(), excerpt(name), expected))?;
+        .map_err(|expected| FieldError::new(".name", excerpt(name), expected))?;
     let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
     let id = port.map_or(id.clone(), |port| format!("{id}:{port}"));
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
@@ -93,7 +93,8 @@ fn read_server(
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
     let filter = |field: &str, selector: &Option<NameSelector>| {
         selector.as_ref().map_or(Ok(NameFilter::default()), |selector| {
-            filter(selector).map_err(|(name, value, expected)| (format!(".{field}.{name}"), value, expected))
+            filter(selector)
+                .map_err(|error| FieldError { field: format!(".{field}.{}", error.field), ..error })
         })
     };
     let key = security_policy.as_ref().and_then(|McpBackendSecurity { api_key, .. }| api_key.as_ref());
@@ -102,7 +103,7 @@ fn read_server(
     let exchange = exchange.map(|exchange| exchange::read(context.index, (loaded, spec), exchange));
     let backend = context.index.backends.find(&target).filter(|_| kind == "Backend");
     let backend = backend.map(|backend| backend.loaded);
-    let invalid = |expected| (".name".to_owned(), excerpt(name), expected);
+    let invalid = |expected| FieldError::new(".name", excerpt(name), expected);
     let server = McpServer {
         transport: annotations::transport(backend).map_err(invalid)?,
         headers: annotations::headers(context.index, backend).map_err(invalid)?,
@@ -125,7 +126,7 @@ fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, Header
         let outgoing = header.backend_header.as_deref().unwrap_or(&header.name);
         let (Some(incoming), Some(outgoing)) = (parse(&header.name), parse(outgoing)) else {
             let expected = "valid header names".to_owned();
-            return Err((format!(".forwardHeaders[{i}]"), excerpt(&header.name), expected));
+            return Err(FieldError::new(format!(".forwardHeaders[{i}]"), excerpt(&header.name), expected));
         };
         forwarded.push((incoming, outgoing));
     }
@@ -138,13 +139,14 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
     let value = match (secret_ref, inline) {
         (Some(reference), _) => {
             let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
-            let error = |expected| (key_field("secretRef"), excerpt(&reference.name), expected);
+            let error =
+                |expected| FieldError::new(key_field("secretRef"), excerpt(&reference.name), expected);
             let found = certificates::secret(index, from, reference).map_err(error)?;
             certificates::text(found, "apiKey", &mut Vec::new()).map_err(error)?
         }
         (None, Some(inline)) => Sensitive::new(inline.clone()),
         (None, None) => {
-            return Err((key_field("secretRef"), String::new(), "secretRef or inline".to_owned()));
+            return Err(FieldError::new(key_field("secretRef"), "", "secretRef or inline"));
         }
     };
     let location = match (header, query_param) {
@@ -152,7 +154,7 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
         (Some(name), None) => match HeaderName::from_bytes(name.as_bytes()) {
             Ok(name) if name == http::header::AUTHORIZATION => McpKeyLocation::Bearer,
             Ok(name) => McpKeyLocation::Header(name),
-            Err(_) => return Err((key_field("header"), excerpt(name), "a valid header name".to_owned())),
+            Err(_) => return Err(FieldError::new(key_field("header"), excerpt(name), "a valid header name")),
         },
         (None, None) => McpKeyLocation::Bearer,
     };
@@ -167,7 +169,7 @@ fn filter(selector: &NameSelector) -> Result<NameFilter, FieldError> {
         }
         let Some(patterns) = patterns else { return Ok(None) };
         let read = patterns.iter().map(|text| {
-            let expected = |_| (field.to_owned(), excerpt(text), "a regular expression (RE2)".to_owned());
+            let expected = |_| FieldError::new(field, excerpt(text), "a regular expression (RE2)");
             Regex::new(text).map_err(expected)
         });
         read.collect::<Result<_, FieldError>>().map(|patterns| Some(NameList::Patterns(patterns)))

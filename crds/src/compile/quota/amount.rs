@@ -100,7 +100,7 @@ mod tests {
             ("1,5M",                &tokens,     Err("an integer with"), "a decimal comma"),
             ("250",                 &Unit::Cost, Err("a sum in USD"),    "dollars are not guessed"),
             ("250.00 EUR",          &Unit::Cost, Err("a sum in USD"),    "another currency"),
-            ("0.0000000001 USD",    &Unit::Cost, Err("at most nine digits"), "finer than the ledger"),
+            ("0.0000000001 USD",    &Unit::Cost, Err("at most nine digits"), "finer than a nano-dollar"),
             ("9999999999 USD",      &Unit::Cost, Err("at most 2,300,000,000 USD"), "more than can be counted"),
         ];
         for (text, unit, want, why) in rows {

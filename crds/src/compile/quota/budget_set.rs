@@ -11,7 +11,7 @@ use super::budgets::{self, BudgetContext};
 use super::covers;
 use crate::compile::base::Base;
 use crate::compile::changes::Changes;
-use crate::compile::consumers::{Value, is_consumer_attribute};
+use crate::compile::consumers::{Attribute, is_consumer_attribute};
 use crate::compile::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -22,10 +22,10 @@ use crate::snapshot::{BudgetTable, CompiledBudget, Position, Tier};
 #[derive(Clone, Default)]
 pub(in crate::compile) struct BudgetSet {
     by_name: OrdMap<Arc<str>, Compiled>,
-    /// The exact values of Consumers that Budgets match, each with the name of such a Budget.
-    exact: OrdSet<(Value, Arc<str>)>,
-    /// The same for patterns with a wildcard.
-    wildcards: OrdSet<(Value, Arc<str>)>,
+    /// Each Consumer attribute that a Budget matches without a wildcard, paired with the name of that Budget.
+    exact: OrdSet<(Attribute, Arc<str>)>,
+    /// Each pattern with a wildcard that a Budget matches Consumers by, paired with the name of that Budget.
+    wildcards: OrdSet<(Attribute, Arc<str>)>,
     /// The Budgets that depend on [`Routing`](super::reach::Routing).
     routed: OrdSet<Arc<str>>,
     problems: OrdMap<Position, Arc<[Problem]>>,
@@ -53,45 +53,65 @@ impl BudgetSet {
         self.problems.values().flat_map(|problems| problems.iter())
     }
 
-    /// Adds the Budgets that compile differently with `new` than with `old`.
+    /// Adds the Budgets that compile differently with `new` than with `old` to `changes`.
     pub(in crate::compile) fn mark_after_base_change(&self, old: &Base, new: &Base, changes: &mut Changes) {
         let mut mark = |name: &Arc<str>| self.mark(name, changes);
         if new.has_other_prices_than(old) || new.reach.has_sign_in != old.reach.has_sign_in {
-            return self.by_name.keys().for_each(mark);
+            self.by_name.keys().for_each(mark);
+            return;
         }
+
         if new.reach.routing != old.reach.routing {
             self.routed.iter().for_each(&mut mark);
         }
-        for tenant in
-            self.tenants.iter().filter(|tenant| new.tenant_rules(tenant) != old.tenant_rules(tenant))
-        {
+
+        for tenant in &self.tenants {
+            if new.tenant_rules(tenant) == old.tenant_rules(tenant) {
+                continue;
+            }
+            // The names are sorted, so the Budgets of one namespace are adjacent.
             let prefix = format!("{tenant}/");
             let later = self.by_name.range::<_, str>((Bound::Included(&*prefix), Bound::Unbounded));
             later.map(|(name, _)| name).take_while(|name| name.starts_with(&prefix)).for_each(&mut mark);
         }
     }
 
-    /// Adds the Budgets that match a value that the first Consumer has got, or the last has lost.
-    pub(in crate::compile) fn mark_matching(&self, values: &BTreeSet<Value>, changes: &mut Changes) {
-        for value in values.iter().take_while(|_| !self.exact.is_empty()) {
-            let later = self.exact.range((value.clone(), Arc::from(""))..);
-            later.take_while(|(matched, _)| matched == value).for_each(|(_, name)| self.mark(name, changes));
+    /// Adds the Budgets that match one of `attributes`, which have appeared or disappeared, to `changes`.
+    pub(in crate::compile) fn mark_matching(&self, attributes: &BTreeSet<Attribute>, changes: &mut Changes) {
+        if attributes.is_empty() {
+            return;
         }
-        for ((dimension, pattern), name) in self.wildcards.iter().take_while(|_| !values.is_empty()) {
+
+        if !self.exact.is_empty() {
+            for attribute in attributes {
+                let from_attribute = self.exact.range((attribute.clone(), Arc::from(""))..);
+                for (_, name) in from_attribute.take_while(|(matched, _)| matched == attribute) {
+                    self.mark(name, changes);
+                }
+            }
+        }
+
+        for (Attribute { dimension, value: pattern }, name) in &self.wildcards {
+            // Only the values that start with the text before the first wildcard can match.
             let prefix = pattern.split('*').next().unwrap_or_default();
-            let later = values.range((dimension.clone(), prefix.into())..);
-            let mut similar =
-                later.take_while(|(other, value)| other == dimension && value.starts_with(prefix));
-            if similar.any(|(_, value)| selector::matches(pattern, value)) {
+            let is_matched = attributes
+                .range(Attribute::new(dimension.clone(), prefix)..)
+                .take_while(|attribute| {
+                    attribute.dimension == *dimension && attribute.value.starts_with(prefix)
+                })
+                .any(|attribute| selector::matches(pattern, &attribute.value));
+            if is_matched {
                 self.mark(name, changes);
             }
         }
     }
 
+    /// Adds a Budget's current version to `changes`, unless they already have another.
     fn mark(&self, name: &Arc<str>, changes: &mut Changes) {
         changes.entry(Arc::clone(name)).or_insert_with(|| self.get(name).cloned());
     }
 
+    /// Compiles the changed Budgets, and replaces them in `table`.
     pub(in crate::compile) fn update(
         &mut self,
         changes: Changes,
@@ -104,7 +124,9 @@ impl BudgetSet {
             let is_same_resource =
                 old.as_ref().zip(loaded.as_ref()).is_some_and(|(old, new)| Arc::ptr_eq(&old.loaded, new));
             let old = old.and_then(|old| old.budget);
-            // Other resources affect only a Budget's problems and rules.
+
+            // Other resources affect only a Budget's problems and rules. If the rules are the same, the table keeps the
+            // old value, so that the budget does not count as changed.
             if is_same_resource && old.as_ref().map(|old| &old.rules) == new.as_ref().map(|new| &new.rules) {
                 new = old;
             } else {
@@ -116,6 +138,7 @@ impl BudgetSet {
         }
     }
 
+    /// Compiles one Budget, and records its problems and dependencies.
     fn compile(
         &mut self,
         name: &Arc<str>,
@@ -134,10 +157,11 @@ impl BudgetSet {
         if context.index.is_tenant(loaded) && !self.tenants.contains(&loaded.name.namespace) {
             self.tenants.insert(loaded.name.namespace.clone());
         }
-        let Dependencies { values, is_routed } = Dependencies::of(loaded, context.index);
-        for value in values {
-            let set = if value.1.contains('*') { &mut self.wildcards } else { &mut self.exact };
-            set.insert((value, Arc::clone(name)));
+
+        let Dependencies { patterns, is_routed } = Dependencies::of(loaded, context.index);
+        for pattern in patterns {
+            let set = if pattern.is_wildcard() { &mut self.wildcards } else { &mut self.exact };
+            set.insert((pattern, Arc::clone(name)));
         }
         if is_routed {
             self.routed.insert(Arc::clone(name));
@@ -150,9 +174,9 @@ impl BudgetSet {
         let old = self.by_name.remove(name)?;
         self.problems.remove(&Position(Arc::clone(&old.loaded)));
         self.routed.remove(name);
-        for value in Dependencies::of(&old.loaded, index).values {
-            let set = if value.1.contains('*') { &mut self.wildcards } else { &mut self.exact };
-            set.remove(&(value, Arc::clone(name)));
+        for pattern in Dependencies::of(&old.loaded, index).patterns {
+            let set = if pattern.is_wildcard() { &mut self.wildcards } else { &mut self.exact };
+            set.remove(&(pattern, Arc::clone(name)));
         }
         Some(old)
     }
@@ -162,7 +186,8 @@ impl BudgetSet {
 #[derive(Default)]
 pub(in crate::compile) struct Dependencies {
     /// The patterns that must match a Consumer.
-    pub(in crate::compile) values: Vec<Value>,
+    pub(in crate::compile) patterns: Vec<Attribute>,
+    /// Whether the Budget depends on the routes and backends.
     is_routed: bool,
 }
 
@@ -170,11 +195,13 @@ impl Dependencies {
     pub(in crate::compile) fn of(loaded: &Loaded, index: &Index<'_>) -> Self {
         let Resource::Budget(spec) = &loaded.resource else { return Self::default() };
         let mut found =
-            Self { values: Vec::new(), is_routed: spec.on_exhausted == OnExhaustedSpec::NextPriority };
+            Self { patterns: Vec::new(), is_routed: spec.on_exhausted == OnExhaustedSpec::NextPriority };
         for Matcher { dimension, patterns } in covers::matchers(index, loaded, &spec.covers) {
             found.is_routed |= matches!(dimension, Dimension::Route | Dimension::Backend);
             if is_consumer_attribute(&dimension) {
-                found.values.extend(patterns.into_iter().map(|pattern| (dimension.clone(), pattern.into())));
+                for pattern in patterns {
+                    found.patterns.push(Attribute::new(dimension.clone(), pattern));
+                }
             }
         }
         found

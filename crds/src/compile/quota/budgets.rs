@@ -149,9 +149,10 @@ pub(in crate::compile) fn add(
     };
     if let Some((field, expected)) = failure {
         problems.push(loaded.problem(&field, "", expected));
-        budgets.add_invalid(
-            Some(compiled).filter(|compiled| compiled.budget.enforcement != Enforcement::Shadow),
-        );
+        // A shadow budget never refuses, not even while it is invalid.
+        if compiled.budget.enforcement != Enforcement::Shadow {
+            budgets.add_invalid(Some(compiled));
+        }
         return;
     }
 

@@ -1,6 +1,7 @@
-//! Compiles Capacities and InferenceObjectives. An invalid Capacity is reported and limits nothing, because the provider
-//! enforces its limits anyway.
+//! Compiles Capacities and InferenceObjectives. An invalid Capacity is reported and limits nothing, because the
+//! provider enforces its limits anyway.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,62 +18,76 @@ use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    AmountText, CapacityClass, CapacityDimension, CapacityLimits, CapacityMatch, CapacitySpec,
-    GatewayDuration, InferenceObjectiveSpec, OnFull, PoolReference, RouteRule,
+    AmountText, CapacityClass, CapacityDimension, CapacityLimits, CapacityMatch, CapacitySpec, DimensionSpec,
+    GatewayDuration, InferenceObjectiveSpec, OnFull, Pattern, PoolReference, RouteRule,
 };
 use crate::snapshot::{
-    Backend, BudgetBuilder, Capacity, CompiledBudget, Objective, ResourceName, short_name,
+    Backend, BudgetBuilder, Capacity, ClassSelector, CompiledBudget, Objective, ResourceName, short_name,
 };
 
 const ON_FULL: &str = "tollgate.dev/on-capacity-full";
 const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT: Duration = Duration::from_mins(10);
-const BURST: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
+const BURST_RANGE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_mins(1);
 const DEFAULT_QUEUE_BYTES: u64 = 64 << 20;
 
-/// The valid Capacities, in the order in which a request passes them.
+/// Compiles the valid Capacities, in the order in which a request passes them.
 pub(super) fn compile(
     context: &Context<'_, '_>,
-    (budgets, checks): (&mut BudgetBuilder, &mut Vec<ConsumerCheck>),
+    budgets: &mut BudgetBuilder,
+    checks: &mut Vec<ConsumerCheck>,
     problems: &mut Vec<Problem>,
 ) -> Arc<[Arc<Capacity>]> {
     let mut all = Vec::new();
     for entry @ Entry { loaded, .. } in context.index.capacities.iter() {
         match read(context, entry, problems) {
             Ok(capacity) => {
-                for budget in
-                    Source::ALL.into_iter().filter_map(|one| one.budget(&capacity.name, &capacity.settings))
-                {
-                    budgets.add(CompiledBudget {
-                        rules: Some([].into()),
-                        ..with_defaults(loaded, budget, None)
-                    });
-                }
-                for (i, (selector, _)) in capacity.selectors.iter().enumerate() {
-                    if capacity.selectors[..i].iter().any(|(earlier, _)| earlier.matchers.is_empty()) {
-                        problems.push(loaded.ignored(
-                            &format!("spec.classes[{i}]"),
-                            "a place before the class that matches all requests",
-                        ));
-                    }
-                    checks.extend(ConsumerCheck::all(
-                        context.index,
-                        (loaded, &format!("spec.classes[{i}].match")),
-                        selector,
-                    ));
-                }
+                add_budgets(loaded, &capacity, budgets);
+                check_classes(context.index, loaded, &capacity, checks, problems);
                 all.push(Arc::new(capacity));
             }
-            Err((field, value, expected)) => {
+            Err(FieldError { field, value, expected }) => {
                 problems.push(loaded.problem(&format!("spec.{field}"), excerpt(&value), expected));
             }
         }
     }
+
     // A request keeps a slot while it waits at a later Capacity, so slots come last, and the scarcest of them first.
     all.sort_by_key(|capacity| (capacity.settings.concurrency, Arc::clone(&capacity.name)));
     all.into()
 }
 
+/// Adds the budgets through which the nodes share a Capacity's limits.
+fn add_budgets(loaded: &Loaded, capacity: &Capacity, budgets: &mut BudgetBuilder) {
+    for source in Source::ALL {
+        let Some(budget) = source.budget(&capacity.name, &capacity.settings) else { continue };
+        // The list of rules is empty, so that no request matches the budget directly.
+        budgets.add(CompiledBudget { rules: Some([].into()), ..with_defaults(loaded, budget, None) });
+    }
+}
+
+/// Warns about the classes that no request can reach, and adds the checks for the Consumers that classes match.
+fn check_classes(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    capacity: &Capacity,
+    checks: &mut Vec<ConsumerCheck>,
+    problems: &mut Vec<Problem>,
+) {
+    let mut follows_catch_all = false;
+    for (i, ClassSelector { requests, .. }) in capacity.selectors.iter().enumerate() {
+        if follows_catch_all {
+            let expected = "a place before the class that matches all requests";
+            problems.push(loaded.ignored(&format!("spec.classes[{i}]"), expected));
+        }
+        follows_catch_all |= requests.matchers.is_empty();
+
+        let field = format!("spec.classes[{i}].match");
+        checks.extend(ConsumerCheck::for_selector(index, loaded, &field, requests));
+    }
+}
+
+/// Compiles the InferenceObjectives.
 pub(in crate::compile) fn objectives(index: &Index<'_>) -> Arc<[Objective]> {
     let objective = |Entry { loaded, spec }: Entry<'_, InferenceObjectiveSpec>| {
         let InferenceObjectiveSpec { priority, pool_ref: PoolReference { group: _, kind: _, name } } = spec;
@@ -102,8 +117,9 @@ pub(in crate::compile) fn on_full(
 pub(in crate::compile) fn check_rule_names(route: &Loaded, rules: &[RouteRule], problems: &mut Vec<Problem>) {
     let has_rule = |name: &str| rules.iter().any(|rule| rule.name.as_deref() == Some(name));
     for name in route.metadata().annotations.keys() {
-        let suffix = name.strip_prefix(ON_FULL).filter(|suffix| !suffix.is_empty());
-        if suffix.is_some_and(|suffix| suffix.strip_prefix('.').is_none_or(|rule| !has_rule(rule))) {
+        let Some(suffix) = name.strip_prefix(ON_FULL) else { continue };
+        let is_valid = suffix.is_empty() || suffix.strip_prefix('.').is_some_and(has_rule);
+        if !is_valid {
             let expected = format!("{ON_FULL}, alone or followed by a dot and the name of a rule");
             problems.push(route.ignored(&format!("metadata.annotations[{name}]"), expected));
         }
@@ -129,7 +145,7 @@ fn read(
         classes,
     } = spec;
     let backends = backends(context, loaded, covers, problems);
-    let (per_minute, concurrency) = read_limits(limits)?;
+    let Limits { per_minute, concurrency } = read_limits(limits)?;
     let max_bytes = max_queue_size.as_ref().map_or(Ok(DEFAULT_QUEUE_BYTES), |size| {
         size.bytes().ok_or_else(|| invalid("maxQueueSize", size, "a size such as 64Mi"))
     })?;
@@ -140,14 +156,18 @@ fn read(
         max_bytes: usize::try_from(max_bytes).unwrap_or(usize::MAX),
         classes: read_classes(context.index, loaded, classes)?,
     };
+
     let selector = |class: &CapacityClass| {
         let matchers = covers::matchers(context.index, loaded, &class.covers);
-        (BudgetSelector { matchers }, class.objective.as_deref().map(Arc::from))
+        ClassSelector {
+            requests: BudgetSelector { matchers },
+            objective: class.objective.as_deref().map(Arc::from),
+        }
     };
     let is_per = |dimension| settings.is_learned() || per.contains(&dimension);
     let capacity = Capacity {
         name: loaded.name.to_string().into(),
-        max_wait: read_duration("maxWait", max_wait.as_ref(), (Duration::ZERO, MAX_WAIT))?
+        max_wait: read_duration("maxWait", max_wait.as_ref(), &(Duration::ZERO..=MAX_WAIT))?
             .unwrap_or(DEFAULT_MAX_WAIT),
         on_full: *on_full,
         per: (is_per(CapacityDimension::Backend), is_per(CapacityDimension::Model)),
@@ -156,19 +176,22 @@ fn read(
         counting: *token_counting,
         shared_by: shared_by
             .as_ref()
-            .and_then(|one| covers::parse_dimension(&one.0))
+            .and_then(|DimensionSpec(text)| covers::parse_dimension(text))
             .unwrap_or(Dimension::Consumer),
         selectors: classes.iter().map(selector).collect(),
         settings: Arc::new(settings.clone()),
     };
+
+    // The default burst depends on how the backends count tokens, so it is set last.
     let default_ms = backends.iter().map(|backend| capacity.counting(backend, "").default_burst_ms()).min();
-    let burst_ms = read_duration("burst", burst.as_ref(), BURST)?
+    let burst_ms = read_duration("burst", burst.as_ref(), &BURST_RANGE)?
         .and_then(|burst| u64::try_from(burst.as_millis()).ok());
     settings.burst_ms = burst_ms.or(default_ms).unwrap_or(1_000);
     Ok(Capacity { settings: Arc::new(settings), ..capacity })
 }
 
-/// The backends that match. Reports the patterns that match nothing, because a typo would limit nothing.
+/// Returns the backends that a Capacity covers. Reports the patterns that match nothing, because a typo would limit
+/// nothing.
 fn backends(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -192,12 +215,33 @@ fn backends(
             problems.push(loaded.problem(&format!("spec.match.backends[{i}]"), excerpt(pattern), expected));
         }
     }
-    let candidates =
-        || context.rules.iter().flat_map(|rule| rule.candidates.iter().map(move |one| (rule, one)));
-    let candidates =
-        || candidates().filter(|(_, one)| found.iter().any(|backend| backend.name == one.backend.name));
-    for (i, pattern) in models.iter().enumerate().filter(|_| candidates().next().is_some()) {
-        let is_served = candidates().any(|(rule, candidate)| {
+
+    report_unserved_models(context, loaded, models, &found, problems);
+    found
+}
+
+/// Reports the model patterns that match no model that a rule sends to one of `backends`.
+fn report_unserved_models(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    models: &[Pattern],
+    backends: &[Arc<Backend>],
+    problems: &mut Vec<Problem>,
+) {
+    let mut candidates = Vec::new();
+    for rule in context.rules {
+        for candidate in &rule.candidates {
+            if backends.iter().any(|backend| backend.name == candidate.backend.name) {
+                candidates.push((rule, candidate));
+            }
+        }
+    }
+    if candidates.is_empty() {
+        return;
+    }
+
+    for (i, pattern) in models.iter().enumerate() {
+        let is_served = candidates.iter().any(|(rule, candidate)| {
             rule.any_model || rule.models.iter().any(|model| matches(pattern, &candidate.model(model)))
         });
         if !is_served {
@@ -205,10 +249,14 @@ fn backends(
             problems.push(loaded.problem(&format!("spec.match.models[{i}]"), excerpt(pattern), expected));
         }
     }
-    found
 }
 
-type Limits = ([Option<u64>; Meter::ALL.len()], Option<u64>);
+/// A Capacity's `limits`.
+struct Limits {
+    /// Indexed by [`Meter`].
+    per_minute: [Option<u64>; Meter::ALL.len()],
+    concurrency: Option<u64>,
+}
 
 fn read_limits(limits: &CapacityLimits) -> Result<Limits, FieldError> {
     let CapacityLimits {
@@ -219,21 +267,24 @@ fn read_limits(limits: &CapacityLimits) -> Result<Limits, FieldError> {
         concurrency,
     } = limits;
     let read = |name: &str, text: Option<&AmountText>| {
-        let positive = |limit| if limit > 0 { Ok(limit) } else { Err("at least 1".to_owned()) };
-        let read = |text: &AmountText| {
-            let limit = amount::read(text, &Unit::Requests).and_then(positive);
-            limit.map_err(|expected| invalid(&format!("limits.{name}"), text, &expected))
-        };
-        text.map(read).transpose()
+        let Some(text) = text else { return Ok(None) };
+        let field = format!("limits.{name}");
+        match amount::read(text, &Unit::Requests) {
+            Ok(0) => Err(invalid(&field, text, "at least 1")),
+            Ok(limit) => Ok(Some(limit)),
+            Err(expected) => Err(invalid(&field, text, &expected)),
+        }
     };
+
     let texts = [requests_per_minute, tokens_per_minute, input_tokens_per_minute, output_tokens_per_minute];
     let mut per_minute = [None; Meter::ALL.len()];
     for meter in Meter::ALL {
         per_minute[meter as usize] = read(meter.name(), texts[meter as usize].as_ref())?;
     }
-    Ok((per_minute, read("concurrency", concurrency.as_ref())?))
+    Ok(Limits { per_minute, concurrency: read("concurrency", concurrency.as_ref())? })
 }
 
+/// Compiles the classes, and appends the default class for the requests that match none.
 fn read_classes(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -251,17 +302,21 @@ fn read_classes(
             let expected = "minimum shares whose sum is at most 100";
             return Err(invalid(&format!("{path}.minSharePercent"), &percent.to_string(), expected));
         }
+
         let priority = match objective {
             None => *priority,
             Some(name) => {
                 let found = index.objectives.find(&ResourceName::new(&*loaded.name.namespace, &**name));
                 let expected = "an InferenceObjective of llm-d.ai in this namespace, and no `priority`";
-                let found = found.filter(|_| priority.is_none());
-                found.ok_or_else(|| invalid(&format!("{path}.objective"), name, expected))?.spec.priority
+                match found {
+                    Some(objective) if priority.is_none() => objective.spec.priority,
+                    Some(_) | None => return Err(invalid(&format!("{path}.objective"), name, expected)),
+                }
             }
         };
-        if let Some(name) =
-            name.as_deref().filter(|name| classes.iter().any(|other: &Class| *other.name == **name))
+
+        if let Some(name) = name.as_deref()
+            && classes.iter().any(|other: &Class| *other.name == *name)
         {
             return Err(invalid(&format!("{path}.name"), name, "a name that no other class has"));
         }
@@ -276,19 +331,21 @@ fn read_classes(
     Ok(classes)
 }
 
+/// Reads an optional duration that must be within `range`.
 pub(in crate::compile) fn read_duration(
     field: &str,
     text: Option<&GatewayDuration>,
-    (min, max): (Duration, Duration),
+    range: &RangeInclusive<Duration>,
 ) -> Result<Option<Duration>, FieldError> {
-    match text {
-        Some(text) if !(min..=max).contains(&text.to_duration()) => {
-            Err(invalid(field, text, &format!("from {}s to {}s", min.as_secs(), max.as_secs())))
-        }
-        valid => Ok(valid.map(GatewayDuration::to_duration)),
+    let Some(text) = text else { return Ok(None) };
+    let duration = text.to_duration();
+    if !range.contains(&duration) {
+        let expected = format!("from {}s to {}s", range.start().as_secs(), range.end().as_secs());
+        return Err(invalid(field, text, &expected));
     }
+    Ok(Some(duration))
 }
 
 fn invalid(field: &str, value: &str, expected: &str) -> FieldError {
-    (field.to_owned(), value.to_owned(), expected.to_owned())
+    FieldError::new(field, value, expected)
 }

@@ -54,6 +54,6 @@ pub(super) fn compile_policies(
     let mut budgets = BudgetBuilder::default();
     traffic::compile(context, &mut budgets, problems);
     quota_policies::compile(context, &mut budgets, problems);
-    let capacities = capacities::compile(context, (&mut budgets, checks), problems);
+    let capacities = capacities::compile(context, &mut budgets, checks, problems);
     Policies { budgets: budgets.build(&Tier::Policy), capacities }
 }

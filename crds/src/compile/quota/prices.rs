@@ -63,7 +63,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
                     }
                     layers[*layer as usize].extend(rows.into_iter().map(scoped));
                 }
-                Err((field, value, expected)) => {
+                Err(FieldError { field, value, expected }) => {
                     problems.push(loaded.problem(&format!("spec.prices[{i}]{field}"), value, expected));
                 }
             }
@@ -223,7 +223,7 @@ fn discount(entry: &PriceEntry) -> Result<Option<Factor>, FieldError> {
     let factor = (100 * NANO_USD)
         .checked_sub(nano_usd(".discountPercent", text)?)
         .map(|percent| percent.div_ceil(100));
-    factor.map(Some).ok_or_else(|| (".discountPercent".to_owned(), excerpt(text), "at most 100".to_owned()))
+    factor.map(Some).ok_or_else(|| FieldError::new(".discountPercent", excerpt(text), "at most 100"))
 }
 
 fn off_peak_period((i, period): (usize, &OffPeakPeriod)) -> Result<OffPeak, FieldError> {
@@ -232,15 +232,15 @@ fn off_peak_period((i, period): (usize, &OffPeakPeriod)) -> Result<OffPeak, Fiel
     let factor = nano_usd(&format!(".offPeak[{i}].factor"), text)?;
     if hours.is_empty() {
         let expected = "an hour after fromHour (use two periods across midnight)".to_owned();
-        return Err((format!(".offPeak[{i}].untilHour"), until_hour.to_string(), expected));
+        return Err(FieldError::new(format!(".offPeak[{i}].untilHour"), until_hour.to_string(), expected));
     } else if factor > NANO_USD {
-        return Err((format!(".offPeak[{i}].factor"), excerpt(text), "at most 1".to_owned()));
+        return Err(FieldError::new(format!(".offPeak[{i}].factor"), excerpt(text), "at most 1"));
     }
     Ok(OffPeak { weekdays: weekdays.clone(), hours, factor })
 }
 
 fn invalid(field: &str, expected: &str) -> FieldError {
-    (field.to_owned(), String::new(), expected.to_owned())
+    FieldError::new(field, "", expected)
 }
 
 fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
@@ -264,7 +264,7 @@ fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
 fn days(first: Option<&DateText>, last: Option<&DateText>) -> Result<(Option<u32>, Option<u32>), FieldError> {
     match (date(".notBefore", first)?, date(".notAfter", last)?, last) {
         (Some(from), Some(until), Some(text)) if until < from => {
-            Err((".notAfter".to_owned(), excerpt(text), "a date on or after notBefore".to_owned()))
+            Err(FieldError::new(".notAfter", excerpt(text), "a date on or after notBefore"))
         }
         (from, until, _) => Ok((from, until)),
     }
@@ -319,7 +319,7 @@ fn service_tier(
     if term.is_empty() {
         let expected =
             "a non-default service tier (the entry's own prices apply to the default tier)".to_owned();
-        return Err((format!("{path}.name"), excerpt(name), expected));
+        return Err(FieldError::new(format!("{path}.name"), excerpt(name), expected));
     }
     let price = match (factor, per_million_tokens) {
         (Some(factor), _) => PriceOverride::Times(nano_usd(&format!("{path}.factor"), factor)?),
@@ -329,10 +329,10 @@ fn service_tier(
                 tiers: long_input_tiers(&path, tiers)?,
                 ..standard.clone()
             };
-            prices.check().map_err(|invalid| (path, String::new(), invalid.to_string()))?;
+            prices.check().map_err(|invalid| FieldError::new(path, "", invalid.to_string()))?;
             PriceOverride::Prices(Box::new(prices))
         }
-        (None, None) => return Err((path, String::new(), "either factor or perMillionTokens".to_owned())),
+        (None, None) => return Err(FieldError::new(path, "", "either factor or perMillionTokens")),
     };
     Ok((term, price))
 }
@@ -397,7 +397,7 @@ fn partial_rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> 
 pub(in crate::compile) fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
     parse_usd(&format!("{} USD", &**price)).map_err(|_| {
         let expected = "a USD amount of at most 2,300,000,000 with at most 9 decimal places".to_owned();
-        (field.to_owned(), excerpt(price), expected)
+        FieldError::new(field, excerpt(price), expected)
     })
 }
 
@@ -405,6 +405,6 @@ fn date(field: &str, date: Option<&DateText>) -> Result<Option<u32>, FieldError>
     let Some(text) = date else { return Ok(None) };
     let found = parse_unix_day(text);
     found.map(Some).ok_or_else(|| {
-        (field.to_owned(), excerpt(text), "a valid date in 1970 or later, such as 2026-01-31".to_owned())
+        FieldError::new(field, excerpt(text), "a valid date in 1970 or later, such as 2026-01-31")
     })
 }

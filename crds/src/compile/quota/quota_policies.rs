@@ -67,7 +67,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             let kind = (&*target.group, &*target.kind);
             let found = grants::check(index, (AI_GROUP, "QuotaPolicy", own_namespace), kind, &backend)
                 .and_then(|()| {
-                    index.service_backends.find(&backend).ok_or_else(|| index.missing(kind.1, &backend))
+                    index.service_backends.find(&backend).ok_or_else(|| index.missing(&target.kind, &backend))
                 });
             if let Err(expected) = found {
                 let field = format!("spec.targetRefs[{i}]");

@@ -25,6 +25,7 @@ pub(super) fn compile(
     })
 }
 
+/// Compiles one rule. `path` is the field of its principal.
 fn rule(
     Entry { loaded, spec }: Entry<'_, SecurityPolicySpec>,
     path: &str,
@@ -32,23 +33,27 @@ fn rule(
     problems: &mut Vec<Problem>,
 ) -> Option<AccessRule> {
     let PrincipalSpec { client_cidrs, headers, jwt } = principal;
-    let mut providers = spec.jwt.iter().flat_map(|jwt| &jwt.providers);
-    if let Some(token) = jwt.as_ref().filter(|token| !providers.any(|known| known.name == token.provider)) {
+    let all_providers = || spec.jwt.iter().flat_map(|jwt| &jwt.providers);
+    if let Some(token) = jwt
+        && !all_providers().any(|known| known.name == token.provider)
+    {
         let expected = "the name of a provider in spec.jwt";
         problems.push(loaded.problem(&format!("{path}.jwt.provider"), excerpt(&token.provider), expected));
         return None;
     }
+
     let header = |HeaderPrincipal { name, values }: &HeaderPrincipal| {
         (name.parse().expect("the schema allows only valid header names"), values.clone())
     };
     let issuer_name = |provider: &str| format!("{}/{provider}", loaded.name);
-    let all_providers = || spec.jwt.iter().flat_map(|jwt| &jwt.providers);
+
     let token = |JwtPrincipal { provider, claims, scopes }: &JwtPrincipal| TokenCondition {
         issuer: issuer_name(provider),
         policy_issuers: all_providers().map(|known| issuer_name(&known.name)).collect(),
         scopes: scopes.clone().unwrap_or_default(),
         claims: claims.iter().flatten().map(|claim| McpClaim::new(&claim.name, &claim.values)).collect(),
     };
+
     let ranges = client_cidrs.as_deref().unwrap_or_default();
     Some(AccessRule {
         verdict: verdict(*action),

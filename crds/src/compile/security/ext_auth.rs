@@ -12,6 +12,7 @@ use crate::compile::index::Index;
 use crate::compile::{certificates, grants};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
+use crate::resources::Untyped;
 use crate::resources::{ContextExtension, ENVOY_GROUP, ExtAuthService, ExtAuthSpec, HttpBackendRef};
 use crate::snapshot::{Backend, ExtAuth, ExtAuthProtocol, ResourceName, Rule};
 
@@ -35,7 +36,7 @@ pub(in crate::compile) fn compile(
         unsupported.iter().filter(|(is_set, _)| *is_set).map(|(_, text)| loaded.ignored(path, *text)),
     );
     let compiled = read(context, loaded, spec, problems);
-    let report = |(field, value, expected): FieldError| {
+    let report = |FieldError { field, value, expected }| {
         problems.push(loaded.problem(
             &format!("{path}{field}"),
             value,
@@ -70,14 +71,15 @@ fn read(
         }
         (None, Some(http)) => (".http", http, http_protocol(http)?),
         (None, None) | (Some(_), Some(_)) => {
-            return Err((String::new(), String::new(), "either grpc or http".to_owned()));
+            return Err(FieldError::new("", "", "either grpc or http"));
         }
     };
     let references = service.backend_ref.iter().chain(&service.backend_refs).filter(|one| one.weight > 0);
     let backends = references.enumerate().map(|(number, reference)| {
         let name = format!("extauth/{}/{}/{number}", loaded.kind.to_ascii_lowercase(), loaded.name.name);
-        let mut backend = backend((index, upstreams), loaded, (reference, name))
-            .map_err(|expected| (format!("{field}.backendRefs"), excerpt(&reference.name), expected))?;
+        let mut backend = backend((index, upstreams), loaded, (reference, name)).map_err(|expected| {
+            FieldError::new(format!("{field}.backendRefs"), excerpt(&reference.name), expected)
+        })?;
         if spec.grpc.is_some() {
             backend.h2 = true;
             backend.tls.iter_mut().for_each(|tls| tls.offers_h2 = true);
@@ -86,7 +88,7 @@ fn read(
     });
     let backends = backends.collect::<Result<Vec<_>, FieldError>>()?;
     if backends.is_empty() {
-        return Err((format!("{field}.backendRefs"), "none".to_owned(), "a Service or Backend".to_owned()));
+        return Err(FieldError::new(format!("{field}.backendRefs"), "none", "a Service or Backend"));
     }
     let timeout = spec.timeout.as_ref().map(crate::resources::GatewayDuration::to_duration);
     Ok(ExtAuth {
@@ -105,7 +107,7 @@ fn read(
 }
 
 fn http_protocol(service: &ExtAuthService) -> Result<ExtAuthProtocol, FieldError> {
-    let invalid = |path: &str, expected: &str| (".http.path".to_owned(), excerpt(path), expected.to_owned());
+    let invalid = |path: &str, expected: &str| FieldError::new(".http.path", excerpt(path), expected);
     let path = match (&service.path, &service.path_override) {
         (Some(path), Some(_)) => return Err(invalid(path, "either path or pathOverride")),
         (path, other) => path.as_deref().or(other.as_deref()).unwrap_or("/"),
@@ -145,13 +147,13 @@ fn extension(
     ContextExtension { name, source, value, value_ref }: &ContextExtension,
     problems: &mut Vec<Problem>,
 ) -> Result<(String, String), FieldError> {
-    let text = match (value, value_ref.as_ref().map(|reference| &reference.0)) {
+    let text = match (value, value_ref) {
         (Some(value), None) if source.as_deref() != Some("ValueRef") => Ok(value.clone()),
-        (None, Some(reference)) => {
-            let [kind, target, key] =
-                ["kind", "name", "key"].map(|field| reference[field].as_str().unwrap_or_default());
-            let target = ResourceName::new(&*loaded.name.namespace, target);
-            match kind {
+        (None, Some(Untyped(reference))) => {
+            let field = |name: &str| reference[name].as_str().unwrap_or_default();
+            let key = field("key");
+            let target = ResourceName::new(&*loaded.name.namespace, field("name"));
+            match field("kind") {
                 "Secret" => index
                     .secret(&target)
                     .and_then(|one| certificates::text(one, key, problems))
@@ -166,7 +168,7 @@ fn extension(
         _ => Err("either value or valueRef".to_owned()),
     };
     text.map(|text| (name.clone(), text))
-        .map_err(|expected| (".contextExtensions".to_owned(), excerpt(name), expected))
+        .map_err(|expected| FieldError::new(".contextExtensions", excerpt(name), expected))
 }
 
 fn header_names(names: &[crate::resources::HeaderName]) -> Vec<HeaderName> {

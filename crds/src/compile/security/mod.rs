@@ -56,13 +56,13 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
         let external = external.map(|spec| {
             ext_auth::compile((index, &upstreams), (policy.loaded, "spec.extAuth"), spec, problems)
         });
-        let enforced = access(index, policy, external.clone().flatten(), problems)
-            .filter(|_| !matches!(external, Some(None)))
-            .filter(|access| {
-                // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
-                compiled.apply(index, policy, access, problems)
-            });
-        if enforced.is_none() {
+        let is_ext_auth_invalid = matches!(external, Some(None));
+        let is_enforced = match access(index, policy, external.flatten(), problems) {
+            // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
+            Some(access) if !is_ext_auth_invalid => compiled.apply(index, policy, &access, problems),
+            Some(_) | None => false,
+        };
+        if !is_enforced {
             unenforced.push(policy.loaded);
         }
     }
@@ -142,7 +142,7 @@ impl AccessPolicies {
                 }
             }
         }
-        if let (true, Some(JwtAccess { issuers, .. })) = (all_resolved, &access.jwt) {
+        if all_resolved && let Some(JwtAccess { issuers, .. }) = &access.jwt {
             self.issuers.extend(issuers.iter().cloned());
         }
         all_resolved
@@ -238,8 +238,13 @@ fn access(
     };
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
     let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
-    let jwt = jwt.map_or(Some(None), |jwt| jwt.map(Some))?;
-    let api_keys = api_keys.map_or(Some(None), |keys| keys.map(Some))?;
+    // Both are compiled before giving up, so that the problems of both are reported.
+    if matches!(jwt, Some(None)) || matches!(api_keys, Some(None)) {
+        return None;
+    }
+    let jwt = jwt.flatten();
+    let api_keys = api_keys.flatten();
+
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
     (enforceable && has_settings).then(|| {
         Arc::new(Access {

@@ -8,7 +8,7 @@ use super::{api_keys, tokens};
 use crate::compile::endpoints::UpstreamResolver;
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::Problem;
+use crate::problem::{FieldError, Problem};
 use crate::resources::{McpJwks, McpOauth, McpSecurityPolicy, ResourceMetadata};
 use crate::snapshot::{Access, Issuer, Jwks, JwtAccess};
 
@@ -68,14 +68,14 @@ fn issuer(
         }
         Some(McpJwks { local_jwks: Some(local), .. }) => {
             let read = tokens::read_local_jwks(index, loaded, local);
-            read.map_err(|(field, value, expected)| {
+            read.map_err(|FieldError { field, value, expected }| {
                 problems.push(loaded.problem(&format!("{path}.jwks.{field}"), value, expected));
             })
             .ok()?
         }
         Some(_) | None => discovered_jwks(oauth),
     };
-    let claims = tokens::claims(claim_to_headers).map_err(|(field, value, expected)| {
+    let claims = tokens::claims(claim_to_headers).map_err(|FieldError { field, value, expected }| {
         problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
     });
     Some(Issuer {
@@ -89,7 +89,8 @@ fn issuer(
     })
 }
 
-/// The accepted audiences. Without `audiences`, a token must name the resource (MCP, "Authorization", "Token handling").
+/// The accepted audiences. Without `audiences`, a token must name the resource (MCP, "Authorization", "Token
+/// handling").
 pub(in crate::compile) fn audiences(oauth: &McpOauth) -> Vec<String> {
     match &oauth.protected_resource_metadata.resource {
         Some(resource) if oauth.audiences.is_empty() => {
@@ -119,8 +120,8 @@ fn well_known(issuer: &str) -> Vec<String> {
     ]
 }
 
-/// The protected resource metadata document (RFC 9728, section 2). If no `resource` is set, it is the route's `path`, to
-/// which the node adds the request's origin.
+/// The protected resource metadata document (RFC 9728, section 2). If no `resource` is set, it is the route's `path`,
+/// to which the node adds the request's origin.
 pub(in crate::compile) fn resource_metadata(
     McpOauth { issuer, protected_resource_metadata, .. }: &McpOauth,
     path: &str,

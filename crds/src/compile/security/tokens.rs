@@ -10,7 +10,7 @@ use crate::compile::index::Index;
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    ClaimToHeader, Jwt, JwtExtractor, JwtHeader, JwtProvider, LocalJwks, RemoteJwks, ValueReference,
+    ClaimToHeader, Jwt, JwtExtractor, JwtHeader, JwtProvider, LocalJwks, RemoteJwks, Untyped, ValueReference,
 };
 use crate::snapshot::{ClaimHeader, Issuer, Jwks, JwtAccess, KeySource, MODEL_HEADER, ResourceName};
 
@@ -32,7 +32,7 @@ pub(super) fn compile(
         let path = format!("spec.jwt.providers[{i}]");
         match issuer(index, loaded, (&path, provider), problems) {
             Ok(issuer) => issuers.push(Arc::new(issuer)),
-            Err((field, value, expected)) => {
+            Err(FieldError { field, value, expected }) => {
                 problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
             }
         }
@@ -78,7 +78,7 @@ pub(super) fn read_local_jwks(
     local: &LocalJwks,
 ) -> Result<Jwks, FieldError> {
     let text = local_jwks_text(index, loaded, local);
-    let text = text.map_err(|expected| ("localJWKS.valueRef".to_owned(), String::new(), expected))?;
+    let text = text.map_err(|expected| FieldError::new("localJWKS.valueRef", "", expected))?;
     let keys: Option<Value> = serde_json::from_str(&text).ok();
     let has_keys = keys.is_some_and(|set| set["keys"].as_array().is_some_and(|keys| !keys.is_empty()));
     if has_keys { Ok(Jwks::Local(text)) } else { Err(no_key_set()) }
@@ -86,22 +86,18 @@ pub(super) fn read_local_jwks(
 
 fn no_key_set() -> FieldError {
     let expected = "a JWKS: JSON with a non-empty list of keys (RFC 7517)".to_owned();
-    ("localJWKS".to_owned(), String::new(), expected)
+    FieldError::new("localJWKS", "", expected)
 }
 
 /// Compiles `claimToHeaders`.
 pub(super) fn claims(specs: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldError> {
     let read = specs.iter().enumerate().map(|(i, claim)| {
         if claim.claim.is_some() == claim.claim_path.is_some() {
-            return Err((
-                format!("claimToHeaders[{i}]"),
-                String::new(),
-                "either claim or claimPath".to_owned(),
-            ));
+            return Err(FieldError::new(format!("claimToHeaders[{i}]"), "", "either claim or claimPath"));
         }
         read_claim(claim).ok_or_else(|| {
             let expected = format!("a valid header name other than {MODEL_HEADER}, which the gateway sets");
-            (format!("claimToHeaders[{i}].header"), excerpt(&claim.header), expected)
+            FieldError::new(format!("claimToHeaders[{i}].header"), excerpt(&claim.header), expected)
         })
     });
     read.collect()
@@ -121,7 +117,7 @@ pub(super) fn read_remote_jwks(
         failed_refetch_duration,
     } = remote;
     // The CRDs set this default, so it says nothing about what the operator wants.
-    let cache_duration = &cache_duration.clone().filter(|duration| duration.0 != "300s");
+    let cache_duration = &cache_duration.clone().filter(|Untyped(duration)| duration != "300s");
     let unsupported = [
         ("backendRef", backend_ref),
         ("backendRefs", backend_refs),

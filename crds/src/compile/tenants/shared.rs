@@ -13,43 +13,72 @@ const GLOBAL_KINDS: [&str; 3] = ["Budget", "Consumer", "PriceList"];
 const EXPECTED: &str = "namespaces that are isolated with platformNamespaces (several namespaces have Budgets, \
                         Consumers or PriceLists, and each of these affects all namespaces)";
 
-/// The Kubernetes objects of those kinds, by namespace and kind, each group with the warning for its first object.
+/// The Kubernetes objects of the global kinds, grouped by namespace and kind.
 #[derive(Clone, Default)]
-pub(in crate::compile) struct SharedNamespaces(OrdMap<(String, &'static str), (OrdSet<Position>, Problem)>);
+pub(in crate::compile) struct SharedNamespaces {
+    groups: OrdMap<GroupKey, Group>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey {
+    namespace: String,
+    kind: &'static str,
+}
+
+/// The objects of one kind in one namespace.
+#[derive(Clone)]
+struct Group {
+    objects: OrdSet<Position>,
+    /// The warning for the first of `objects`.
+    warning: Problem,
+}
 
 impl SharedNamespaces {
     pub(in crate::compile) fn add(&mut self, loaded: &Arc<Loaded>) {
-        let Some(group) = group(loaded) else { return };
-        let (objects, first) = self.0.entry(group).or_insert_with(|| (OrdSet::new(), warning(loaded)));
+        let Some(key) = group_key(loaded) else { return };
+        let group = self
+            .groups
+            .entry(key)
+            .or_insert_with(|| Group { objects: OrdSet::new(), warning: warning(loaded) });
+
         let position = Position(Arc::clone(loaded));
-        if objects.get_min().is_some_and(|earlier| position < *earlier) {
-            *first = warning(loaded);
+        if group.objects.get_min().is_some_and(|first| position < *first) {
+            group.warning = warning(loaded);
         }
-        objects.insert(position);
+        group.objects.insert(position);
     }
 
     pub(in crate::compile) fn remove(&mut self, loaded: &Arc<Loaded>) {
-        let Some(group) = group(loaded) else { return };
-        let Some((objects, first)) = self.0.get_mut(&group) else { return };
+        let Some(key) = group_key(loaded) else { return };
+        let Some(group) = self.groups.get_mut(&key) else { return };
+
         let position = Position(Arc::clone(loaded));
-        objects.remove(&position);
-        match objects.get_min() {
-            Some(next) if position < *next => *first = warning(&next.0),
+        group.objects.remove(&position);
+        match group.objects.get_min() {
+            Some(first @ Position(resource)) if position < *first => group.warning = warning(resource),
             Some(_) => {}
-            None => _ = self.0.remove(&group),
+            None => {
+                self.groups.remove(&key);
+            }
         }
     }
 
+    /// Returns one warning for each group, or none if all groups are in the same namespace.
     pub(in crate::compile) fn warnings(&self) -> impl Iterator<Item = &Problem> {
-        let [first, last] =
-            [self.0.get_min(), self.0.get_max()].map(|end| end.map(|((namespace, _), _)| namespace));
-        self.0.values().take(if first == last { 0 } else { usize::MAX }).map(|(_, warning)| warning)
+        // The groups are sorted by namespace.
+        let first_namespace = self.groups.get_min().map(|(key, _)| &key.namespace);
+        let last_namespace = self.groups.get_max().map(|(key, _)| &key.namespace);
+        let count = if first_namespace == last_namespace { 0 } else { self.groups.len() };
+        self.groups.values().take(count).map(|group| &group.warning)
     }
 }
 
-fn group(loaded: &Loaded) -> Option<(String, &'static str)> {
-    (loaded.is_from_api_server() && GLOBAL_KINDS.contains(&loaded.kind))
-        .then(|| (loaded.name.namespace.clone(), loaded.kind))
+/// Returns `None` unless the resource is a Kubernetes object of a global kind.
+fn group_key(loaded: &Loaded) -> Option<GroupKey> {
+    if !loaded.is_from_api_server() || !GLOBAL_KINDS.contains(&loaded.kind) {
+        return None;
+    }
+    Some(GroupKey { namespace: loaded.name.namespace.clone(), kind: loaded.kind })
 }
 
 fn warning(loaded: &Loaded) -> Problem {

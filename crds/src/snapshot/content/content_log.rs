@@ -6,23 +6,23 @@ use std::time::Duration;
 use super::Coverage;
 use crate::resources::SpanConvention;
 
-/// A ContentLog.
+/// Selects the requests whose content is stored, and says how it is stored.
 #[derive(Debug)]
 pub struct ContentLog {
-    /// As `namespace/name`.
+    /// The ContentLog's name, as `namespace/name`.
     pub name: Arc<str>,
-    /// Its requests, before sampling.
+    /// The requests that are logged, before sampling.
     pub coverage: Coverage,
-    /// From 0 to 100.
+    /// The share of the covered requests that is logged, from 0 to 100.
     pub sample_percent: u8,
-    /// `None` if it is invalid, and so can store nothing.
+    /// How long content is kept. `None` if the ContentLog is invalid, in which case it stores nothing.
     pub retention: Option<Duration>,
-    /// A longer body is truncated.
+    /// The max size of a stored body. A longer one is truncated.
     pub max_bytes: usize,
     /// Whether a request is refused if its content cannot be stored.
     pub is_required: bool,
     /// Whether the content is copied to the node's destination.
     pub is_exported: bool,
-    /// The conventions by which it is added to spans.
+    /// The conventions by which the content is added to trace spans.
     pub spans: Vec<SpanConvention>,
 }

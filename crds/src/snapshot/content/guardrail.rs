@@ -1,4 +1,4 @@
-//! Compiled Guardrails.
+//! Compiled Guardrails: rules that block, mask or report the content of requests and responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,22 +10,23 @@ use super::Coverage;
 use crate::resources::{ApplyTo, GuardrailAction, Scanners};
 use crate::snapshot::{Backend, Sensitive};
 
-/// A Guardrail.
+/// A list of rules, and the requests that they apply to.
 #[derive(Debug)]
 pub struct Guardrail {
-    /// As `namespace/name`.
+    /// The Guardrail's name, as `namespace/name`.
     pub name: Arc<str>,
-    /// Empty if it is invalid, and so refuses what it covers.
+    /// The rules. Empty if the Guardrail is invalid, in which case the requests that it covers are refused.
     pub rules: Vec<Arc<GuardrailRule>>,
+    /// The scanner for the built-in rules of each phase.
     pub(crate) scanners: Scanners,
-    /// Its requests.
+    /// The requests that the Guardrail applies to.
     pub coverage: Coverage,
 }
 
 /// A rule of a Guardrail.
 #[derive(Debug)]
 pub struct GuardrailRule {
-    /// As `namespace/guardrail/rule`.
+    /// The rule's name, as `namespace/guardrail/rule`.
     pub name: Arc<str>,
     /// What happens to a finding.
     pub action: GuardrailAction,
@@ -33,27 +34,27 @@ pub struct GuardrailRule {
     pub restores: bool,
     /// Whether content that cannot be read or masked is blocked.
     pub blocks_unreadable: bool,
-    /// Set for an external check.
+    /// The service that checks the content. `None` for a built-in rule.
     pub service: Option<GuardrailService>,
     pub(crate) apply_to: ApplyTo,
 }
 
-/// An external check.
+/// An external service that checks content.
 #[derive(Debug)]
 pub struct GuardrailService {
-    /// Its API and settings.
+    /// The service's API and settings.
     pub protocol: Protocol,
-    /// Where it is.
+    /// The backend at which the service is called.
     pub backend: Arc<Backend>,
-    /// The path of its calls.
+    /// The URL path of the calls.
     pub path: String,
-    /// A key besides the backend's credentials.
+    /// An API key that is sent in addition to the backend's credentials.
     pub api_key: Option<Sensitive>,
-    /// The time for all calls about one body or window.
+    /// The max time for all calls about one body, or about one window of a stream.
     pub timeout: Duration,
-    /// Whether content passes if it fails.
+    /// Whether content passes if the service fails.
     pub fails_open: bool,
-    /// Changes with everything that its verdicts depend on.
+    /// A text that changes whenever a setting changes that the service's verdicts depend on.
     pub identity: String,
 }
 
@@ -65,7 +66,7 @@ impl Guardrail {
 }
 
 impl GuardrailRule {
-    /// Whether it reads the content of this phase.
+    /// Whether the rule reads the content of this phase.
     pub const fn applies_to(&self, phase: Phase) -> bool {
         self.apply_to.includes(phase)
     }

@@ -167,9 +167,8 @@ impl McpClaim {
 
     pub(in crate::snapshot) fn matches(&self, claims: &Value) -> bool {
         // A name may be a URL, whose dots separate nothing.
-        let nested = || self.path.iter().fold(claims, |value, name| &value[name.as_str()]);
-        let value =
-            Some(nested()).filter(|value| !value.is_null()).unwrap_or_else(|| &claims[self.path.join(".")]);
+        let nested = self.path.iter().fold(claims, |value, name| &value[name.as_str()]);
+        let value = if nested.is_null() { &claims[self.path.join(".")] } else { nested };
         let is_listed = |value: &Value| {
             value.as_str().is_some_and(|text| self.values.iter().any(|expected| expected == text))
         };

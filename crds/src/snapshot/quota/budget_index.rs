@@ -40,6 +40,7 @@ impl BudgetIndex {
                 index.for_each_match(value, |budget| all.push(budget));
             }
         }
+
         all[first_by_value..].sort_unstable_by(|one, other| one.rank.cmp(&other.rank));
         all.dedup_by(|one, other| Arc::ptr_eq(one, other)); // Several patterns of a budget may match.
         all
@@ -82,15 +83,19 @@ impl BudgetIndex {
         }
     }
 
+    /// Returns the index of a dimension, which is created if it is missing.
     fn patterns_of(&mut self, dimension: &Dimension) -> &mut PatternIndex<Arc<CompiledBudget>> {
         let position = self.by_value.iter().position(|(known, _)| known == dimension).unwrap_or_else(|| {
             self.by_value.push((dimension.clone(), PatternIndex::default()));
             self.by_value.len() - 1
         });
-        &mut self.by_value[position].1
+        let (_, patterns) = &mut self.by_value[position];
+        patterns
     }
 }
 
+/// Returns the matcher that the fewest requests are likely to meet. A pattern that starts with a wildcard has no prefix
+/// to index, so it is the last choice.
 fn most_selective_matcher(budget: &CompiledBudget) -> Option<&Matcher> {
     let rank = |dimension: &Dimension| match dimension {
         Dimension::Consumer

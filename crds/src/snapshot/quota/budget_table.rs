@@ -23,9 +23,11 @@ pub struct BudgetTable {
     /// unknown.
     invalid: BudgetIndex,
     names: Arc<Names>,
-    /// How many budgets use request attributes, the end user, and sessions.
+    /// The number of budgets that depend on request attributes.
     attribute_users: usize,
+    /// The number of budgets that depend on the end user.
     end_user_users: usize,
+    /// The number of budgets that depend on the session.
     session_users: usize,
     /// The model patterns of the valid budgets, and how often each occurs.
     model_patterns: OrdMap<String, usize>,
@@ -46,7 +48,7 @@ impl PartialEq for Shared {
 /// The names that budgets match, as `namespace/name`.
 #[derive(Debug, Default)]
 struct Names {
-    /// By rule index.
+    /// The name of each rule's route, by rule index.
     routes: Vec<String>,
     backends: HashMap<ResourceName, String>,
 }
@@ -123,7 +125,7 @@ impl BudgetTable {
         self.model_patterns.keys().map(String::as_str)
     }
 
-    /// Looks up a valid budget by its name in the ledger.
+    /// Looks up a valid budget by its name in the quota state.
     pub fn get(&self, name: &str) -> Option<&Arc<CompiledBudget>> {
         self.by_name.get(name).map(|Shared(budget)| budget)
     }
@@ -168,12 +170,15 @@ impl BudgetTable {
                 self.valid.remove(budget);
                 self.by_name.remove(budget.budget.name.as_str());
                 for pattern in budget.model_patterns() {
-                    if let Some(count @ 2..) = self.model_patterns.remove(pattern) {
+                    if let Some(count) = self.model_patterns.remove(pattern)
+                        && count > 1
+                    {
                         self.model_patterns.insert(pattern.clone(), count - 1);
                     }
                 }
             }
         }
+
         for budget in new {
             self.attribute_users += usize::from(budget.uses_request_attributes());
             self.session_users += usize::from(budget.budget.idle_ms().is_some());

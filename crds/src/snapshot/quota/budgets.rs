@@ -90,8 +90,8 @@ impl CompiledBudget {
     }
 
     /// Returns the budget with the given number of calendar window boundaries, starting at the window that contains
-    /// `at`. Used to register or extend the budget in the ledger. Fails for an unknown time zone, which `compile` has
-    /// already reported.
+    /// `at`. Used to register or extend the budget in the quota state. Fails for an unknown time zone, which `compile`
+    /// has already reported.
     pub fn definition(&self, at: Timestamp, boundaries: usize) -> Result<Budget, window::UnknownZone> {
         let mut budget = self.budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries: known }) = &mut budget.window {

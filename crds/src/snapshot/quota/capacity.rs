@@ -18,30 +18,42 @@ const POOL_PREFIX: &str = "inferencepool/";
 /// A valid Capacity.
 #[derive(Debug)]
 pub struct Capacity {
-    /// As `namespace/name`.
+    /// The Capacity's name, as `namespace/name`.
     pub name: Arc<str>,
-    /// Its limits and classes. The last class is for requests that match no other.
+    /// The limits and classes. The last class is for requests that match no other.
     pub settings: Arc<Settings>,
     /// How long a request may wait.
     pub max_wait: Duration,
-    /// Applies unless the rule has its own setting.
+    /// What a request does if there is no capacity now, unless its rule has a setting of its own.
     pub on_full: OnFull,
-    /// Whether each backend, and each model, has a queue of its own.
+    /// Whether each backend has a queue of its own, and whether each model has one, in that order.
     pub per: (bool, bool),
+    /// The backends that the Capacity covers.
     pub(crate) backends: Vec<ResourceName>,
+    /// Patterns for the upstream models that the Capacity covers. If empty, it covers all.
     pub(crate) models: Vec<String>,
+    /// How tokens are counted. If `None`, the backend's schema decides.
     pub(crate) counting: Option<TokenCounting>,
+    /// The request attribute between whose values a class is shared fairly.
     pub(crate) shared_by: Dimension,
-    /// For each class but the last, its requests and its InferenceObjective.
-    pub(crate) selectors: Vec<(BudgetSelector, Option<Arc<str>>)>,
+    /// The selector of each class except the last.
+    pub(crate) selectors: Vec<ClassSelector>,
+}
+
+/// The requests that belong to one class of a Capacity.
+#[derive(Debug)]
+pub(crate) struct ClassSelector {
+    pub(crate) requests: BudgetSelector,
+    /// The name of the class's InferenceObjective.
+    pub(crate) objective: Option<Arc<str>>,
 }
 
 /// An InferenceObjective.
 #[derive(Debug)]
 pub struct Objective {
-    /// Its name, in the namespace of its pool.
+    /// The objective's name, in the namespace of its pool.
     pub name: Arc<str>,
-    /// Its priority.
+    /// The priority of the requests that have this objective.
     pub priority: i32,
     pub(crate) pool: ResourceName,
 }
@@ -53,9 +65,9 @@ pub struct Claim<'a> {
     pub capacity: &'a Arc<Capacity>,
     /// The request's class and owner.
     pub flow: Flow,
-    /// How its backend counts tokens.
+    /// How the request's backend counts tokens.
     pub counting: Counting,
-    /// The InferenceObjective of its class.
+    /// The InferenceObjective of the request's class.
     pub objective: Option<&'a Arc<str>>,
 }
 
@@ -68,14 +80,14 @@ impl Quota {
         let claims = covering.map(|capacity| {
             self.budgets.with_attributes(request, |attributes| {
                 let selectors = &capacity.selectors;
-                let class = selectors.iter().position(|(selector, _)| selector.matches(attributes));
+                let class = selectors.iter().position(|class| class.requests.matches(attributes));
                 let owner = attributes.value(&capacity.shared_by).or(attributes.consumer).unwrap_or_default();
                 let owner = &owner[..owner.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES)];
                 Claim {
                     capacity,
                     flow: Flow { class: class.unwrap_or(selectors.len()), owner: owner.into() },
                     counting: capacity.counting(backend, &model),
-                    objective: class.and_then(|class| selectors[class].1.as_ref()),
+                    objective: class.and_then(|class| selectors[class].objective.as_ref()),
                 }
             })
         });
@@ -84,28 +96,25 @@ impl Quota {
 
     /// Finds an InferenceObjective of the backend's pool.
     pub fn objective(&self, backend: &Backend, name: &str) -> Option<&Objective> {
-        let pool = short_name(&backend.name).filter(|_| is_pool(backend))?;
+        if !is_pool(backend) {
+            return None;
+        }
+        let pool = short_name(&backend.name)?;
         self.objectives.iter().find(|objective| *objective.name == *name && objective.pool == pool)
     }
 
     /// Whether the end user must be read from requests.
     pub fn uses_end_user(&self) -> bool {
-        let coverages = self
-            .guardrails
-            .iter()
-            .map(|one| &one.coverage)
-            .chain(self.content_logs.iter().map(|one| &one.coverage));
         self.budgets.uses_end_user()
-            || coverages
-                .flat_map(|coverage| &coverage.selector.matchers)
-                .any(|matcher| matcher.dimension == Dimension::EndUser)
-            || self.capacities.iter().any(|one| one.uses(&Dimension::EndUser))
+            || self.guardrails.iter().any(|guardrail| guardrail.coverage.uses_end_user())
+            || self.content_logs.iter().any(|log| log.coverage.uses_end_user())
+            || self.capacities.iter().any(|capacity| capacity.uses(&Dimension::EndUser))
     }
 
     /// Whether the session must be read from requests.
     pub fn uses_sessions(&self) -> bool {
         let session = Dimension::Session { idle_ms: 0 };
-        self.budgets.uses_sessions() || self.capacities.iter().any(|one| one.uses(&session))
+        self.budgets.uses_sessions() || self.capacities.iter().any(|capacity| capacity.uses(&session))
     }
 }
 
@@ -115,11 +124,13 @@ impl Capacity {
             && (self.models.is_empty() || self.models.iter().any(|pattern| matches(pattern, model)))
     }
 
+    /// Whether the class or the owner of a request depends on `dimension`.
     fn uses(&self, dimension: &Dimension) -> bool {
-        let matchers = self.selectors.iter().flat_map(|(selector, _)| &selector.matchers);
+        let matchers = self.selectors.iter().flat_map(|class| &class.requests.matchers);
         matchers.map(|matcher| &matcher.dimension).chain([&self.shared_by]).any(|one| one.is_same(dimension))
     }
 
+    /// Returns how the provider counts the tokens of `model` towards its rate limits.
     pub(crate) fn counting(&self, backend: &Backend, model: &str) -> Counting {
         let Settings { per_minute, concurrency, .. } = &*self.settings;
         let has_only_slots = concurrency.is_some() && per_minute.iter().all(Option::is_none);
@@ -156,7 +167,9 @@ impl fmt::Display for Capacity {
         self.models.iter().try_for_each(|model| write!(f, ", model {model}"))?;
         let limits = Meter::ALL.map(Meter::name).into_iter().zip(settings.per_minute);
         for (name, limit) in limits.chain([("concurrency", settings.concurrency)]) {
-            limit.map_or(Ok(()), |limit| write!(f, "; {name} {limit}"))?;
+            if let Some(limit) = limit {
+                write!(f, "; {name} {limit}")?;
+            }
         }
         let learned = if settings.is_learned() { "; learned limits" } else { "" };
         write!(f, "{learned}; burst {} ms; shared by {}", settings.burst_ms, self.shared_by)?;
@@ -174,21 +187,28 @@ pub fn is_pool(backend: &Backend) -> bool {
 
 /// The name of the AIServiceBackend or InferencePool. `None` for the other backends of HTTPRoutes and MCPRoutes.
 pub(crate) fn short_name(backend: &ResourceName) -> Option<ResourceName> {
-    let name =
-        backend.name.strip_prefix(POOL_PREFIX).map_or(Some(&*backend.name), |pool| pool.split(':').next())?;
-    (!name.contains('/')).then(|| ResourceName::new(&*backend.namespace, name))
+    let name = match backend.name.strip_prefix(POOL_PREFIX) {
+        Some(pool) => pool.split(':').next()?,
+        None => &backend.name,
+    };
+    if name.contains('/') {
+        return None;
+    }
+    Some(ResourceName::new(&*backend.namespace, name))
 }
 
 /// How many times Bedrock counts an output token.
 /// <https://docs.aws.amazon.com/bedrock/latest/userguide/quotas-token-burndown.html>
 fn burndown_rate(model: &str) -> u8 {
     let model = model.to_ascii_lowercase().replace('.', "-");
-    let has = |names: &[&str]| names.iter().any(|name| model.contains(name));
-    match () {
-        () if has(&["sonnet-5", "opus-5", "fable-5", "gpt-5-6"]) => 10,
-        () if has(&["claude"]) && has(&["-4-8"]) => 15,
-        () if has(&["claude"]) => 5,
-        () => 1,
+    if ["sonnet-5", "opus-5", "fable-5", "gpt-5-6"].iter().any(|family| model.contains(family)) {
+        10
+    } else if model.contains("claude") && model.contains("-4-8") {
+        15
+    } else if model.contains("claude") {
+        5
+    } else {
+        1
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) use rank::{Position, Tier};
 pub use request::{BudgetRequest, NO_SESSION};
 
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
-pub(crate) use capacity::short_name;
+pub(crate) use capacity::{ClassSelector, short_name};
 pub(crate) use condition::{Condition, PathMatch};
 pub(crate) use price::{OffPeak, PriceOverride};
 pub(crate) use price_change::{Discount, Patch, PriceChange};

@@ -7,24 +7,26 @@ use tollgate_ratelimit::unit::Amount;
 
 use super::price::{Price, PriceOrigin, PriceOverride};
 
-/// What an entry does to the price of the next one.
+/// How an entry changes the price that would apply without it.
 #[derive(Debug)]
 pub(crate) enum PriceChange {
     Discount(Discount),
     Patch(Box<Patch>),
 }
 
+/// An entry with `discountPercent`.
 #[derive(Debug)]
 pub(crate) struct Discount {
     pub(crate) version: String,
-    /// At most 1.
+    /// The share of the list price that is paid. At most 1.
     pub(crate) factor: Factor,
 }
 
-/// The prices that an entry sets.
+/// An entry with `inherit`, which replaces only the prices that it sets.
 #[derive(Debug)]
 pub(crate) struct Patch {
-    /// Has the optional prices. The others are in the fields below, because 0 does not show that one was omitted.
+    /// The entry's optional prices. The required ones are in the fields below, because a `Price` has 0 for one that is
+    /// omitted.
     pub(crate) price: Price,
     pub(crate) input: Option<PerMillion>,
     pub(crate) output: Option<PerMillion>,
@@ -34,6 +36,7 @@ pub(crate) struct Patch {
 }
 
 impl Discount {
+    /// Returns the list price with every amount discounted.
     pub(crate) fn apply(&self, list: &Price) -> Price {
         let scale = |amount: Amount| {
             let scaled = (u128::from(amount) * u128::from(self.factor)).div_ceil(u128::from(NANO_USD));
@@ -44,6 +47,7 @@ impl Discount {
             searches: SearchPrices { web: scale(prices.searches.web), files: scale(prices.searches.files) },
             ..prices.times(self.factor)
         };
+
         let mut price = Price {
             version: format!("{} with {}", list.version, self.version),
             origin: PriceOrigin::Discount,
@@ -57,6 +61,7 @@ impl Discount {
 }
 
 impl Patch {
+    /// Returns `base` with the prices that this entry sets replaced.
     pub(crate) fn apply(&self, base: &Price) -> Price {
         let Price { version, origin: _, prices: own, per_audio_minute, off_peak, overrides } = &self.price;
         let SearchPrices { web, files } = base.prices.searches;
@@ -67,8 +72,9 @@ impl Patch {
                 web: self.web_search.unwrap_or(web),
                 files: self.file_search.unwrap_or(files),
             },
-            tiers: if own.tiers.is_empty() { &base.prices.tiers } else { &own.tiers }.clone(),
+            tiers: if own.tiers.is_empty() { base.prices.tiers.clone() } else { own.tiers.clone() },
         };
+
         let inherited = base.overrides.iter().filter(|(term, _)| !self.price.has_term(*term));
         let mut overrides: Vec<_> = overrides.iter().chain(inherited).cloned().collect();
         for tier in tier_prices(&mut overrides) {
@@ -80,7 +86,7 @@ impl Patch {
             origin: if base.is_provisional() { base.origin } else { PriceOrigin::Own },
             prices,
             per_audio_minute: per_audio_minute.or(base.per_audio_minute),
-            off_peak: if off_peak.is_empty() { &base.off_peak } else { off_peak }.clone(),
+            off_peak: if off_peak.is_empty() { base.off_peak.clone() } else { off_peak.clone() },
             overrides,
         }
     }

@@ -141,7 +141,8 @@ impl PriceTable {
         facts.or(ModelFacts { on_disconnect: None, ..at_maker.fold(ModelFacts::default(), merge) })
     }
 
-    /// The models that `backend` may have: those of the vendors whose prices apply to it, and those that PriceLists name.
+    /// The models that `backend` may have: those of the vendors whose prices apply to it, and those that PriceLists
+    /// name.
     pub(crate) fn possible_models(&self, backend: &Backend) -> Vec<&str> {
         self.models(backend, vendors::of(backend), |_| true)
     }
@@ -224,7 +225,10 @@ impl PriceTable {
         let find = |vendors, model: &'m str| {
             let mut rows = self.in_catalog(Query { vendors, model, ..query });
             rows.find_map(|(row, is_built_in)| {
-                Some((row.price.as_ref().filter(|_| !(is_built_in && self.drops_built_in_prices))?, model))
+                if is_built_in && self.drops_built_in_prices {
+                    return None;
+                }
+                Some((row.price.as_ref()?, model))
             })
         };
         let vendors = [query.vendors, vendors::of_schema(query.backend.schema)];

@@ -367,7 +367,8 @@ fn unknown_facts_have_safe_defaults() {
     }
 }
 
-/// A cost budget would refuse a model that lost its price. Each line has the schemas and a pattern that a release priced.
+/// A cost budget would refuse a model that lost its price. Each line has the schemas and a pattern that a release
+/// priced.
 #[test]
 fn every_model_that_a_release_priced_still_has_a_price() {
     let table = crate::compile::<crate::Loaded>(&[]).0.quota.prices;

@@ -25,6 +25,7 @@ pub(crate) enum Tier {
 pub(super) type Rank = (Tier, u32);
 
 impl Position {
+    /// The file, line, API group, kind and name of the resource.
     fn key(&self) -> (&str, usize, &str, &str, &ResourceName) {
         let Self(loaded) = self;
         (&loaded.source().file, loaded.source().line, loaded.group(), loaded.kind, &loaded.name)
@@ -33,15 +34,13 @@ impl Position {
 
 impl Ord for Position {
     fn cmp(&self, other: &Self) -> Ordering {
-        let one = self.0.source();
-        let two = other.0.source();
-        // Looking up the group is slower, and rarely needed.
-        (&one.file, one.line).cmp(&(&two.file, two.line)).then_with(|| {
-            if self.0.kind == other.0.kind {
-                self.0.name.cmp(&other.0.name)
-            } else {
-                self.key().cmp(&other.key())
-            }
+        let Self(left) = self;
+        let Self(right) = other;
+        let by_location =
+            left.source().file.cmp(&right.source().file).then(left.source().line.cmp(&right.source().line));
+        // The full key looks up the API group, which is slower, and makes no difference within one kind.
+        by_location.then_with(|| {
+            if left.kind == right.kind { left.name.cmp(&right.name) } else { self.key().cmp(&other.key()) }
         })
     }
 }

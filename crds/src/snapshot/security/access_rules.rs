@@ -15,7 +15,7 @@ pub struct AccessRules {
     pub(crate) rules: Vec<AccessRule>,
 }
 
-/// All conditions must match. An empty list is no condition.
+/// A rule that applies if all its conditions match. An empty list matches every request.
 #[derive(Debug)]
 pub(crate) struct AccessRule {
     pub(crate) verdict: Verdict,
@@ -25,9 +25,10 @@ pub(crate) struct AccessRule {
     pub(crate) token: Option<TokenCondition>,
 }
 
+/// A rule's condition on the client's verified token.
 #[derive(Debug)]
 pub(crate) struct TokenCondition {
-    /// As in `Issuer::name`.
+    /// The issuer that the token must come from, as in `Issuer::name`.
     pub(crate) issuer: String,
     /// All issuers of the rule's policy.
     pub(crate) policy_issuers: Vec<String>,
@@ -70,13 +71,19 @@ impl AccessRules {
 
 impl AccessRule {
     fn matches(&self, request: &AccessRequest<'_>) -> bool {
-        (self.methods.is_empty() || self.methods.iter().any(|method| method == request.method.as_str()))
-            && (self.networks.is_empty()
-                || self.networks.iter().any(|network| network.contains(request.address)))
-            && self.headers.iter().all(|(name, values)| self.matches_header(name, values, request))
-            && self.token.as_ref().is_none_or(|condition| {
-                request.token.is_some_and(|token| condition.matches(token, self.verdict))
-            })
+        if !self.methods.is_empty() && !self.methods.iter().any(|method| method == request.method.as_str()) {
+            return false;
+        }
+        if !self.networks.is_empty() && !self.networks.iter().any(|network| network.contains(request.address))
+        {
+            return false;
+        }
+        if !self.headers.iter().all(|(name, values)| self.matches_header(name, values, request)) {
+            return false;
+        }
+
+        let Some(condition) = &self.token else { return true };
+        request.token.is_some_and(|token| condition.matches(token, self.verdict))
     }
 
     /// By repeating a header, a client can neither meet a rule that allows nor avoid one that denies.
@@ -87,7 +94,11 @@ impl AccessRule {
             None => request.headers.get_all(name).iter().collect(),
         };
         let is_listed = |value: &&HeaderValue| listed.iter().any(|one| one.as_bytes() == value.as_bytes());
-        sent.iter().any(is_listed) && (self.verdict == Verdict::Deny || sent.iter().all(is_listed))
+        if self.verdict == Verdict::Deny {
+            sent.iter().any(is_listed)
+        } else {
+            !sent.is_empty() && sent.iter().all(is_listed)
+        }
     }
 }
 

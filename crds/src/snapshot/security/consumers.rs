@@ -201,8 +201,8 @@ impl ConsumerTable {
     }
 
     /// Whether anonymous requests are allowed, which is the case only if no Consumer is defined. An invalid Consumer
-    /// counts as defined, so that a configuration error never disables authentication. For the Consumers of tenants, see
-    /// [`Snapshot::requires_auth`](crate::Snapshot::requires_auth).
+    /// counts as defined, so that a configuration error never disables authentication. For the Consumers of tenants,
+    /// see [`Snapshot::requires_auth`](crate::Snapshot::requires_auth).
     pub fn allows_anonymous(&self) -> bool {
         !self.auth_required
     }

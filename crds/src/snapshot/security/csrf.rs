@@ -28,7 +28,11 @@ impl Csrf {
     /// Whether the request is allowed. Unlike in Envoy, it may lack an `Origin`: browsers always send one with these
     /// methods, and any other client could choose its own.
     pub fn allows(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
-        let Some(origin) = headers.get(header::ORIGIN).filter(|_| !method.is_safe()) else { return true };
+        if method.is_safe() {
+            return true;
+        }
+        let Some(origin) = headers.get(header::ORIGIN) else { return true };
+
         let source = without_scheme(origin.to_str().unwrap_or_default());
         let target =
             uri.authority().map(Authority::as_str).or_else(|| headers.get(header::HOST)?.to_str().ok());
