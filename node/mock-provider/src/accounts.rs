@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::error::ApiError;
 use super::multipart;
 use super::reply::{Payload, Reply};
+use super::request::array_items;
 use super::stats::RecordedRequest;
 
 /// How long a background response takes, unless its `metadata` has `takes_s`.
@@ -19,6 +20,7 @@ const BACKGROUND_S: u64 = 1;
 const MAX_PAGE: usize = 3;
 /// The size of every Gemini cache.
 const CACHE_TOKENS: u64 = 1_000;
+/// The request fields that hold the ID of a stored object.
 const REFERENCES: [&str; 8] = [
     "cachedContent",
     "fileUri",
@@ -60,6 +62,7 @@ impl Accounts {
         Some(result.map(|body| body.as_str().map_or_else(|| body.to_string(), str::to_owned).into()))
     }
 
+    /// Serves OpenAI's and Anthropic's APIs. `path` starts with the collection.
     fn serve(&self, request: &RecordedRequest, path: &[&str]) -> Result<Value, ApiError> {
         let form = multipart::read(&request.headers, &request.body)?;
         let body = form.unwrap_or_else(|| serde_json::from_slice(&request.body).unwrap_or_default());
@@ -77,6 +80,7 @@ impl Accounts {
             (_, [_, id, ..]) => position(&all, &account, id)?,
             _ => return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed")),
         };
+
         let Stored { object, content, done_at, .. } = &mut all[at];
         let is_running = done_at.is_some_and(|done_at| Instant::now() < done_at);
         match (request.method.as_str(), &path[2..]) {
@@ -105,15 +109,23 @@ impl Accounts {
         let upload = request.uri.query().and_then(|query| query.strip_prefix("upload_id="));
         match (request.method.as_str(), path, upload) {
             ("POST", _, Some(number)) => {
-                Ok(json!({"file": all[position(&all, &account, &format!("files/{number}"))?].object}))
+                let at = position(&all, &account, &format!("files/{number}"))?;
+                Ok(json!({"file": all[at].object}))
             }
             ("POST", [collection], None) => {
                 let name = format!("{collection}/{}", request.number);
-                let object = json!({
-                    "name": name, "uri": format!("https://google.example/v1beta/{name}"), "model": body["model"],
-                    "displayName": body.get("file").unwrap_or(&body)["displayName"], "usageMetadata": {"totalTokenCount": CACHE_TOKENS},
+                let mut object = json!({
+                    "name": name,
+                    "uri": format!("https://google.example/v1beta/{name}"),
+                    "model": body["model"],
+                    "displayName": body.get("file").unwrap_or(&body)["displayName"],
+                    "usageMetadata": {"totalTokenCount": CACHE_TOKENS},
                 });
-                let object = if *collection == "files" { object } else { without(object, "uri") };
+                if *collection != "files"
+                    && let Some(members) = object.as_object_mut()
+                {
+                    members.remove("uri");
+                }
                 let collection = (*collection).to_owned();
                 all.push(Stored {
                     account,
@@ -139,27 +151,22 @@ impl Accounts {
     /// Fails if a body names an object that the request's account does not have.
     pub(crate) fn check(&self, request: &RecordedRequest, body: &Value) -> Result<(), ApiError> {
         let Value::Object(members) = body else {
-            return body
-                .as_array()
-                .into_iter()
-                .flatten()
-                .try_for_each(|element| self.check(request, element));
+            return array_items(body).try_for_each(|element| self.check(request, element));
         };
         for (name, value) in members.iter().filter(|(name, _)| *name != "metadata") {
-            let ids = value
-                .as_array()
-                .map_or(std::slice::from_ref(value), Vec::as_slice)
-                .iter()
-                .filter_map(Value::as_str);
-            for id in ids.filter(|_| REFERENCES.contains(&name.as_str())) {
-                position(&self.lock(), &account(request), id)?;
+            if REFERENCES.contains(&name.as_str()) {
+                let ids = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+                for id in ids.iter().filter_map(Value::as_str) {
+                    position(&self.lock(), &account(request), id)?;
+                }
             }
             self.check(request, value)?;
         }
         Ok(())
     }
 
-    /// Stores a reply of the Responses API. A whole one gains encrypted reasoning, or is queued, if the request says so.
+    /// Stores a reply of the Responses API. If the request asks for it, a non-streamed reply gains encrypted reasoning,
+    /// or is replaced by a queued response.
     pub(crate) fn store_response(&self, request: &RecordedRequest, body: &Value, reply: &mut Reply) {
         let parse = |bytes: &[u8]| {
             let start = bytes.iter().position(|byte| *byte == b'{').unwrap_or(0);
@@ -175,22 +182,28 @@ impl Accounts {
             let collection = "responses".to_owned();
             Stored { account: account(request), collection, object, content: body["input"].clone(), done_at }
         };
-        if let (true, Some(output)) =
-            (body["include"][0] == "reasoning.encrypted_content", object["output"].as_array_mut())
+
+        if body["include"][0] == "reasoning.encrypted_content"
+            && let Some(output) = object["output"].as_array_mut()
         {
             let content = format!("gAAAA{}", request.number);
             output.insert(0, json!({"type": "reasoning", "summary": [], "encrypted_content": content}));
             self.lock().push(stored(json!({"id": content}), None));
         }
-        object["background"] = (body["background"] == true).into();
+
+        let is_background = body["background"] == true;
+        object["background"] = is_background.into();
         let takes = Duration::from_secs(body["metadata"]["takes_s"].as_u64().unwrap_or(BACKGROUND_S));
-        let done_at = (body["background"] == true).then(|| Instant::now() + takes);
+        let done_at = is_background.then(|| Instant::now() + takes);
         if let Payload::Json(bytes) = &mut reply.payload {
-            *bytes = done_at
-                .map_or_else(|| object.to_string(), |_| unfinished(&object, "queued").to_string())
-                .into();
+            let shown =
+                if is_background { unfinished(&object, "queued").to_string() } else { object.to_string() };
+            *bytes = shown.into();
         }
-        self.lock().extend((body["store"] != false).then(|| stored(object, done_at)));
+
+        if body["store"] != false {
+            self.lock().push(stored(object, done_at));
+        }
     }
 
     /// The content of a file in the request's account.
@@ -219,11 +232,7 @@ pub(crate) fn upload_url(request: &RecordedRequest) -> Option<String> {
     is_start.then(|| format!("https://google.example{}?upload_id={}", request.uri.path(), request.number))
 }
 
-fn without(mut object: Value, field: &str) -> Value {
-    object.as_object_mut().map(|members| members.remove(field));
-    object
-}
-
+/// Returns the account of a request: its credential up to the first `.`.
 pub(crate) fn account(request: &RecordedRequest) -> String {
     let key = ["authorization", "x-api-key", "api-key", "x-goog-api-key"]
         .iter()
@@ -231,12 +240,14 @@ pub(crate) fn account(request: &RecordedRequest) -> String {
     key.unwrap_or_default().split('.').next().unwrap_or_default().to_owned()
 }
 
+/// Finds an object of the account by its ID, name or URI. An error is a 404.
 fn position(all: &[Stored], account: &str, id: &str) -> Result<usize, ApiError> {
     let has_id = |stored: &Stored| ["id", "name", "uri"].iter().any(|field| stored.object[field] == id);
     let found = all.iter().position(|stored| stored.account == account && has_id(stored));
     found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("No object with id '{id}' found.")))
 }
 
+/// Returns a response as it is shown before it ends: without output and usage.
 fn unfinished(response: &Value, status: &str) -> Value {
     let mut response = response.clone();
     response["status"] = status.into();
@@ -245,6 +256,7 @@ fn unfinished(response: &Value, status: &str) -> Value {
     response
 }
 
+/// Builds a new object of a collection.
 fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
     let (prefix, mut object, content) = match collection {
         "files" => (
@@ -260,12 +272,14 @@ fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
     Stored { account: account(request), collection: collection.to_owned(), object, content, done_at: None }
 }
 
+/// Returns the content of the first file in a multipart form.
 fn file_content(form: &str) -> &str {
     let delimiter = format!("\r\n{}", form.lines().next().unwrap_or_default());
     let content = form.split_once("filename=").and_then(|(_, rest)| rest.split_once("\r\n\r\n"));
     content.and_then(|(_, rest)| rest.split(&delimiter).next()).unwrap_or_default()
 }
 
+/// Returns one page of the account's objects in a collection, newest first.
 fn list(all: &[Stored], request: &RecordedRequest, collection: &str) -> Value {
     let mut pairs =
         request.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
@@ -273,7 +287,9 @@ fn list(all: &[Stored], request: &RecordedRequest, collection: &str) -> Value {
     let account = account(request);
     let own = all.iter().rev().filter(|stored| stored.account == account && stored.collection == collection);
     let objects: Vec<&Value> = own.map(|stored| &stored.object).collect();
-    let rest = &objects
-        [after.and_then(|id| objects.iter().position(|object| object["id"] == id)).map_or(0, |at| at + 1)..];
+
+    let previous = after.and_then(|id| objects.iter().position(|object| object["id"] == id));
+    let start = previous.map_or(0, |at| at + 1);
+    let rest = &objects[start..];
     json!({"object": "list", "data": rest[..rest.len().min(MAX_PAGE)], "has_more": rest.len() > MAX_PAGE})
 }

@@ -1,5 +1,5 @@
-//! Batches in the formats of OpenAI, Anthropic and Gemini. Their requests run and are billed when the batch is created, and
-//! the results appear later. OpenAI's are in a file that is named after the batch, unless `metadata` has an `output_name`.
+//! Batches in the formats of OpenAI, Anthropic and Gemini. Their requests run and are billed when the batch is created,
+//! and the results appear later.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::accounts::{Accounts, account};
 use super::error::ApiError;
+use super::request::array_items;
 use super::stats::RecordedRequest;
 
 /// Sets how many seconds a new batch takes.
@@ -26,9 +27,21 @@ struct Batch {
     account: String,
     id: String,
     ends_at: Instant,
+    /// The batch object before `ends_at`.
     running: Value,
+    /// The batch object from `ends_at` on.
     ended: Value,
     /// Anthropic's results.
+    results: String,
+}
+
+/// The part of a new batch that depends on the provider.
+struct Finished {
+    id: String,
+    /// The batch object while it runs.
+    running: Value,
+    /// The fields of that object that are added or replaced when it ends.
+    changes: Value,
     results: String,
 }
 
@@ -48,13 +61,16 @@ impl Batches {
     ) -> Option<Result<Bytes, ApiError>> {
         let path = request.uri.path();
         let account = account(request);
-        let rest = path
-            .split_once("/batches")
-            .map(|(_, rest)| rest)
-            .or_else(|| path.ends_with(":batchGenerateContent").then_some(""))?;
+        let rest = match path.split_once("/batches") {
+            Some((_, rest)) => rest,
+            None if path.ends_with(":batchGenerateContent") => "",
+            None => return None,
+        };
+
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let parts: Vec<&str> = rest.split(['/', ':']).skip(1).collect();
         let at = all.iter().position(|batch| batch.account == account && parts.first() == Some(&&*batch.id));
+
         let body = match (request.method.as_str(), &parts[..], at) {
             ("POST", [], _) => create(accounts, request, run).map(|batch| {
                 let running = batch.running.clone();
@@ -64,7 +80,8 @@ impl Batches {
             ("GET", [], _) => {
                 let own: Vec<_> =
                     all.iter().rev().filter(|batch| batch.account == account).map(Batch::show).collect();
-                Ok(json!({if path.contains("v1beta") { "operations" } else { "data" }: own}))
+                let list_name = if path.contains("v1beta") { "operations" } else { "data" };
+                Ok(json!({list_name: own}))
             }
             ("GET", [_], Some(at)) => Ok(all[at].show()),
             ("GET", [_, "results"], Some(at)) => return Some(Ok(all[at].results.clone().into())),
@@ -79,62 +96,110 @@ impl Batches {
     }
 }
 
+/// Creates a batch, and runs all its requests.
 fn create(accounts: &Accounts, request: &RecordedRequest, run: Runner<'_>) -> Result<Batch, ApiError> {
     let body: Value =
         serde_json::from_slice(&request.body).map_err(|error| ApiError::bad_request(error.to_string()))?;
     let path = request.uri.path();
-    let number = request.number;
-    let mut results = String::new();
-    let each = |list: &Value| list.as_array().cloned().unwrap_or_default().into_iter();
-    let (id, running, ended) = if let Some(model) = path.strip_suffix(":batchGenerateContent") {
-        let responses = each(&body["batch"]["inputConfig"]["requests"]["requests"]).map(|one| {
-            let response = run(&format!("{model}:generateContent"), &one["request"]);
-            response.map_or_else(|_| json!({"error": {"code": 3}}), |response| json!({"response": response}))
-        });
-        let id = format!("{number:016x}");
-        let output = json!({"inlinedResponses": responses.collect::<Vec<_>>()});
-        let name = format!("batches/{id}");
-        let output = json!({"inlinedResponses": output});
-        let running = json!({"name": name, "metadata": {"name": name, "state": "BATCH_STATE_RUNNING"}});
-        let metadata = json!({"name": name, "state": "BATCH_STATE_SUCCEEDED", "output": output});
-        (id, running, json!({"done": true, "metadata": metadata, "response": output}))
-    } else if let Some(messages) = path.strip_suffix("/batches").filter(|path| path.ends_with("/messages")) {
-        results.extend(each(&body["requests"]).map(|one| {
-            let result = run(messages, &one["params"]);
-            let result = result.map_or_else(
-                |_| json!({"type": "errored"}),
-                |message| json!({"type": "succeeded", "message": message}),
-            );
-            json!({"custom_id": one["custom_id"], "result": result}).to_string() + "\n"
-        }));
-        let id = format!("msgbatch_{number:016x}");
-        let ended = json!({"processing_status": "ended", "results_url": format!("https://anthropic.example{path}/{id}/results")});
-        (id.clone(), json!({"id": id, "processing_status": "in_progress", "results_url": null}), ended)
-    } else if body["completion_window"] == "24h" {
-        let input = accounts.file(request, body["input_file_id"].as_str().unwrap_or_default())?;
-        let lines = input
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Value>(line.trim_start_matches('\u{feff}')).ok());
-        let output = lines.map(|line| {
-            let response = run(line["url"].as_str().unwrap_or_default(), &line["body"]);
-            let response = response.map_or_else(
-                |_| json!({"status_code": 400}),
-                |body| json!({"status_code": 200, "body": body}),
-            );
-            json!({"custom_id": line["custom_id"], "response": response}).to_string() + "\n"
-        });
-        let id = format!("batch_{number:016x}");
-        let name = body["metadata"]["output_name"]
-            .as_str()
-            .map_or_else(|| format!("{id}_output.jsonl"), str::to_owned);
-        let output = accounts.add_results(request, &name, output.collect());
-        let running = json!({"id": id, "status": "in_progress", "input_file_id": body["input_file_id"], "created_at": number});
-        (id, running, json!({"status": "completed", "output_file_id": output}))
-    } else {
-        return Err(ApiError::field("completion_window", "24h"));
-    };
-    let members = [&running, &ended].into_iter().filter_map(Value::as_object).flat_map(Clone::clone);
+
+    let Finished { id, running, changes, results } =
+        if let Some(model_path) = path.strip_suffix(":batchGenerateContent") {
+            run_gemini(model_path, request.number, &body, run)
+        } else if let Some(messages_path) = path.strip_suffix("/batches")
+            && messages_path.ends_with("/messages")
+        {
+            run_anthropic(messages_path, request.number, &body, run)
+        } else if body["completion_window"] == "24h" {
+            run_openai(accounts, request, &body, run)?
+        } else {
+            return Err(ApiError::field("completion_window", "24h"));
+        };
+
+    let mut ended = running.clone();
+    for (name, value) in changes.as_object().into_iter().flatten() {
+        ended[name] = value.clone();
+    }
     let seconds = request.headers.get(DURATION_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
     let ends_at = Instant::now() + Duration::from_secs(seconds.unwrap_or(1_u32).into());
-    Ok(Batch { account: account(request), id, ends_at, ended: members.collect(), running, results })
+    Ok(Batch { account: account(request), id, ends_at, running, ended, results })
+}
+
+/// Gemini returns the responses in the batch object.
+fn run_gemini(model_path: &str, number: u64, body: &Value, run: Runner<'_>) -> Finished {
+    let mut responses = Vec::new();
+    for item in array_items(&body["batch"]["inputConfig"]["requests"]["requests"]) {
+        responses.push(match run(&format!("{model_path}:generateContent"), &item["request"]) {
+            Ok(response) => json!({"response": response}),
+            Err(_) => json!({"error": {"code": 3}}),
+        });
+    }
+
+    let id = format!("{number:016x}");
+    let name = format!("batches/{id}");
+    let output = json!({"inlinedResponses": {"inlinedResponses": responses}});
+    let metadata = json!({"name": name, "state": "BATCH_STATE_SUCCEEDED", "output": output});
+    Finished {
+        id,
+        running: json!({"name": name, "metadata": {"name": name, "state": "BATCH_STATE_RUNNING"}}),
+        changes: json!({"done": true, "metadata": metadata, "response": output}),
+        results: String::new(),
+    }
+}
+
+/// Anthropic returns the responses as JSON Lines, at a URL of their own.
+fn run_anthropic(messages_path: &str, number: u64, body: &Value, run: Runner<'_>) -> Finished {
+    let mut results = String::new();
+    for item in array_items(&body["requests"]) {
+        let result = match run(messages_path, &item["params"]) {
+            Ok(message) => json!({"type": "succeeded", "message": message}),
+            Err(_) => json!({"type": "errored"}),
+        };
+        results.push_str(&json!({"custom_id": item["custom_id"], "result": result}).to_string());
+        results.push('\n');
+    }
+
+    let id = format!("msgbatch_{number:016x}");
+    let results_url = format!("https://anthropic.example{messages_path}/batches/{id}/results");
+    Finished {
+        running: json!({"id": id, "processing_status": "in_progress", "results_url": null}),
+        changes: json!({"processing_status": "ended", "results_url": results_url}),
+        id,
+        results,
+    }
+}
+
+/// OpenAI reads the requests from a file, and writes the responses to another. That file is named after the batch,
+/// unless `metadata` has an `output_name`.
+fn run_openai(
+    accounts: &Accounts,
+    request: &RecordedRequest,
+    body: &Value,
+    run: Runner<'_>,
+) -> Result<Finished, ApiError> {
+    let input = accounts.file(request, body["input_file_id"].as_str().unwrap_or_default())?;
+    let mut output = String::new();
+    for line in input.lines() {
+        let Ok(item) = serde_json::from_str::<Value>(line.trim_start_matches('\u{feff}')) else { continue };
+        let response = match run(item["url"].as_str().unwrap_or_default(), &item["body"]) {
+            Ok(body) => json!({"status_code": 200, "body": body}),
+            Err(_) => json!({"status_code": 400}),
+        };
+        output.push_str(&json!({"custom_id": item["custom_id"], "response": response}).to_string());
+        output.push('\n');
+    }
+
+    let id = format!("batch_{:016x}", request.number);
+    let file_name = match body["metadata"]["output_name"].as_str() {
+        Some(name) => name.to_owned(),
+        None => format!("{id}_output.jsonl"),
+    };
+    let file_id = accounts.add_results(request, &file_name, output);
+    let running = json!({
+        "id": id,
+        "status": "in_progress",
+        "input_file_id": body["input_file_id"],
+        "created_at": request.number,
+    });
+    let changes = json!({"status": "completed", "output_file_id": file_id});
+    Ok(Finished { id, running, changes, results: String::new() })
 }

@@ -2,11 +2,13 @@
 //!
 //! | Field | Effect |
 //! | --- | --- |
-//! | `prices` | By model, the USD per million input, cached, cache write and output tokens. Defaults to 1, 0.1, 1.25 and 4 |
+//! | `prices` | By model, the USD per million input, cached, cache write and output tokens |
 //! | `add` | Usage that no request made: `days_ago`, `key`, `model`, `requests`, and `tokens` in the same order |
 //! | `fees` | `days_ago`, `name` and `usd` |
 //! | `late` | If true, the reports leave out the requests that arrive from now on. If false, they catch up |
 //! | `fail` | The statuses of the next report requests. 200 stands for one that succeeds |
+//!
+//! Every array of four values has the order of `prices`: uncached input, cached input, cache writes and output.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -16,49 +18,72 @@ use serde::Deserialize;
 
 use super::generate::Usage;
 
+/// The USD per million tokens of a model that has no prices of its own.
 const DEFAULT_PRICES: [f64; 4] = [1.0, 0.1, 1.25, 4.0];
-/// Further combinations are not billed.
+/// The max number of combinations of day, key and model. Further combinations are not billed.
 const MAX_METERS: usize = 10_000;
 
+/// The bill, which all requests share.
 #[derive(Debug, Default)]
 pub(crate) struct Bill(Mutex<Books>);
 
+/// The content of the bill.
 #[derive(Debug, Default)]
 pub(crate) struct Books {
     meters: BTreeMap<MeterName, Arc<Meter>>,
+    /// The prices by model, in USD per million tokens.
     prices: BTreeMap<String, [f64; 4]>,
-    /// The day, the name and the dollars.
-    pub(crate) fees: Vec<(i64, String, f64)>,
+    /// The charges that are not for tokens.
+    pub(crate) fees: Vec<Fee>,
+    /// Whether the reports are late, so that they leave out new usage.
     is_late: bool,
+    /// The statuses of the next report requests.
     pub(crate) statuses: VecDeque<u16>,
 }
 
+/// Identifies the usage that one meter counts.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct MeterName {
     day: i64,
     key: String,
     model: String,
     origin: Origin,
-    /// Whether the reports leave it out while they are late.
+    /// Whether the reports leave this usage out while they are late.
     is_late: bool,
 }
 
 /// How usage has reached the provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
-    /// `None` for usage that the reports of both providers have.
-    pub(crate) is_anthropic: Option<bool>,
+    /// The provider whose reports show the usage. If `None`, both do.
+    pub(crate) provider: Option<Provider>,
     /// Batches cost half.
     pub(crate) is_batch: bool,
 }
 
+/// Counts requests and tokens.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     requests: AtomicU64,
     tokens: [AtomicU64; 4],
 }
 
-/// A row of the reports.
+/// A fixed charge on one day.
+#[derive(Debug)]
+pub(crate) struct Fee {
+    pub(crate) day: i64,
+    pub(crate) name: String,
+    pub(crate) usd: f64,
+}
+
+/// A provider that serves reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Provider {
+    OpenAi,
+    Anthropic,
+}
+
+/// A row of the reports: the usage and cost of one key and model on one day.
 pub(crate) struct Charge<'a> {
     pub(crate) day: i64,
     pub(crate) key: &'a str,
@@ -68,12 +93,13 @@ pub(crate) struct Charge<'a> {
     pub(crate) usd: [f64; 4],
 }
 
+/// The body of `POST /simulate/bill`.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Change {
     prices: BTreeMap<String, [f64; 4]>,
     add: Vec<Addition>,
-    fees: Vec<Fee>,
+    fees: Vec<AddedFee>,
     late: Option<bool>,
     fail: Vec<u16>,
 }
@@ -88,12 +114,13 @@ struct Addition {
 }
 
 #[derive(Deserialize)]
-struct Fee {
+struct AddedFee {
     days_ago: u16,
     name: String,
     usd: f64,
 }
 
+/// Returns the number of days since 1970-01-01, in UTC.
 pub(crate) fn today() -> i64 {
     jiff::Timestamp::now().as_second() / 86_400
 }
@@ -106,21 +133,18 @@ impl Bill {
     /// Bills a request and its input. Its output is added as it is generated.
     pub(crate) fn open(&self, key: &str, model: &str, origin: Origin, usage: &Usage) -> Arc<Meter> {
         let meter = self.books().meter(today(), key, model, origin);
-        meter.add(
-            1,
-            [
-                usage.input.saturating_sub(usage.cached + usage.cache_written),
-                usage.cached,
-                usage.cache_written,
-                0,
-            ],
-        );
+        let uncached = usage.input.saturating_sub(usage.cached + usage.cache_written);
+        meter.add(1, [uncached, usage.cached, usage.cache_written, 0]);
         meter
     }
 }
 
 impl Meter {
-    pub(crate) fn add(&self, requests: u64, tokens: [u64; 4]) {
+    pub(crate) fn add_output(&self, tokens: u64) {
+        self.add(0, [0, 0, 0, tokens]);
+    }
+
+    fn add(&self, requests: u64, tokens: [u64; 4]) {
         self.requests.fetch_add(requests, Relaxed);
         for (sum, count) in self.tokens.iter().zip(tokens) {
             sum.fetch_add(count, Relaxed);
@@ -129,6 +153,7 @@ impl Meter {
 }
 
 impl Books {
+    /// Returns the meter for this usage. Beyond `MAX_METERS`, a new meter is not part of the bill.
     fn meter(&mut self, day: i64, key: &str, model: &str, origin: Origin) -> Arc<Meter> {
         let name =
             MeterName { day, key: key.to_owned(), model: model.to_owned(), origin, is_late: self.is_late };
@@ -144,26 +169,29 @@ impl Books {
         for Addition { days_ago, key, model, requests, tokens } in add {
             self.meter(today() - i64::from(days_ago), &key, &model, Origin::default()).add(requests, tokens);
         }
-        self.fees.extend(
-            fees.into_iter().map(|Fee { days_ago, name, usd }| (today() - i64::from(days_ago), name, usd)),
-        );
+        for AddedFee { days_ago, name, usd } in fees {
+            self.fees.push(Fee { day: today() - i64::from(days_ago), name, usd });
+        }
         self.is_late = late.unwrap_or(self.is_late);
         self.statuses = fail.into();
     }
 
+    /// Returns the rows that the provider's reports show.
+    pub(crate) fn charges(&self, provider: Provider) -> impl Iterator<Item = Charge<'_>> {
+        let shown = self.meters.iter().filter(move |(name, _)| {
+            let is_withheld = self.is_late && name.is_late;
+            !is_withheld && name.origin.provider.is_none_or(|own| own == provider)
+        });
+        shown.map(|(name, meter)| self.charge(name, meter))
+    }
+
     #[expect(clippy::cast_precision_loss, reason = "the reports have floats")]
-    pub(crate) fn charges(&self, is_anthropic: bool) -> impl Iterator<Item = Charge<'_>> {
-        let is_shown = move |name: &MeterName| {
-            !(self.is_late && name.is_late) && name.origin.is_anthropic != Some(!is_anthropic)
-        };
-        self.meters.iter().filter(move |(name, _)| is_shown(name)).map(
-            |(MeterName { day, key, model, origin, .. }, meter)| {
-                let tokens = meter.tokens.each_ref().map(|count| count.load(Relaxed));
-                let prices = self.prices.get(model).unwrap_or(&DEFAULT_PRICES);
-                let factor = if origin.is_batch { 0.5 } else { 1.0 };
-                let usd = std::array::from_fn(|index| tokens[index] as f64 * prices[index] * factor / 1e6);
-                Charge { day: *day, key, model, requests: meter.requests.load(Relaxed), tokens, usd }
-            },
-        )
+    fn charge<'a>(&self, name: &'a MeterName, meter: &Meter) -> Charge<'a> {
+        let MeterName { day, key, model, origin, .. } = name;
+        let tokens = meter.tokens.each_ref().map(|count| count.load(Relaxed));
+        let prices = self.prices.get(model).unwrap_or(&DEFAULT_PRICES);
+        let factor = if origin.is_batch { 0.5 } else { 1.0 };
+        let usd = std::array::from_fn(|index| tokens[index] as f64 * prices[index] * factor / 1e6);
+        Charge { day: *day, key, model, requests: meter.requests.load(Relaxed), tokens, usd }
     }
 }

@@ -53,7 +53,10 @@ impl Canned {
             (true, false) => Shape::Streamed,
             (false, _) => Shape::NonStreamed,
         };
-        let found = self.0.iter().find(|(e, s, _)| e == endpoint && *s == shape);
+        let found = self
+            .0
+            .iter()
+            .find(|(own_endpoint, own_shape, _)| own_endpoint == endpoint && *own_shape == shape);
         found.map(|(_, _, reply)| reply)
     }
 }

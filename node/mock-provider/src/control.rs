@@ -10,8 +10,12 @@ use super::server::Server;
 
 /// Returns the response, or `None` if the path is not under `/simulate/`.
 pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(StatusCode, Bytes)> {
-    let name =
-        uri.path().strip_prefix("/simulate/").filter(|name| *name != "bill" || server.bill.is_none())?;
+    let name = uri.path().strip_prefix("/simulate/")?;
+    // `reports` serves this path, because it needs the request's body.
+    if name == "bill" && server.bill.is_some() {
+        return None;
+    }
+
     let (status, body) = match (method, name) {
         (&Method::GET, "stats") => (StatusCode::OK, stats(server)),
         (&Method::GET, "requests") => (StatusCode::OK, server.stats.requests_to_json()),
@@ -29,7 +33,12 @@ fn stats(server: &Server) -> Value {
     let mut stats = server.stats.to_json();
     if let Some(Ok(limiter)) = server.rate_limiter.as_ref().map(|limiter| limiter.lock()) {
         let [requests, tokens, output_tokens] = limiter.counted;
-        stats["rate_limit"] = json!({"requests": requests, "tokens": tokens, "output_tokens": output_tokens, "refused": limiter.refused});
+        stats["rate_limit"] = json!({
+            "requests": requests,
+            "tokens": tokens,
+            "output_tokens": output_tokens,
+            "refused": limiter.refused,
+        });
     }
     stats
 }

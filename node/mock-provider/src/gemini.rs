@@ -223,7 +223,8 @@ fn is_hidden(context: &HandlerContext<'_>, part: &Part) -> bool {
     matches!(part, Part::Reasoning(_)) && *include_thoughts != true
 }
 
-/// Google signs only the first of several parallel calls. The mock provider signs all of them, which Google also accepts.
+/// Google signs only the first of several parallel calls. The mock provider signs all of them, which Google also
+/// accepts.
 fn part_json(part: &Part) -> Value {
     match part {
         Part::Reasoning(tokens) => json!({"text": tokens.concat(), "thought": true}),
@@ -259,6 +260,8 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     }
     let last = response(context, &[json!({"text": ""})], Some((&completion.finish, usage)));
     frames.data(&last.to_string(), TokenCount::Zero);
-    let error = json!({"error": {"code": 503, "message": "simulated failure in the stream", "status": "UNAVAILABLE"}});
+    let error = json!({
+        "error": {"code": 503, "message": "simulated failure in the stream", "status": "UNAVAILABLE"},
+    });
     Payload::Events(frames.finish(format!("data: {error}\n\n")))
 }

@@ -62,8 +62,8 @@ pub(crate) fn insert_silence(events: &mut Events, reasoning_tokens: u64) {
     events.frames = before.iter().cloned().chain(silence).chain(after.iter().cloned()).collect();
 }
 
-/// Rejects a token count request if the mock provider cannot have issued its conversation ID. The mock provider stores no
-/// conversations, so it checks only the form of the ID.
+/// Rejects a token count request if the mock provider cannot have issued its conversation ID. The mock provider stores
+/// no conversations, so it checks only the form of the ID.
 pub(crate) fn check_conversation(id: &Value) -> Result<(), ApiError> {
     let Some(id) = id.as_str() else { return Ok(()) };
     let digits = id.split_once('_').map_or("", |(_, digits)| digits);

@@ -1,9 +1,9 @@
 //! A simulated LLM provider for tests, which also serves the built-in demo model.
 //!
-//! Implements the OpenAI, Anthropic, Gemini and Bedrock APIs. Token counts are exact for the mock provider's own tokenizer
-//! ([`tokens`]), and a script injects failures ([`script`]). The mock provider counts what it produces ([`stats`]), so that
-//! a test can verify a gateway's ledger. The same request and seed give the same text and counts. Only cache usage
-//! depends on earlier requests.
+//! Implements the OpenAI, Anthropic, Gemini and Bedrock APIs. Token counts are exact for the mock provider's own
+//! tokenizer ([`tokens`]), and a script injects failures ([`script`]). The mock provider counts what it produces
+//! ([`stats`]), so that a test can verify a gateway's ledger. The same request and seed give the same text and counts.
+//! Only cache usage depends on earlier requests.
 //!
 //! ```text
 //! server → route → validate     → request       → generate → openai/, anthropic, … → playback

@@ -222,7 +222,7 @@ impl From<&Options> for Behaviour {
             script: options.fail.clone(),
             rate_limit: options.rate_limit,
             keeps_bill: options.bill,
-            models: Some(options.model.clone()).filter(|models| !models.is_empty()),
+            models: if options.model.is_empty() { None } else { Some(options.model.clone()) },
         }
     }
 }

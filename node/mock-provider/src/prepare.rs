@@ -45,12 +45,13 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
     let route = route::find(behaviour.dialects, &request.method, &request.uri, &request.headers)?;
     validate::check(behaviour.auth, &route, request.uri.path(), &request.headers)?;
     let is_bedrock = route.dialect == Dialect::Amazon || request.uri.path().contains("/openai/v1/");
-    if let Some(key) = behaviour.aws_key.as_ref().filter(|_| is_bedrock) {
+    if is_bedrock && let Some(key) = &behaviour.aws_key {
         key.check(request)?;
     }
     if let Some(list) = models_response(server, &route)? {
         return Ok(Prepared::Models(list));
     }
+
     let prebuilt = server.canned.as_ref().and_then(|canned| canned.find(&route.endpoint, &request.body));
     if let Some(reply) = prebuilt {
         let (schedule, seed) = schedule(server, request, None)?;
@@ -58,6 +59,7 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
         let source = ReplySource::Prebuilt(reply.clone());
         return Ok(Prepared::Accepted(Box::new(AcceptedRequest { model, schedule, seed, source })));
     }
+
     let body = match multipart::read(&request.headers, &request.body)? {
         Some(form) => form,
         None => parse_json_object(&request.body)?,
@@ -66,6 +68,7 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
         validate::check_sampling(&request.headers, &body)?;
         validate::check_version(&route, &body)?;
     }
+
     let named = match (route.deployment.as_ref().or(route.model.as_ref()), body["model"].as_str()) {
         (Some(_), Some(_)) if route.model.is_some() => {
             return Err(ApiError::field("model", "no model in the body, because the path has one"));
@@ -82,6 +85,7 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
     if behaviour.is_strict {
         strict::check(&route.endpoint, model, &body)?;
     }
+
     let (schedule, seed) = schedule(server, request, suffix)?;
     let model = model.to_owned();
     let source = ReplySource::Generated { endpoint: route.endpoint, body };

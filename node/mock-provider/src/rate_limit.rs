@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+/// The positions of the three limits in every array of this module.
+pub(crate) const REQUESTS: usize = 0;
+pub(crate) const TOKENS: usize = 1;
+pub(crate) const OUTPUT_TOKENS: usize = 2;
+
 const MINUTE_MS: u64 = 60_000;
 /// Azure checks requests over this interval.
 const AZURE_REQUEST_WINDOW_MS: u64 = 10_000;
 /// Bedrock counts each output token of Claude this many times.
 const BEDROCK_OUTPUT_RATE: u64 = 5;
 
-/// Whose rule applies.
+/// The vendor whose rule applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vendor {
     /// Token buckets. A request counts the larger of `max_tokens` and a quarter of its characters.
     OpenAi,
-    /// Windows of a minute, and of ten seconds for requests. A request counts both.
+    /// Windows of a minute, and of ten seconds for requests. A request counts the sum of the two.
     Azure,
     /// Token buckets for uncached input and for output.
     Anthropic,
@@ -27,7 +32,7 @@ pub enum Vendor {
 /// The limits of an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
-    /// Whose rule applies.
+    /// The vendor whose rule applies.
     pub vendor: Vendor,
     /// Requests, tokens (for Anthropic, input tokens) and output tokens per minute.
     pub per_minute: [Option<u64>; 3],
@@ -36,28 +41,28 @@ pub struct RateLimit {
 /// What a request will use.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Demand {
-    /// The characters of its prompt.
+    /// The number of characters in the prompt.
     pub characters: u64,
-    /// Its input tokens, including `cached`.
+    /// The input tokens, including `cached`.
     pub input: u64,
-    /// Those read from the prompt cache.
+    /// The input tokens that are read from the prompt cache.
     pub cached: u64,
-    /// Its output cap.
+    /// The request's cap on output tokens.
     pub max_tokens: Option<u64>,
-    /// Its output tokens.
+    /// The output tokens that are generated.
     pub output: u64,
-    /// How long it runs.
+    /// How long the request runs.
     pub duration_ms: u64,
 }
 
 /// The state of one limit.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
-    /// Per minute.
+    /// The limit per minute.
     pub limit: u64,
-    /// What is left.
+    /// The part of the limit that is not used.
     pub remaining: u64,
-    /// The time until all of it is available again.
+    /// The time until the whole limit is available again.
     pub reset_ms: u64,
 }
 
@@ -65,15 +70,39 @@ pub struct Standing {
 #[derive(Debug)]
 pub struct RateLimiter {
     limit: RateLimit,
-    /// What is used of each limit, in 1/60,000 of a unit. It can exceed the limit.
+    /// The used part of each limit, which can exceed the limit. One request or token is 60,000 here, so that a token
+    /// bucket refills by a whole number in each millisecond.
     used: [u64; 3],
-    /// By end time and number, what running requests add or get back when they end.
-    pending: BTreeMap<(u64, u64), [(u64, u64); 3]>,
+    /// The charges of the running requests, which are settled when they end.
+    pending: BTreeMap<RequestEnd, [Charge; 3]>,
     now_ms: u64,
     /// The final counts of all accepted requests.
     pub counted: [u64; 3],
     /// The number of refused requests.
     pub refused: u64,
+}
+
+/// The end of a running request. Requests that end at the same time are ordered by their arrival.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RequestEnd {
+    at_ms: u64,
+    request_number: u64,
+}
+
+/// What a request counts towards one limit.
+#[derive(Clone, Copy, Debug)]
+struct Charge {
+    /// The amount that counts while the request runs.
+    reserved: u64,
+    /// The amount that replaces it when the request ends.
+    settled: u64,
+}
+
+impl Charge {
+    /// A charge that does not change when the request ends.
+    const fn fixed(amount: u64) -> Self {
+        Self { reserved: amount, settled: amount }
+    }
 }
 
 /// The text is not a [`RateLimit`].
@@ -99,8 +128,12 @@ impl FromStr for RateLimit {
         let mut per_minute = [None; 3];
         for limit in limits.split(',') {
             let (name, value) = limit.split_once('=').ok_or(InvalidRateLimit)?;
-            let index =
-                ["rpm", "tpm", "otpm"].iter().position(|known| *known == name).ok_or(InvalidRateLimit)?;
+            let index = match name {
+                "rpm" => REQUESTS,
+                "tpm" => TOKENS,
+                "otpm" => OUTPUT_TOKENS,
+                _ => return Err(InvalidRateLimit),
+            };
             let value = value.parse::<u32>().ok().filter(|value| *value > 0).ok_or(InvalidRateLimit)?;
             per_minute[index] = Some(value.into());
         }
@@ -109,42 +142,54 @@ impl FromStr for RateLimit {
 }
 
 impl RateLimiter {
-    /// An unused account.
+    /// Creates the limiter of an unused account.
     pub const fn new(limit: RateLimit) -> Self {
         Self { limit, used: [0; 3], pending: BTreeMap::new(), now_ms: 0, counted: [0; 3], refused: 0 }
     }
 
-    /// Whose rule applies.
+    /// The vendor whose rule applies.
     pub const fn vendor(&self) -> Vendor {
         self.limit.vendor
     }
 
-    /// Counts a request, and returns its tokens. An error is the time after which it would fit.
+    /// Counts a request, and returns the tokens that it finally counts. If it is refused, the error is the time in
+    /// milliseconds after which it would fit.
     pub fn arrive(&mut self, demand: Demand, now_ms: u64) -> Result<u64, u64> {
         self.advance(now_ms);
-        let estimate = demand.characters.div_ceil(4);
-        let cap = demand.max_tokens;
-        let uncached = demand.input.saturating_sub(demand.cached);
-        let (first, last) = match self.limit.vendor {
-            Vendor::OpenAi => [estimate.max(cap.unwrap_or(0)); 2].into(),
-            Vendor::Azure => [estimate + cap.unwrap_or(demand.output); 2].into(),
-            Vendor::Anthropic => (uncached, uncached),
-            Vendor::Bedrock => {
-                (demand.input + cap.unwrap_or(0), uncached + demand.output * BEDROCK_OUTPUT_RATE)
-            }
-            Vendor::Gemini => (demand.input, demand.input),
-        };
-        let amounts = [(1, 1), (first, last), (0, demand.output)];
-        if let Some(wait_ms) = (0..3).filter_map(|index| self.wait_ms(index, amounts[index].0)).max() {
+        let tokens = self.token_charge(demand);
+        let charges = [Charge::fixed(1), tokens, Charge { reserved: 0, settled: demand.output }];
+
+        let waits =
+            charges.iter().enumerate().filter_map(|(index, charge)| self.wait_ms(index, charge.reserved));
+        if let Some(wait_ms) = waits.max() {
             self.refused += 1;
             return Err(wait_ms);
         }
-        for (index, (first, last)) in amounts.into_iter().enumerate() {
-            self.used[index] = self.used[index].saturating_add(first.saturating_mul(MINUTE_MS));
-            self.counted[index] += last;
+
+        for (index, charge) in charges.iter().enumerate() {
+            self.used[index] = self.used[index].saturating_add(charge.reserved.saturating_mul(MINUTE_MS));
+            self.counted[index] += charge.settled;
         }
-        self.pending.insert((now_ms + demand.duration_ms, self.counted[0]), amounts);
-        Ok(last)
+        let end = RequestEnd { at_ms: now_ms + demand.duration_ms, request_number: self.counted[REQUESTS] };
+        self.pending.insert(end, charges);
+        Ok(tokens.settled)
+    }
+
+    /// Returns what a request counts towards the token limit, by the vendor's rule.
+    fn token_charge(&self, demand: Demand) -> Charge {
+        let estimate = demand.characters.div_ceil(4);
+        let cap = demand.max_tokens;
+        let uncached = demand.input.saturating_sub(demand.cached);
+        match self.limit.vendor {
+            Vendor::OpenAi => Charge::fixed(estimate.max(cap.unwrap_or(0))),
+            Vendor::Azure => Charge::fixed(estimate + cap.unwrap_or(demand.output)),
+            Vendor::Anthropic => Charge::fixed(uncached),
+            Vendor::Bedrock => Charge {
+                reserved: demand.input + cap.unwrap_or(0),
+                settled: uncached + demand.output * BEDROCK_OUTPUT_RATE,
+            },
+            Vendor::Gemini => Charge::fixed(demand.input),
+        }
     }
 
     /// The state of the limits for requests, tokens and output tokens.
@@ -157,19 +202,25 @@ impl RateLimiter {
         })
     }
 
+    /// Returns how long `amount` must wait for the limit at `index`, or `None` if it fits now.
     fn wait_ms(&self, index: usize, amount: u64) -> Option<u64> {
         let wanted = self.used[index].saturating_add(amount.saturating_mul(MINUTE_MS));
-        let excess = wanted.checked_sub(self.capacity(index)?).filter(|excess| *excess > 0)?;
+        let excess = wanted.saturating_sub(self.capacity(index)?);
+        if excess == 0 {
+            return None;
+        }
         Some(self.window_left_ms(index).unwrap_or(excess.div_ceil(self.limit.per_minute[index]?)))
     }
 
+    /// Returns the max of `used` for the limit at `index`, or `None` if that limit is not set.
     fn capacity(&self, index: usize) -> Option<u64> {
         Some(self.limit.per_minute[index]? * self.window_ms(index).unwrap_or(MINUTE_MS))
     }
 
+    /// Returns the length of a limit's fixed window, or `None` if the limit is a token bucket.
     const fn window_ms(&self, index: usize) -> Option<u64> {
         match self.limit.vendor {
-            Vendor::Azure if index == 0 => Some(AZURE_REQUEST_WINDOW_MS),
+            Vendor::Azure if index == REQUESTS => Some(AZURE_REQUEST_WINDOW_MS),
             Vendor::Azure | Vendor::Gemini => Some(MINUTE_MS),
             Vendor::OpenAi | Vendor::Anthropic | Vendor::Bedrock => None,
         }
@@ -179,19 +230,23 @@ impl RateLimiter {
         self.window_ms(index).map(|window_ms| window_ms - self.now_ms % window_ms)
     }
 
+    /// Moves the clock to `now_ms`, and settles the requests that have ended by then.
     fn advance(&mut self, now_ms: u64) {
-        while let Some(first) = self.pending.first_entry().filter(|first| first.key().0 <= now_ms) {
-            let ((at_ms, _), amounts) = first.remove_entry();
-            self.refill(at_ms);
-            for (used, (first, last)) in self.used.iter_mut().zip(amounts) {
+        while let Some(next) = self.pending.first_entry()
+            && next.key().at_ms <= now_ms
+        {
+            let (end, charges) = next.remove_entry();
+            self.refill(end.at_ms);
+            for (used, Charge { reserved, settled }) in self.used.iter_mut().zip(charges) {
                 *used = used
-                    .saturating_add(last.saturating_mul(MINUTE_MS))
-                    .saturating_sub(first.saturating_mul(MINUTE_MS));
+                    .saturating_add(settled.saturating_mul(MINUTE_MS))
+                    .saturating_sub(reserved.saturating_mul(MINUTE_MS));
             }
         }
         self.refill(now_ms);
     }
 
+    /// Moves the clock to `now_ms`, which refills token buckets and resets the windows that have ended.
     fn refill(&mut self, now_ms: u64) {
         let elapsed_ms = now_ms.saturating_sub(self.now_ms);
         for index in 0..3 {

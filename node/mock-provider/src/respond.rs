@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use serde_json::Value;
 
-use super::bill::Origin;
+use super::bill::{Origin, Provider};
 use super::connection::ResetFlag;
 use super::error::{ApiError, html};
 use super::generate::GenerationOptions;
@@ -47,6 +47,7 @@ pub(crate) async fn respond(
     if let Some((status, body)) = control::handle(&server, &head.method, &head.uri) {
         return Ok(plain(status, JSON, body));
     }
+
     let (body, too_long) = match Limited::new(body, MAX_BODY_BYTES).collect().await {
         Ok(body) => (body.to_bytes(), None),
         Err(error) if error.is::<LengthLimitError>() => {
@@ -64,27 +65,34 @@ pub(crate) async fn respond(
         headers: head.headers,
         body,
     });
+
     if let Some((status, body)) = server.bill.as_ref().and_then(|bill| reports::respond(bill, &request)) {
         let mut response = plain(status, JSON, body.to_string().into());
-        response.headers_mut().extend(
-            (status == StatusCode::TOO_MANY_REQUESTS)
-                .then_some((http::header::RETRY_AFTER, HeaderValue::from(1))),
-        );
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            response.headers_mut().insert(http::header::RETRY_AFTER, HeaderValue::from(1));
+        }
         return Ok(response);
     }
+
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
     if let Some(result) = exchange.stored_object() {
         let mut response =
             result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body));
         let url = accounts::upload_url(&request).and_then(|url| HeaderValue::try_from(url).ok());
-        response.headers_mut().extend(url.map(|url| (HeaderName::from_static("x-goog-upload-url"), url)));
+        if let Some(url) = url {
+            response.headers_mut().insert("x-goog-upload-url", url);
+        }
         if request.uri.query().is_some_and(|query| query.starts_with("upload_id=")) {
             response.headers_mut().insert("x-goog-upload-status", HeaderValue::from_static("final"));
         }
         return Ok(response);
     }
-    let prepared = too_long.map_or_else(|| prepare(&server, &request), Err);
+
+    let prepared = match too_long {
+        Some(error) => Err(error),
+        None => prepare(&server, &request),
+    };
     match prepared {
         Ok(Prepared::Models(body)) => Ok(plain(StatusCode::OK, JSON, body)),
         Ok(Prepared::Accepted(accepted)) => exchange.run_script(*accepted).await,
@@ -111,17 +119,21 @@ impl Exchange<'_> {
         batch.or_else(|| accounts.respond(self.request))
     }
 
+    /// Counts and bills the input of a request.
     fn record_input(&self, tracker: &mut RequestTracker, model: &str, usage: &Usage, is_batch: bool) {
-        let origin =
-            || Origin { is_anthropic: Some(self.request.uri.path().contains("/messages")), is_batch };
         tracker.record_input(usage);
-        tracker.meter = self
-            .server
-            .bill
-            .as_ref()
-            .map(|bill| bill.open(reports::key_of(self.request), model, origin(), usage));
+
+        let Some(bill) = &self.server.bill else { return };
+        let provider = if self.request.uri.path().contains("/messages") {
+            Provider::Anthropic
+        } else {
+            Provider::OpenAi
+        };
+        let origin = Origin { provider: Some(provider), is_batch };
+        tracker.meter = Some(bill.open(reports::key_of(self.request), model, origin, usage));
     }
 
+    /// Runs and bills one request of a batch, with the headers of the request that creates the batch.
     fn run_in_batch(&self, path: &str, body: &Value) -> Result<Value, ApiError> {
         let invalid = || ApiError::bad_request("invalid request in a batch");
         let uri = path.parse().map_err(|_| invalid())?;
@@ -141,6 +153,7 @@ impl Exchange<'_> {
         serde_json::from_slice(response).map_err(|_| invalid())
     }
 
+    /// Takes the script's next action for the request: responds normally, or fails in the scripted way.
     async fn run_script(&self, accepted: AcceptedRequest) -> io::Result<Response<ResponseBody>> {
         let options = accepted.schedule.script.options.clone();
         let mut tracker = self.server.stats.track(options.counted_as.as_ref().unwrap_or(&accepted.model));
@@ -164,6 +177,7 @@ impl Exchange<'_> {
                 return Ok(plain(*status, "text/html", html(*status)));
             }
         };
+
         let throttled = |reply: Reply| {
             let ReplySource::Generated { body, .. } = &accepted.source else {
                 return Ok((Vec::new(), reply));
@@ -181,6 +195,7 @@ impl Exchange<'_> {
                 return Ok(self.refusal(&error));
             }
         };
+
         self.record_input(&mut tracker, &accepted.model, &reply.usage, false);
         if options.ignores_disconnect {
             tracker.bill_in_advance(&reply.usage);
@@ -197,6 +212,7 @@ impl Exchange<'_> {
         Ok(response)
     }
 
+    /// Builds the whole reply, without sending or counting it.
     fn reply(&self, accepted: &AcceptedRequest, options: &ResponseOptions) -> Result<Reply, ApiError> {
         let (endpoint, body) = match &accepted.source {
             ReplySource::Prebuilt(reply) => return Ok(reply.clone()),
@@ -218,19 +234,22 @@ impl Exchange<'_> {
             },
             cache: &self.server.cache,
         };
-        self.server.accounts.iter().try_for_each(|accounts| accounts.check(self.request, body))?;
+        if let Some(accounts) = &self.server.accounts {
+            accounts.check(self.request, body)?;
+        }
+
         match endpoint {
             Endpoint::Chat => openai::chat::reply(&context),
             Endpoint::Completions => openai::completions::reply(&context),
             Endpoint::Embeddings => openai::embeddings::reply(&context),
             Endpoint::Embed(api) => embeddings::reply(&context, *api),
-            Endpoint::Responses => openai::responses::reply(&context).map(|mut reply| {
-                self.server
-                    .accounts
-                    .as_ref()
-                    .inspect(|accounts| accounts.store_response(self.request, body, &mut reply));
-                reply
-            }),
+            Endpoint::Responses => {
+                let mut reply = openai::responses::reply(&context)?;
+                if let Some(accounts) = &self.server.accounts {
+                    accounts.store_response(self.request, body, &mut reply);
+                }
+                Ok(reply)
+            }
             Endpoint::Rerank => cohere::reply(&context),
             Endpoint::CohereChat => cohere::chat::reply(&context),
             Endpoint::Images => openai::images::generation(&context),
@@ -259,6 +278,7 @@ impl Exchange<'_> {
         }
     }
 
+    /// Sends a reply at the configured rate, with the fault in `config`, if any.
     async fn send(&self, reply: Reply, mut config: PlaybackConfig) -> Response<ResponseBody> {
         let (bytes, content_type) = match reply.payload {
             Payload::Events(mut events) => {

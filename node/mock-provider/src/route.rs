@@ -82,6 +82,7 @@ pub(crate) fn infer_dialect(dialects: Dialects, path: &str, headers: &HeaderMap)
             Dialect::Cohere
         }
         Dialects::All if parse_amazon_path(path).is_some() => Dialect::Amazon,
+        // `rawPredict` and `streamRawPredict` serve Anthropic's models.
         Dialects::All if parse_google_path(path).is_some_and(|(_, verb)| !verb.ends_with("awPredict")) => {
             Dialect::Gemini
         }
@@ -115,16 +116,16 @@ pub(crate) fn find(
         let message = format!("Method {method} is not allowed for this path. Use {allowed}");
         return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, message));
     }
+
     let deployment = deployment(path).map(str::to_owned);
     if deployment.is_some() && !uri.query().unwrap_or_default().contains("api-version=") {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "Resource not found: no api-version").code("404"));
     }
     // For Anthropic's token counting on Vertex AI, the model is in the body.
-    let named = parse_google_path(path)
-        .filter(|_| endpoint != Endpoint::CountTokens)
-        .or_else(|| parse_amazon_path(path))
-        .map(|(model, _)| percent_decode_str(model));
-    let model = named.map(|model| model.decode_utf8_lossy().into_owned());
+    let google_path = if endpoint == Endpoint::CountTokens { None } else { parse_google_path(path) };
+    let named = google_path.or_else(|| parse_amazon_path(path));
+    let model = named.map(|(model, _)| percent_decode_str(model).decode_utf8_lossy().into_owned());
+
     if matches!(endpoint, Endpoint::Generate { stream: true }) && uri.query() != Some("alt=sse") {
         return Err(ApiError::bad_request("only alt=sse is simulated"));
     }
@@ -133,12 +134,14 @@ pub(crate) fn find(
 
 /// Returns the model and verb of a Google path.
 fn parse_google_path(path: &str) -> Option<(&str, &str)> {
-    path.rsplit_once("/models/")?.1.rsplit_once(':')
+    let (_, rest) = path.rsplit_once("/models/")?;
+    rest.rsplit_once(':')
 }
 
 /// Returns the model and operation of an Amazon path.
 fn parse_amazon_path(path: &str) -> Option<(&str, &str)> {
-    path.rsplit_once("/model/")?.1.rsplit_once('/')
+    let (_, rest) = path.rsplit_once("/model/")?;
+    rest.rsplit_once('/')
 }
 
 fn endpoint(path: &str, inferred: Dialect) -> Option<(Endpoint, Method, Dialect)> {

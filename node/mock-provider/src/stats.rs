@@ -166,7 +166,9 @@ impl RequestTracker {
 
     pub(crate) fn record_output(&self, usage: &Usage) {
         if !self.is_output_billed {
-            self.meter.as_ref().inspect(|meter| meter.add(0, [0, 0, 0, usage.output]));
+            if let Some(meter) = &self.meter {
+                meter.add_output(usage.output);
+            }
             self.counts.output.fetch_add(usage.output, Relaxed);
             self.counts.reasoning.fetch_add(usage.reasoning, Relaxed);
         }

@@ -198,7 +198,13 @@ fn check_chat_template(body: &Value) -> Result<(), ApiError> {
 
 fn cohere(body: &Value) -> Result<(), ApiError> {
     #[rustfmt::skip]
-    let ranges = [("temperature", 0.0, 1.0), ("p", 0.01, 0.99), ("k", 0.0, 500.0), ("frequency_penalty", 0.0, 1.0), ("presence_penalty", 0.0, 1.0)];
+    let ranges = [
+        ("temperature",       0.0,  1.0),
+        ("p",                 0.01, 0.99),
+        ("k",                 0.0,  500.0),
+        ("frequency_penalty", 0.0,  1.0),
+        ("presence_penalty",  0.0,  1.0),
+    ];
     for (name, min, max) in ranges {
         if body[name].as_f64().is_some_and(|value| !(min..=max).contains(&value)) {
             return reject(&format!("invalid request: {name} must be between {min} and {max}"));

@@ -1,5 +1,6 @@
 //! Applies `--rate-limit` to a request, and writes the vendor's headers.
 
+use std::fmt::Display;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -8,9 +9,10 @@ use serde_json::Value;
 
 use super::error::ApiError;
 use super::generate::Usage;
-use super::rate_limit::{Demand, Standing, Vendor};
+use super::rate_limit::{Demand, REQUESTS, Standing, TOKENS, Vendor};
 use super::server::Server;
 
+/// Where each dialect has its cap on output tokens, as JSON pointers.
 const CAP_FIELDS: [&str; 5] = [
     "/max_tokens",
     "/max_completion_tokens",
@@ -21,7 +23,7 @@ const CAP_FIELDS: [&str; 5] = [
 
 type Headers = Vec<(HeaderName, HeaderValue)>;
 
-/// Returns the headers for the response, or the 429.
+/// Counts a request that will take `duration`. Returns the headers for its response, or the 429 that refuses it.
 pub(crate) fn apply(
     server: &Server,
     body: &Value,
@@ -38,54 +40,67 @@ pub(crate) fn apply(
         output: usage.output,
         duration_ms: millis(duration),
     };
+
     let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
     let result = limiter.arrive(demand, millis(server.started.elapsed()));
     let vendor = limiter.vendor();
+
     let mut headers = Vec::new();
     for (index, standing) in limiter.standings().into_iter().enumerate() {
-        headers.extend(standing.into_iter().flat_map(|standing| limit_headers(vendor, index, standing)));
-    }
-    match (result, vendor) {
-        (Ok(_), _) | (Err(_), Vendor::Bedrock | Vendor::Gemini) => {}
-        (Err(wait_ms), Vendor::OpenAi | Vendor::Azure) => {
-            headers.push(("retry-after-ms".to_owned(), wait_ms.to_string()));
-        }
-        (Err(wait_ms), Vendor::Anthropic) => {
-            headers.push(("retry-after".to_owned(), wait_ms.div_ceil(1_000).to_string()));
+        if let Some(standing) = standing {
+            headers.extend(limit_headers(vendor, index, standing));
         }
     }
-    let headers =
-        headers.into_iter().filter_map(|(name, value)| name.parse().ok().zip(value.parse().ok())).collect();
-    match result {
-        Ok(_) => Ok(headers),
-        Err(_) => {
-            Err(ApiError { headers, ..ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate limit exceeded") })
+
+    let Err(wait_ms) = result else { return Ok(headers) };
+    match vendor {
+        Vendor::OpenAi | Vendor::Azure => headers.push(header("retry-after-ms", wait_ms)),
+        Vendor::Anthropic => headers.push(header("retry-after", wait_ms.div_ceil(1_000))),
+        Vendor::Bedrock | Vendor::Gemini => {}
+    }
+    Err(ApiError { headers, ..ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate limit exceeded") })
+}
+
+/// Returns the headers in which the vendor reports the limit at `index`.
+fn limit_headers(vendor: Vendor, index: usize, standing: Standing) -> Headers {
+    let Standing { limit, remaining, reset_ms } = standing;
+    match vendor {
+        Vendor::OpenAi | Vendor::Azure => {
+            let unit = match index {
+                REQUESTS => "requests",
+                TOKENS => "tokens",
+                _ => return Vec::new(),
+            };
+            let reset = if vendor == Vendor::Azure {
+                reset_ms.div_ceil(1_000).to_string()
+            } else {
+                format!("{reset_ms}ms")
+            };
+            vec![
+                header(&format!("x-ratelimit-limit-{unit}"), limit),
+                header(&format!("x-ratelimit-remaining-{unit}"), remaining),
+                header(&format!("x-ratelimit-reset-{unit}"), reset),
+            ]
         }
+        Vendor::Anthropic => {
+            let unit = match index {
+                REQUESTS => "requests",
+                TOKENS => "input-tokens",
+                _ => "output-tokens",
+            };
+            vec![
+                header(&format!("anthropic-ratelimit-{unit}-limit"), limit),
+                header(&format!("anthropic-ratelimit-{unit}-remaining"), remaining),
+            ]
+        }
+        Vendor::Bedrock | Vendor::Gemini => Vec::new(),
     }
 }
 
-fn limit_headers(
-    vendor: Vendor,
-    index: usize,
-    Standing { limit, remaining, reset_ms }: Standing,
-) -> Vec<(String, String)> {
-    let reset =
-        if vendor == Vendor::Azure { reset_ms.div_ceil(1_000).to_string() } else { format!("{reset_ms}ms") };
-    let values = [("limit", limit.to_string()), ("remaining", remaining.to_string()), ("reset", reset)];
-    match (vendor, ["requests", "tokens"].get(index)) {
-        (Vendor::OpenAi | Vendor::Azure, Some(unit)) => {
-            values.map(|(name, value)| (format!("x-ratelimit-{name}-{unit}"), value)).into()
-        }
-        (Vendor::Anthropic, _) => {
-            let unit = ["requests", "input-tokens", "output-tokens"][index];
-            values
-                .into_iter()
-                .take(2)
-                .map(|(name, value)| (format!("anthropic-ratelimit-{unit}-{name}"), value))
-                .collect()
-        }
-        (Vendor::OpenAi | Vendor::Azure | Vendor::Bedrock | Vendor::Gemini, _) => Vec::new(),
-    }
+fn header(name: &str, value: impl Display) -> (HeaderName, HeaderValue) {
+    let name = name.parse().expect("the names consist of letters and hyphens");
+    let value = format!("{value}").parse().expect("the values are numbers with an optional unit");
+    (name, value)
 }
 
 /// The characters of all strings in a request.
