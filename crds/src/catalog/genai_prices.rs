@@ -133,10 +133,14 @@ fn variant_prices(standard: &Prices, variants: &[Value], (name, day): (&str, &st
 
 /// The price of a model that is billed only by duration. Both keys have the same hours.
 fn per_audio_minute(prices: &Prices) -> Option<String> {
-    let is_all = prices
+    let has_only_hours = prices
         .iter()
         .all(|(key, price)| price.is_null() || ["audio_hours", "input_audio_hours"].contains(&&**key));
-    decimal(number(prices.get("audio_hours").filter(|_| is_all)?)? / 60.0)
+    if !has_only_hours {
+        return None;
+    }
+    let per_hour = number(prices.get("audio_hours")?)?;
+    decimal(per_hour / 60.0)
 }
 
 /// Returns `None` if token prices do not cover the model's full cost. A missing price is safer than a wrong price.

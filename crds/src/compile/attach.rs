@@ -75,6 +75,7 @@ pub(super) fn listener_ids<Spec>(routes: &[AttachedRoute<'_, Spec>]) -> Vec<List
 
 /// The attachment fields that all route kinds share.
 pub(super) trait Attachable {
+    /// The API group and the kind.
     const KIND: (&'static str, &'static str);
     fn parents(&self) -> &[ParentReference];
     fn hosts(&self) -> &[Hostname];
@@ -119,6 +120,7 @@ impl Attachable for HttpRouteSpec {
     }
 }
 
+/// Attaches one route. Returns the Gateways that accept it, and reports the parents that do not.
 fn attach<'a, Spec: Attachable>(
     index: &Index<'_>,
     listeners: &ListenerIndex<'a>,
@@ -130,6 +132,7 @@ fn attach<'a, Spec: Attachable>(
         problems.push(loaded.problem("", "", expected));
         return Vec::new();
     }
+
     let hosts: Vec<HostPattern> = spec.hosts().iter().map(|host| HostPattern::parse(host)).collect();
     let mut parents: Vec<AttachedParent<'a>> = Vec::new();
     let mut refused = Vec::new();
@@ -140,26 +143,31 @@ fn attach<'a, Spec: Attachable>(
             Err(expected) => refused.push(loaded.problem(&field, excerpt(&parent.name), expected)),
         }
     }
+
     // A route with at least one attachment is served. An HTTPRoute has a status per parent, but an AIGatewayRoute or
     // MCPRoute has a single status, so its failed parents must not mark it as rejected.
-    if Spec::KIND.0 == AI_GROUP && !parents.is_empty() {
+    let (group, _kind) = Spec::KIND;
+    if group == AI_GROUP && !parents.is_empty() {
         for problem in &mut refused {
             problem.severity = Severity::Ignored;
         }
     }
     problems.extend(refused);
+
     let is_default = |gateway: &&CompiledGateway| {
         gateway.is_default && (!gateway.is_tenant || gateway.name.namespace == loaded.name.namespace)
     };
-    for gateway in listeners.gateways.iter().filter(|_| spec.uses_default_gateways(loaded)).filter(is_default)
-    {
-        // A default Gateway that does not allow this route is skipped silently.
-        if let Ok(attachments) =
-            gateway_attachments((index, listeners), (loaded, &hosts, Spec::KIND), gateway, |_| true)
-        {
-            add(&mut parents, gateway, attachments);
+    if spec.uses_default_gateways(loaded) {
+        for gateway in listeners.gateways.iter().filter(is_default) {
+            // A default Gateway that does not allow this route is skipped silently.
+            if let Ok(attachments) =
+                gateway_attachments((index, listeners), (loaded, &hosts, Spec::KIND), gateway, |_| true)
+            {
+                add(&mut parents, gateway, attachments);
+            }
         }
     }
+
     if spec.parents().is_empty() && parents.is_empty() {
         let expected = "at least one parent, or a Gateway with defaultScope: All (the route is not served)";
         problems.push(loaded.problem("spec.parentRefs", "none", expected));
@@ -167,6 +175,7 @@ fn attach<'a, Spec: Attachable>(
     parents
 }
 
+/// Adds attachments to a Gateway's entry in `parents`, which is created if it is missing.
 fn add<'a>(parents: &mut Vec<AttachedParent<'a>>, gateway: &'a CompiledGateway, added: Vec<Attachment>) {
     let i = parents.iter().position(|parent| parent.gateway.name == gateway.name);
     let i = i.unwrap_or_else(|| {

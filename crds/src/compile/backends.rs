@@ -139,7 +139,7 @@ fn prepare_one<'a>(
         return None;
     }
     let prepared = PreparedBackend::new(loaded, loaded.name.clone(), upstream.ok()?, auth);
-    let version = version.clone().filter(|_| uses_version);
+    let version = if uses_version { version.clone() } else { None };
     let backend =
         Backend { schema, version, prefix: prefix.clone(), beta_filters, is_chat_only, ..prepared.backend };
     Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })
@@ -178,7 +178,12 @@ fn betas(
 
 /// Whether the backend needs a GCP project and has none. Gemini with an API key and a `prefix` needs no project.
 fn lacks_project(schema: Schema, prefix: Option<&str>, auth: Option<&BackendAuth>) -> bool {
-    let has_project = matches!(auth, Some(BackendAuth::Usable { configured, .. }) if matches!(**configured, ConfiguredCredential::Google(_)));
+    let has_project = match auth {
+        Some(BackendAuth::Usable { configured, .. }) => {
+            matches!(**configured, ConfiguredCredential::Google(_))
+        }
+        Some(BackendAuth::Unusable) | None => false,
+    };
     let needs_project = schema == Schema::GcpAnthropic || (schema == Schema::GcpVertexAi && prefix.is_none());
     needs_project && !has_project
 }

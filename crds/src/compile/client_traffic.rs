@@ -54,7 +54,9 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Cli
                     let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
                     problems.push(loaded.problem(&field, "", expected));
                 }
-                Ok(target) => _ = policies.by_target.insert(target, settings.clone()),
+                Ok(target) => {
+                    policies.by_target.insert(target, settings.clone());
+                }
                 Err((part, expected)) => {
                     problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
                     disable_targets(index, loaded);
@@ -103,7 +105,7 @@ impl ClientSettings {
     }
 }
 
-/// Does nothing for a policy that protects nothing.
+/// Disables the targets of a policy that cannot be enforced, if the policy restricts who may connect.
 fn disable_targets(index: &mut Index<'_>, loaded: &Loaded) {
     if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
         index.disable_targets(&loaded.name.namespace, &rejected);

@@ -65,8 +65,9 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
             } else {
                 Some("a backend without another BackendSecurityPolicy (the first policy applies)".to_owned())
             };
-            problems
-                .extend(error.map(|expected| policy.loaded.problem(&field, excerpt(&target.name), expected)));
+            if let Some(expected) = error {
+                problems.push(policy.loaded.problem(&field, excerpt(&target.name), expected));
+            }
         }
     }
     by_backend

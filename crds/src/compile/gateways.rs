@@ -121,9 +121,9 @@ pub(super) fn compile(
     gateways
 }
 
-/// Set if the Gateway has a Service of its own, so that it cannot conflict with another.
+/// Returns the assigned ports if the Gateway has a Service of its own. Such a Gateway cannot conflict with another.
 fn own_ports<'a>(index: &'a Index<'_>, gateway: &Loaded) -> Option<&'a GatewayPorts> {
-    index.settings.gateway_ports.as_ref().filter(|_| gateway.is_from_api_server())
+    if gateway.is_from_api_server() { index.settings.gateway_ports.as_ref() } else { None }
 }
 
 /// Returns `None` if the forward proxy is invalid.
@@ -207,7 +207,10 @@ fn compile_gateway(
 /// Returns the name in `parametersRef` if the API server has no such object. Gateways from files are not checked,
 /// because files often omit the object and Tollgate ignores its content.
 fn missing_parameters(index: &Index<'_>, loaded: &Loaded, reference: &serde_json::Value) -> Option<String> {
-    let name = reference["name"].as_str().filter(|_| loaded.is_from_api_server())?;
+    if !loaded.is_from_api_server() {
+        return None;
+    }
+    let name = reference["name"].as_str()?;
     let target = ResourceName::new(&*loaded.name.namespace, name);
     let exists = match reference["kind"].as_str() {
         Some("EnvoyProxy") => index.envoy_proxies.find(&target).is_some(),

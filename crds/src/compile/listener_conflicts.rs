@@ -38,7 +38,9 @@ impl PortClaims {
             problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
             return false;
         }
-        if let Some(claimed) = self.protocols.get(port).filter(|claimed| *claimed != protocol) {
+        if let Some(claimed) = self.protocols.get(port)
+            && claimed != protocol
+        {
             let expected = format!("the protocol {claimed}, which an earlier listener uses on port {port}");
             problems.push(loaded.problem(
                 "spec.listeners",
@@ -75,16 +77,20 @@ impl PortClaims {
         if is_tenant && let Some(earlier) = same_port.find(|earlier| listener.would_shadow(earlier)) {
             return Some((&earlier.gateway, "already serves the port and hostname of"));
         }
+
         // The node's listen address serves the listeners of all ports, but only until one listener has its port.
         let takes_node_address = loaded.is_from_api_server()
             && index.settings.client_port == Some(listener.port)
             && !self.protocols.contains_key(&listener.port);
+        if !takes_node_address {
+            return None;
+        }
         let loses_clients = |earlier: &&Listener| {
             earlier.protocol == listener.protocol
                 && earlier.gateway.namespace != listener.gateway.namespace
                 && (is_tenant || SERVICE_PORTS.contains(&earlier.port))
         };
-        let earlier = self.all.iter().filter(|_| takes_node_address).find(loses_clients)?;
+        let earlier = self.all.iter().find(loses_clients)?;
         Some((&earlier.gateway, "gets its clients through the nodes' listen address, which has the port of"))
     }
 }

@@ -46,7 +46,10 @@ pub(super) fn read(
     let secret = read_secret(index, loaded, (&field, client_secret), problems, |secret, problems| {
         certificates::text(secret, SECRET_KEY, problems)
     });
-    let client_secret = secret.filter(|_| problems.len() == before)?;
+    if problems.len() != before {
+        return None;
+    }
+    let client_secret = secret?;
     Some(OidcClient {
         issuer: issuer.clone(),
         token_endpoint: token_endpoint.clone(),

@@ -26,19 +26,29 @@ pub(super) fn resolve(rule: &RouteRule, policy: &TrafficSettings) -> ModelTimeou
     let own = rule.timeouts.as_ref();
     let request = own.and_then(|own| own.request.as_ref()).or(policy.request.as_ref());
     let own_attempt = own.and_then(|own| own.backend_request.as_ref());
-    let attempt =
-        own_attempt.filter(|own| timeout_limit(own).is_some()).or(policy.attempt.as_ref()).or(own_attempt);
+    // A rule's `backendRequest: 0s` applies only if the policy sets no timeout for attempts.
+    let attempt = match own_attempt {
+        Some(timeout) if timeout_limit(timeout).is_some() => own_attempt,
+        Some(_) | None => policy.attempt.as_ref().or(own_attempt),
+    };
     let idle = rule.stream_idle_timeout.as_ref().or(policy.idle.as_ref());
 
-    let mut explicit = attempt.into_iter().chain(idle);
-    let longest =
-        explicit.try_fold(DEFAULT_TIMEOUT, |longest, timeout| Some(longest.max(timeout_limit(timeout)?)));
-    let or_default =
-        |set: Option<&GatewayDuration>| set.map_or(longest.filter(|_| request.is_none()), timeout_limit);
+    // A request timeout already ends every attempt, so no default is needed beside it.
+    let default = if request.is_some() { None } else { default_beside(&[attempt, idle]) };
+    let has_explicit = request.is_some() || attempt.is_some() || idle.is_some();
     ModelTimeouts {
         request: request.and_then(timeout_limit),
-        attempt: or_default(attempt),
-        idle: or_default(idle),
-        headers: request.or(attempt).or(idle).is_none().then_some(DEFAULT_HEADERS_TIMEOUT),
+        attempt: attempt.map_or(default, timeout_limit),
+        idle: idle.map_or(default, timeout_limit),
+        headers: if has_explicit { None } else { Some(DEFAULT_HEADERS_TIMEOUT) },
     }
+}
+
+/// Returns the longest of `DEFAULT_TIMEOUT` and the explicit timeouts, or `None` if one of those has no limit.
+fn default_beside(explicit: &[Option<&GatewayDuration>]) -> Option<Duration> {
+    let mut longest = DEFAULT_TIMEOUT;
+    for timeout in explicit.iter().flatten() {
+        longest = longest.max(timeout_limit(timeout)?);
+    }
+    Some(longest)
 }

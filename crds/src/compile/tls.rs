@@ -166,7 +166,7 @@ fn roots(
     (path, refs, well_known): (&str, Option<&[LocalReference]>, Option<WellKnownCaCertificates>),
     problems: &mut Vec<Problem>,
 ) -> Result<Roots, ()> {
-    if let (Some(WellKnownCaCertificates::System), None) = (well_known, refs) {
+    if refs.is_none() && matches!(well_known, Some(WellKnownCaCertificates::System)) {
         return Ok(Roots::System);
     }
     let mut pem = String::new();

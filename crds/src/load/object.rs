@@ -127,7 +127,10 @@ fn load_one(
         Err(errors) => {
             loaded.extend(placeholder::for_object(origin, &json, lines, models));
             // Errors that follow from an unset variable are not reported again.
-            return problems.extend(errors.into_iter().filter(|_| origin.is_complete));
+            if origin.is_complete {
+                problems.extend(errors);
+            }
+            return;
         }
     };
     // The JSON is what the cluster stores, and every node reads that without short forms.
@@ -141,7 +144,9 @@ fn load_one(
         Ok(content) if origin.is_complete => content,
         Ok(_) => (rejected(known, &json), InlineBackend::default()),
         Err(errors) => {
-            problems.extend(errors.into_iter().filter(|_| origin.is_complete));
+            if origin.is_complete {
+                problems.extend(errors);
+            }
             (rejected(known, &json), InlineBackend::default())
         }
     };
@@ -200,9 +205,11 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
             return Err(errors);
         }
     };
-    fields.extend(
-        status.filter(|_| known.definition.reads_status()).map(|status| ("status".to_owned(), status)),
-    );
+    if let Some(status) = status
+        && known.definition.reads_status()
+    {
+        fields.insert("status".to_owned(), status);
+    }
     Ok(Identified { origin, known, metadata, fields })
 }
 
@@ -273,7 +280,7 @@ fn content(
 ) -> Result<(Resource, InlineBackend), Vec<Problem>> {
     let mut value = Value::Object(fields);
     let has_short_form = known.definition.kind == inline_backend::KIND && origin.source.variables.is_some();
-    let spec = value.get_mut("spec").and_then(Value::as_object_mut).filter(|_| has_short_form);
+    let spec = if has_short_form { value.get_mut("spec").and_then(Value::as_object_mut) } else { None };
     let inline = spec.map(|spec| inline_backend::expand(spec, lines)).transpose();
     let inline = inline.map_err(|error| origin.problems(lines, vec![error]))?.unwrap_or_default();
     let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));

@@ -46,7 +46,7 @@ impl PodContent {
     pub(crate) fn ready_address(&self) -> Option<&str> {
         let is_ready =
             |condition: &PodCondition| condition.condition_type == "Ready" && condition.status == "True";
-        self.status.pod_ip.as_deref().filter(|_| self.status.conditions.iter().any(is_ready))
+        if self.status.conditions.iter().any(is_ready) { self.status.pod_ip.as_deref() } else { None }
     }
 }
 

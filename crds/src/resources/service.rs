@@ -39,7 +39,11 @@ pub(crate) struct ServicePort {
 impl ServiceSpec {
     /// Returns the target host if this is an `ExternalName` Service.
     pub(crate) fn external_host(&self) -> Option<&str> {
-        self.external_name.as_deref().filter(|_| self.service_type.as_deref() == Some("ExternalName"))
+        if self.service_type.as_deref() == Some("ExternalName") {
+            self.external_name.as_deref()
+        } else {
+            None
+        }
     }
 }
 

@@ -244,7 +244,10 @@ impl ShapeKind {
             (Self::Boolean, Value::String(text)) => text.parse::<bool>().ok().map(Value::from),
             (Self::String(StringShape { pattern: Some(pattern), .. }), Value::Number(number)) => {
                 let is_amount = pattern.get().is_match("0.5") && !pattern.get().is_match("a");
-                number.as_f64().filter(|_| is_amount).map(|number| number.to_string().into())
+                if !is_amount {
+                    return None;
+                }
+                number.as_f64().map(|number| number.to_string().into())
             }
             _ => None,
         }

@@ -73,8 +73,11 @@ impl ListenerTable {
         &self,
         InboundPort { port, protocol, is_node_address }: InboundPort,
     ) -> Option<&HostMap<Option<ListenerId>>> {
-        let fallback = || self.node_address.get(&protocol).filter(|_| is_node_address);
-        self.by_port.get(&(port, protocol)).or_else(fallback)
+        match self.by_port.get(&(port, protocol)) {
+            Some(by_host) => Some(by_host),
+            None if is_node_address => self.node_address.get(&protocol),
+            None => None,
+        }
     }
 }
 

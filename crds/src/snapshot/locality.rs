@@ -30,7 +30,9 @@ pub enum Distance {
 impl Locality {
     /// Fills empty fields from the well-known topology labels.
     pub(crate) fn or_from_labels(self, labels: &BTreeMap<String, String>) -> Self {
-        let or = |own: String, label| labels.get(label).filter(|_| own.is_empty()).cloned().unwrap_or(own);
+        let or = |own: String, label| {
+            if own.is_empty() { labels.get(label).cloned().unwrap_or_default() } else { own }
+        };
         Self { region: or(self.region, REGION), zone: or(self.zone, ZONE) }
     }
 

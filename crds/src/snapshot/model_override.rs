@@ -69,8 +69,12 @@ impl ModelOverride {
             .flat_map(|all| (0..all.len()).filter_map(|index| all.name(&format!("star{index}"))));
         let mut matched = groups.map(|group| group.as_str());
         let mut literals = self.name.split('*');
-        let first = literals.next().unwrap_or_default().to_owned();
-        Cow::Owned(literals.fold(first, |name, literal| name + matched.next().unwrap_or(requested) + literal))
+        let mut name = literals.next().unwrap_or_default().to_owned();
+        for literal in literals {
+            name.push_str(matched.next().unwrap_or(requested));
+            name.push_str(literal);
+        }
+        Cow::Owned(name)
     }
 }
 

@@ -56,7 +56,8 @@ pub struct AdminTokenTable(HashMap<Digest, AdminToken>);
 impl AdminTokenTable {
     /// Looks up a token, even an expired one.
     pub fn find(&self, presented: &str) -> Option<&AdminToken> {
-        self.0.get(&Digest::of(presented.as_bytes())).filter(|_| !crate::is_unexpanded_variable(presented))
+        let token = self.0.get(&Digest::of(presented.as_bytes()))?;
+        if crate::is_unexpanded_variable(presented) { None } else { Some(token) }
     }
 
     /// Returns all tokens in arbitrary order.

@@ -141,6 +141,7 @@ impl SignIn {
             }
             user = user.to_lowercase();
         }
+
         // Entra ID sends a pointer instead of more than 200 groups (OpenID Connect Core, section 5.6.2).
         if claim(claims, &self.groups_claim).is_null()
             && !claims["_claim_names"][&self.groups_claim].is_null()
@@ -148,6 +149,7 @@ impl SignIn {
             return Err("the provider omitted the groups because there are too many; use application roles"
                 .to_owned());
         }
+
         let organization = self.organization_claim.as_deref().and_then(first);
         let mut teams = self.team_claim.as_ref().map(|name| texts(claim(claims, name))).unwrap_or_default();
         if let Some(name) = teams.iter().chain([&user]).chain(&organization).find(|name| !is_name(name)) {
@@ -156,6 +158,8 @@ impl SignIn {
                 "expected a name of at most {MAX_NAME_BYTES} bytes without `*`, got `{name}`"
             ));
         }
+
+        // The chosen team comes first, so that it is kept if the list is cut.
         teams.sort_by_key(|team| Some(team) != chosen_team.as_ref());
         let groups = self.matched_groups(texts(claim(claims, &self.groups_claim)), chosen_team.as_deref());
         Ok(Person {
@@ -183,6 +187,7 @@ impl SignIn {
         let team = chosen_team.clone().or_else(|| teams.first().cloned());
         teams.sort();
         teams.dedup();
+
         // Choosing a team lets a person who is also read-only act as its team admin or member.
         let in_team = || all.iter().filter(|(_, other)| *other == team).map(|(role, _)| *role);
         let role = match chosen_team {
@@ -195,13 +200,14 @@ impl SignIn {
             Some(_) | None => *highest,
         };
         let may_call_models = role == Role::Admin || in_team().any(|role| role != Role::ReadOnly);
+
         // A permission for one's own or one team's content must not grow with a role from another rule.
         let read_content = self
             .rules
             .iter()
             .filter(|rule| rule.read_content)
             .flat_map(|rule| rule.roles_of(person))
-            .any(|(given, of_team)| given >= Role::ReadOnly || given == role && of_team == team);
+            .any(|(given, of_team)| given >= Role::ReadOnly || (given == role && of_team == team));
         let grant =
             Grant { role, organization: organization.clone(), team, user: Some(user.clone()), read_content };
         Ok(Authorization { grant, may_call_models, teams })
@@ -267,6 +273,7 @@ fn is_name(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len()) && !text.contains(|c: char| c == '*' || c.is_control())
 }
 
+/// Returns the claim with this name. If there is none, the name is read as a path with dots.
 fn claim<'c>(claims: &'c Value, name: &str) -> &'c Value {
     claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |value, part| &value[part]))
 }
@@ -279,6 +286,7 @@ fn texts(claim: &Value) -> Vec<String> {
     values.iter().filter_map(text).filter(|text| !text.is_empty()).collect()
 }
 
+/// Keeps the first names that fit into `MAX_LIST_BYTES` as a JSON list.
 fn bounded(mut names: Vec<String>) -> Vec<String> {
     let mut bytes = 0;
     names.retain(|name| {

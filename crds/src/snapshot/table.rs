@@ -329,7 +329,9 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     }
     for (host, listener_ids) in by_host(&entry.attachments) {
         let host_table = table.hosts.entry(host);
-        if let (Some(id), Some(Listing { owned_by, created_at_s })) = (model.clone(), entry.listing.clone()) {
+        if let Some(id) = model.clone()
+            && let Some(Listing { owned_by, created_at_s }) = entry.listing.clone()
+        {
             let model = ListedModel { id, owned_by, created_at_s, details: ModelDetails::default() };
             host_table.listed.push(ModelListEntry { model, listener_ids: Arc::clone(&listener_ids) });
         }

@@ -82,14 +82,22 @@ fn read_server(
     let upstream = grants::check(context.index, (AI_GROUP, "MCPRoute", own_ns), (group, kind), &target)
         .and_then(|()| context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded)))
         .map_err(|expected| FieldError::new(".name", excerpt(name), expected))?;
+
     let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
-    let id = port.map_or(id.clone(), |port| format!("{id}:{port}"));
+    let id = match port {
+        Some(port) => format!("{id}:{port}"),
+        None => id,
+    };
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
     let aws = aws.map(|aws| exchange::aws_signing(context.index, loaded, (aws, &upstream))).transpose()?;
     // A different signing region needs a separate backend.
-    let id = aws.as_ref().map_or(id.clone(), |aws| format!("{id}@{}", aws.region));
+    let id = match &aws {
+        Some(aws) => format!("{id}@{}", aws.region),
+        None => id,
+    };
     let id = ResourceName::new(&*target.namespace, id);
     let candidate = http.candidate(Backend { aws, ..upstream.into_backend(id) }, 1);
+
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
     let filter = |field: &str, selector: &Option<NameSelector>| {
         selector.as_ref().map_or(Ok(NameFilter::default()), |selector| {
@@ -101,7 +109,8 @@ fn read_server(
     let key = key.map(|key| read_key(context.index, loaded, key));
     let exchange = security_policy.as_ref().and_then(|policy| policy.token_exchange.as_ref());
     let exchange = exchange.map(|exchange| exchange::read(context.index, (loaded, spec), exchange));
-    let backend = context.index.backends.find(&target).filter(|_| kind == "Backend");
+
+    let backend = if kind == "Backend" { context.index.backends.find(&target) } else { None };
     let backend = backend.map(|backend| backend.loaded);
     let invalid = |expected| FieldError::new(".name", excerpt(name), expected);
     let server = McpServer {

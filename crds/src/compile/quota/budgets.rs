@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use serde_json::Value;
-use std::borrow::Cow;
+
 use std::cell::{LazyCell, RefCell};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::start::{START_SEPARATOR, Start};
 use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
 
-use super::overrides::{self, OverrideError};
+use super::overrides;
 use super::{amount, covers};
 use crate::compile::base::Base;
 use crate::compile::consumers::ConsumerSet;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
     AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, DimensionSpec, OnExhaustedSpec, PeriodSpec,
     ReservationSpec, Resource, SessionsSpec, Untyped, WithoutSession,
@@ -50,13 +50,6 @@ impl<'a> BudgetContext<'a> {
     }
 }
 
-/// An invalid Budget field: its path below `spec`, its value, and what was expected.
-struct BudgetError {
-    field: Cow<'static, str>,
-    value: String,
-    expected: String,
-}
-
 /// Compiles a Budget, or a placeholder for an invalid one.
 pub(super) fn compile(
     context: &BudgetContext<'_>,
@@ -78,7 +71,7 @@ pub(super) fn compile(
                 problems.extend(unpriced);
             }
         }
-        Err(BudgetError { field, value, expected }) => {
+        Err(FieldError { field, value, expected }) => {
             problems.push(loaded.problem(&format!("spec.{field}"), value, expected));
             budgets.add_invalid(placeholder(context, loaded));
         }
@@ -159,11 +152,12 @@ pub(in crate::compile) fn add(
     budgets.add(compiled);
 }
 
+/// Compiles a Budget's spec. An error's field is below `spec`.
 fn read(
     context: &BudgetContext<'_>,
     entry: Entry<'_, BudgetSpec>,
     problems: &mut Vec<Problem>,
-) -> Result<CompiledBudget, BudgetError> {
+) -> Result<CompiledBudget, FieldError> {
     let Entry { loaded, spec } = entry;
     let BudgetSpec {
         covers,
@@ -197,10 +191,7 @@ fn read(
         unit,
     };
     let reserved = read_reserved(reserved, &budget)?;
-    let overrides =
-        overrides::read((context.index, loaded), overrides, &budget, reserved.values().sum()).map_err(
-            |OverrideError { field, value, expected }| BudgetError { field: field.into(), value, expected },
-        )?;
+    let overrides = overrides::read((context.index, loaded), overrides, &budget, reserved.values().sum())?;
     let compiled = CompiledBudget {
         reserved,
         overrides: Arc::new(overrides),
@@ -224,7 +215,7 @@ fn read(
 fn read_dimensions(
     per: &[DimensionSpec],
     sessions: Option<&SessionsSpec>,
-) -> Result<(Vec<Dimension>, WithoutSession), BudgetError> {
+) -> Result<(Vec<Dimension>, WithoutSession), FieldError> {
     let mut per = covers::dimensions(per);
     let Some(SessionsSpec { idle_timeout, without_session }) = sessions else {
         return Ok((per, WithoutSession::Share));
@@ -232,17 +223,14 @@ fn read_dimensions(
     let Some(session) = per.iter_mut().find(|dimension| matches!(dimension, Dimension::Session { .. }))
     else {
         let expected = "no `sessions` unless `per` has session".to_owned();
-        return Err(BudgetError { field: "sessions".into(), value: String::new(), expected });
+        return Err(FieldError { field: "sessions".into(), value: String::new(), expected });
     };
     if let Some(timeout) = idle_timeout {
-        let idle_ms = u64::try_from(timeout.to_duration().as_millis())
-            .ok()
-            .filter(|ms| (1_000..=31 * DAY_MS).contains(ms));
-        let field = "sessions.idleTimeout".into();
-        let expected = "from 1s to 744h".to_owned();
-        *session = Dimension::Session {
-            idle_ms: idle_ms.ok_or_else(|| BudgetError { field, value: timeout.to_string(), expected })?,
-        };
+        let idle_ms = u64::try_from(timeout.to_duration().as_millis()).unwrap_or(u64::MAX);
+        if !(1_000..=31 * DAY_MS).contains(&idle_ms) {
+            return Err(FieldError::new("sessions.idleTimeout", timeout.to_string(), "from 1s to 744h"));
+        }
+        *session = Dimension::Session { idle_ms };
     }
     Ok((per, *without_session))
 }
@@ -262,14 +250,11 @@ fn limit_to_tenant(context: &BudgetContext<'_>, loaded: &Loaded, budget: Compile
     }
 }
 
-fn read_reserved(
-    spec: &BTreeMap<String, AmountText>,
-    budget: &Budget,
-) -> Result<RegionReserves, BudgetError> {
+fn read_reserved(spec: &BTreeMap<String, AmountText>, budget: &Budget) -> Result<RegionReserves, FieldError> {
     let mut reserved = RegionReserves::new();
     let mut remaining = budget.limit;
     for (region, text) in spec {
-        let invalid = |expected: &str| BudgetError {
+        let invalid = |expected: &str| FieldError {
             field: "reserved".into(),
             value: excerpt(&format!("{region}: {}", &**text)),
             expected: expected.to_owned(),
@@ -289,7 +274,7 @@ fn read_reserved(
     Ok(reserved)
 }
 
-fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), BudgetError> {
+fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), FieldError> {
     let known = match unit.as_str() {
         Some("requests") => Some(Unit::Requests),
         Some("inputTokens") => Some(Unit::InputTokens),
@@ -305,9 +290,9 @@ fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), BudgetErro
     }
     match (only_field(unit, "cel"), unit) {
         (Some(Value::String(source)), _) => expression(source)
-            .map_err(|expected| BudgetError { field: "unit.cel".into(), value: excerpt(source), expected })
+            .map_err(|expected| FieldError { field: "unit.cel".into(), value: excerpt(source), expected })
             .map(|(unit, cost)| (unit, Some(cost))),
-        (_, other) => Err(BudgetError {
+        (_, other) => Err(FieldError {
             field: "unit".into(),
             value: summarize(other),
             expected: "one of requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}".to_owned(),
@@ -323,15 +308,15 @@ pub(super) fn expression(source: &str) -> Result<(Unit, Cost), String> {
     Ok((Unit::Expression(source.to_owned()), cost))
 }
 
-fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, BudgetError> {
-    amount::read(text, unit).map_err(|expected| BudgetError {
+fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, FieldError> {
+    amount::read(text, unit).map_err(|expected| FieldError {
         field: field.into(),
         value: excerpt(text),
         expected,
     })
 }
 
-fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Window, BudgetError> {
+fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Window, FieldError> {
     // Exactly one of `every`, `rolling` and `lifetime` is set, so `lifetime` need not be read.
     let BudgetWindow { every, time_zone, hour, day, month, rolling, burst, lifetime: _ } = window;
     if let Some(every) = every {
@@ -352,12 +337,12 @@ fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Wind
             "burst" => ("window.burst", burst.to_string()),
             _ => ("window.rolling", rolling.to_string()),
         };
-        BudgetError { field: field.into(), value, expected: invalid.expected }
+        FieldError { field: field.into(), value, expected: invalid.expected }
     })?;
     Ok(window)
 }
 
-fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, BudgetError> {
+fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, FieldError> {
     let every = match every {
         PeriodSpec::Second => Period::Second,
         PeriodSpec::Minute => Period::Minute,
@@ -369,7 +354,7 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Budge
     };
     let is_known = !zone.contains(START_SEPARATOR) && window::upcoming(every, zone, Timestamp(0), 2).is_ok();
     if !is_known {
-        return Err(BudgetError {
+        return Err(FieldError {
             field: "window.timeZone".into(),
             value: excerpt(zone),
             expected: "an IANA time zone, such as Europe/Berlin".to_owned(),
@@ -378,9 +363,9 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Budge
     Ok(Window::Fixed(Fixed { every, zone: start.append_to(zone), boundaries: Vec::new() }))
 }
 
-fn read_enforcement(spec: Option<&Untyped>, unit: &Unit) -> Result<Enforcement, BudgetError> {
+fn read_enforcement(spec: Option<&Untyped>, unit: &Unit) -> Result<Enforcement, FieldError> {
     let Some(Untyped(spec)) = spec else { return Ok(Enforcement::Strict) };
-    let invalid = |value| BudgetError {
+    let invalid = |value| FieldError {
         field: "enforcement".into(),
         value,
         expected: "strict, shadow, or {bounded: {perNode: amount}}".to_owned(),

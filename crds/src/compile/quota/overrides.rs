@@ -10,26 +10,19 @@ use super::{amount, covers};
 use crate::compile::index::Index;
 use crate::compile::tenants;
 use crate::load::Loaded;
-use crate::problem::excerpt;
+use crate::problem::{FieldError, excerpt};
 use crate::resources::BudgetOverride;
 
-/// An invalid override: its path below `spec`, its value, and what was expected.
-pub(super) struct OverrideError {
-    pub(super) field: String,
-    pub(super) value: String,
-    pub(super) expected: String,
-}
-
-/// Compiles the overrides of `budget`, whose regional reserves total `reserved`.
+/// Compiles the overrides of `budget`, whose regional reserves total `reserved`. An error's field is below `spec`.
 pub(super) fn read(
     (index, loaded): (&Index<'_>, &Loaded),
     specs: &[BudgetOverride],
     budget: &Budget,
     reserved: Amount,
-) -> Result<Overrides, OverrideError> {
+) -> Result<Overrides, FieldError> {
     let mut overrides = Overrides::new();
     for (position, spec) in specs.iter().enumerate() {
-        let invalid = |field: &str, value: &str, expected: String| OverrideError {
+        let invalid = |field: &str, value: &str, expected: String| FieldError {
             field: format!("overrides[{position}].{field}"),
             value: excerpt(value),
             expected,
@@ -66,6 +59,7 @@ pub(super) fn read(
     Ok(overrides)
 }
 
+/// Scales the Budget's burst by the ratio of the override's limit to the Budget's.
 fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
     if default_limit == 0 {
         return burst;
@@ -109,12 +103,13 @@ fn key(
     if per.is_empty() {
         return Err("no overrides in a Budget without `per`".to_owned());
     }
-    let values =
-        per.iter().map(value_of).collect::<Option<Vec<_>>>().filter(|_| spec.bucket.len() == per.len());
-    let values = values.ok_or_else(|| {
-        let names: Vec<String> = per.iter().map(ToString::to_string).collect();
-        format!("a value for each dimension in `per` ({}), and no others", names.join(", "))
-    })?;
+    let values = match per.iter().map(value_of).collect::<Option<Vec<_>>>() {
+        Some(values) if spec.bucket.len() == per.len() => values,
+        Some(_) | None => {
+            let names: Vec<String> = per.iter().map(ToString::to_string).collect();
+            return Err(format!("a value for each dimension in `per` ({}), and no others", names.join(", ")));
+        }
+    };
     if values.iter().any(|value| value.contains('*')) {
         return Err("exact values, without wildcards".to_owned());
     }

@@ -73,6 +73,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
     PriceTable { overrides, imported, built_in: Some(built_in::rows), drops_built_in_prices, fallback }
 }
 
+/// Whether an entry charges for input, but omits the output price of a model that has output.
 fn lacks_output(entry: &PriceEntry) -> bool {
     let has_output =
         |model: &Pattern| !WITHOUT_OUTPUT.iter().any(|word| model.to_ascii_lowercase().contains(word));
@@ -253,7 +254,7 @@ fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
     };
     ModelFacts {
         context_window: entry.context_window.map(u64::from),
-        max_prompt: entry.context_window.filter(|_| layer == PriceLayer::Override).map(u64::from),
+        max_prompt: if layer == PriceLayer::Override { entry.context_window.map(u64::from) } else { None },
         max_output: entry.max_output_tokens.map(u64::from),
         hidden_reasoning: entry.hidden_reasoning,
         on_disconnect: entry.on_disconnect,
@@ -261,13 +262,18 @@ fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
     }
 }
 
+/// Reads `notBefore` and `notAfter` as days since 1970-01-01.
 fn days(first: Option<&DateText>, last: Option<&DateText>) -> Result<(Option<u32>, Option<u32>), FieldError> {
-    match (date(".notBefore", first)?, date(".notAfter", last)?, last) {
-        (Some(from), Some(until), Some(text)) if until < from => {
-            Err(FieldError::new(".notAfter", excerpt(text), "a date on or after notBefore"))
-        }
-        (from, until, _) => Ok((from, until)),
+    let from_day = date(".notBefore", first)?;
+    let until_day = date(".notAfter", last)?;
+    if let Some(from) = from_day
+        && let Some(until) = until_day
+        && let Some(text) = last
+        && until < from
+    {
+        return Err(FieldError::new(".notAfter", excerpt(text), "a date on or after notBefore"));
     }
+    Ok((from_day, until_day))
 }
 
 /// The first eight hex digits of the SHA-256 of `content`.

@@ -207,7 +207,7 @@ fn add_model_quota(
             model: Some(model),
             selected,
             enforcement: if *shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
-            alternatives: alternatives.filter(|_| !shadow_mode),
+            alternatives: if *shadow_mode { None } else { alternatives },
         };
         add_bucket(bucket, problems);
     }

@@ -74,10 +74,9 @@ impl Base {
             let mut all = Vec::new();
             for rule in self.snapshot.routes.rules() {
                 for candidate in &rule.candidates {
-                    let fixed = candidate
-                        .fixed_model()
-                        .filter(|_| rule.models.is_empty())
-                        .map(|model| (model.into(), None));
+                    // A rule that names no model is known to send only its fixed model, if it has one.
+                    let fixed = if rule.models.is_empty() { candidate.fixed_model() } else { None };
+                    let fixed = fixed.map(|model| (model.into(), None));
                     let named =
                         rule.models.iter().map(|requested| (candidate.model(requested), Some(requested)));
                     let models: BTreeSet<_> = named.chain(fixed).collect();

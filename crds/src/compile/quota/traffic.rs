@@ -22,7 +22,7 @@ use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::compile::targets::Targets;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
     BackendTrafficPolicySpec, CostFrom, CostMetadata, CostSpecifier, RateLimit, RateLimitCost, RateLimitRule,
     RateLimitType, RateLimitUnit, RateLimitValue, TRAFFIC_FIELDS,
@@ -84,7 +84,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             if place.is_local && rule.client_selectors.is_empty() {
                 selected.conditions.extend(unless_other_local_rules(loaded, spec));
             }
-            compile_rule(context, loaded, (&place, rule, &selected, &claims), (budgets, problems));
+            let rule = PolicyRule { loaded, place, spec: rule, selected };
+            compile_rule(context, &rule, &claims, budgets, problems);
         }
     }
 }
@@ -115,23 +116,24 @@ fn report_retries(
     problems: &mut Vec<Problem>,
 ) {
     let triggers = spec.retry.iter().flat_map(|retry| &retry.retry_on).flat_map(|on| &on.triggers);
-    for (i, _) in triggers.enumerate().filter(|(_, trigger)| !RETRY_TRIGGERS.contains(&&***trigger)) {
-        let field = format!("spec.retry.retryOn.triggers[{i}]");
-        problems.push(loaded.ignored(&field, format!("one of {}", RETRY_TRIGGERS.join(", "))));
+    for (i, trigger) in triggers.enumerate() {
+        let name: &str = trigger;
+        if !RETRY_TRIGGERS.contains(&name) {
+            let field = format!("spec.retry.retryOn.triggers[{i}]");
+            problems.push(loaded.ignored(&field, format!("one of {}", RETRY_TRIGGERS.join(", "))));
+        }
     }
+
     let mut routes = claims.iter().flat_map(|claim| &claim.rules).map(|rule| &context.rules[*rule].route);
     let index = context.index;
-    if let Some(route) =
-        routes.find(|route| index.http_routes.find(route).is_some() && index.routes.find(route).is_none())
-    {
-        for (field, _) in [("spec.retry", spec.retry.is_some()), ("spec.timeout", spec.timeout.is_some())]
-            .into_iter()
-            .filter(|(_, is_set)| *is_set)
-        {
-            let expected =
-                format!("only AIGatewayRoutes as targets (it has no effect on the HTTPRoute {route})");
-            problems.push(loaded.ignored(field, expected));
-        }
+    let is_http_route = |route| index.http_routes.find(route).is_some() && index.routes.find(route).is_none();
+    let Some(route) = routes.find(|route| is_http_route(*route)) else { return };
+    let expected = format!("only AIGatewayRoutes as targets (it has no effect on the HTTPRoute {route})");
+    if spec.retry.is_some() {
+        problems.push(loaded.ignored("spec.retry", &expected));
+    }
+    if spec.timeout.is_some() {
+        problems.push(loaded.ignored("spec.timeout", &expected));
     }
 }
 
@@ -195,7 +197,7 @@ fn concurrency_limit(
 /// Where a rule is in its policy.
 struct RulePlace {
     path: String,
-    /// Its part of the budget's name.
+    /// The rule's part of the budget's name.
     label: String,
     is_local: bool,
 }
@@ -203,37 +205,46 @@ struct RulePlace {
 /// The rules that `rateLimit.type` selects.
 fn rules(spec: &BackendTrafficPolicySpec) -> Vec<(RulePlace, &RateLimitRule)> {
     let Some(RateLimit { limit_type, global, local }) = &spec.rate_limit else { return Vec::new() };
-    let global = global.as_ref().filter(|_| *limit_type != Some(RateLimitType::Local));
-    let local = local.as_ref().filter(|_| *limit_type != Some(RateLimitType::Global));
-    let lists =
-        [("global", "", global.map(|all| &all.rules)), ("local", "local-", local.map(|all| &all.rules))];
-    let rules = lists.into_iter().flat_map(|(field, prefix, rules)| {
-        rules.into_iter().flatten().enumerate().map(move |(i, rule)| {
-            (
-                RulePlace {
-                    path: format!("spec.rateLimit.{field}.rules[{i}]"),
-                    label: format!("{prefix}{i}"),
-                    is_local: field == "local",
-                },
-                rule,
-            )
-        })
-    });
-    rules.collect()
+
+    let mut rules = Vec::new();
+    if let Some(global) = global
+        && *limit_type != Some(RateLimitType::Local)
+    {
+        for (i, rule) in global.rules.iter().enumerate() {
+            let path = format!("spec.rateLimit.global.rules[{i}]");
+            rules.push((RulePlace { path, label: i.to_string(), is_local: false }, rule));
+        }
+    }
+    if let Some(local) = local
+        && *limit_type != Some(RateLimitType::Global)
+    {
+        for (i, rule) in local.rules.iter().enumerate() {
+            let path = format!("spec.rateLimit.local.rules[{i}]");
+            rules.push((RulePlace { path, label: format!("local-{i}"), is_local: true }, rule));
+        }
+    }
+    rules
 }
 
+/// A rate limit rule of a policy, with its compiled selectors.
+struct PolicyRule<'a> {
+    loaded: &'a Loaded,
+    place: RulePlace,
+    spec: &'a RateLimitRule,
+    selected: Selection,
+}
+
+/// Compiles a rate limit rule into one budget for each target and cost. A shared rule treats all targets as one.
 fn compile_rule(
     context: &Context<'_, '_>,
-    loaded: &Loaded,
-    (RulePlace { path, label: rule_label, .. }, rule, selected, claims): (
-        &RulePlace,
-        &RateLimitRule,
-        &Selection,
-        &[&Claim],
-    ),
-    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+    rule: &PolicyRule<'_>,
+    claims: &[&Claim],
+    budgets: &mut BudgetBuilder,
+    problems: &mut Vec<Problem>,
 ) {
-    let RateLimitRule { client_selectors: _, limit, cost, shared, shadow_mode } = rule;
+    let loaded = rule.loaded;
+    let path = &rule.place.path;
+    let RateLimitRule { client_selectors: _, limit, cost, shared, shadow_mode: _ } = rule.spec;
     if limit.from_metadata.is_some() {
         let expected = "requests and unit instead (limits from dynamic metadata are not supported)";
         problems.push(loaded.ignored(&format!("{path}.limit.fromMetadata"), expected));
@@ -249,7 +260,7 @@ fn compile_rule(
     for (label, rules) in claimed.into_iter().filter(|(_, rules)| !rules.is_empty()) {
         let groups = match group_by_cost(context, (label, &rules), cost.as_ref()) {
             Ok(groups) => groups,
-            Err((field, value, expected)) => {
+            Err(FieldError { field, value, expected }) => {
                 problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
                 return;
             }
@@ -259,8 +270,7 @@ fn compile_rule(
             problems.push(loaded.ignored(&format!("{path}.shared"), expected));
         }
         for group in groups {
-            let compiled = rule_budget(loaded, (rule_label, limit, *shadow_mode), (group, *shared), selected);
-            match compiled {
+            match rule_budget(rule, group) {
                 Ok(compiled) => add((loaded, path), compiled, (budgets, problems)),
                 Err(expected) => problems.push(loaded.problem(&format!("{path}.cost"), "", expected)),
             }
@@ -273,7 +283,7 @@ fn group_by_cost(
     context: &Context<'_, '_>,
     (label, rules): (String, &[usize]),
     cost: Option<&RateLimitCost>,
-) -> Result<Vec<CostGroup>, (&'static str, String, String)> {
+) -> Result<Vec<CostGroup>, FieldError> {
     let mut by_source: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for rule in rules {
         by_source.entry(source(context, *rule, cost)?).or_default().push(*rule);
@@ -292,15 +302,15 @@ fn source(
     context: &Context<'_, '_>,
     rule: usize,
     cost: Option<&RateLimitCost>,
-) -> Result<String, (&'static str, String, String)> {
-    let (request, response) = cost
-        .map_or((None, None), |RateLimitCost { request, response }| (request.as_ref(), response.as_ref()));
+) -> Result<String, FieldError> {
+    let request = cost.and_then(|cost| cost.request.as_ref());
+    let response = cost.and_then(|cost| cost.response.as_ref());
     let on_request = match request {
         None => DEFAULT_REQUEST_COST,
         Some(CostSpecifier { from: CostFrom::Number, number, metadata: _ }) => number.unwrap_or(0),
         Some(CostSpecifier { from: CostFrom::Metadata, .. }) => {
             let expected = "Number (usage is not known when a request arrives)".to_owned();
-            return Err(("cost.request.from", "Metadata".to_owned(), expected));
+            return Err(FieldError::new("cost.request.from", "Metadata", expected));
         }
     };
     let response_metadata = match response {
@@ -313,13 +323,13 @@ fn source(
     let Some(CostMetadata { namespace, key }) = response_metadata else { return constant(on_request) };
     if namespace != COST_NAMESPACE {
         let expected = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
-        return Err(("cost.response.metadata.namespace", excerpt(namespace), expected));
+        return Err(FieldError::new("cost.response.metadata.namespace", excerpt(namespace), expected));
     }
     let route_rule = &context.rules[rule];
     let Some(cost) = route_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
         let expected =
             format!("a metadataKey from the llmRequestCosts of {} or its Gateway", route_rule.route);
-        return Err(("cost.response.metadata.key", excerpt(key), expected));
+        return Err(FieldError::new("cost.response.metadata.key", excerpt(key), expected));
     };
     Ok(match on_request {
         0 => measures::source(cost).to_owned(),
@@ -327,19 +337,17 @@ fn source(
     })
 }
 
-fn constant(count: u64) -> Result<String, (&'static str, String, String)> {
+fn constant(count: u64) -> Result<String, FieldError> {
     match count {
-        0 => Err(("cost", "0".to_owned(), "a cost greater than 0".to_owned())),
+        0 => Err(FieldError::new("cost", "0", "a cost greater than 0")),
         count => Ok(format!("{count}u")),
     }
 }
 
-fn rule_budget(
-    loaded: &Loaded,
-    (rule_label, limit, shadow_mode): (&str, &RateLimitValue, bool),
-    (group, shared): (CostGroup, bool),
-    selected: &Selection,
-) -> Result<CompiledBudget, String> {
+/// Builds the budget of a rate limit rule for one group of route rules. An error is the `expected` text for its cost.
+fn rule_budget(rule: &PolicyRule<'_>, group: CostGroup) -> Result<CompiledBudget, String> {
+    let PolicyRule { loaded, place, spec, selected } = rule;
+    let RateLimitRule { limit, shared, shadow_mode, .. } = spec;
     let CostGroup { label, rules, source } = group;
     let RateLimitValue { requests, unit: window, from_metadata: _ } = limit;
     let (unit, expression) = measures::from_source(&source)?;
@@ -361,13 +369,13 @@ fn rule_budget(
         per.insert(0, Dimension::Route);
     }
     let budget = Budget {
-        name: format!("BackendTrafficPolicy/{}/{rule_label}/{label}", loaded.name),
+        name: format!("BackendTrafficPolicy/{}/{}/{label}", loaded.name, place.label),
         covers: BudgetSelector { matchers: selected.matchers.clone() },
         per,
         unit,
         limit: *requests,
         window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
-        enforcement: if shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
+        enforcement: if *shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
         on_exhausted: OnExhausted::Refuse,
     };
     Ok(CompiledBudget {

@@ -46,6 +46,7 @@ pub(in crate::compile) fn remove_conflicts(
     };
     let model_routes = routes(true);
     let path_routes = routes(false);
+
     let claims = models.iter().enumerate().map(|(position, entry)| Claim {
         position,
         route: model_routes[&entry.rule.route],
@@ -54,6 +55,7 @@ pub(in crate::compile) fn remove_conflicts(
     });
     let conflicting = conflicts(index, claims.collect(), problems);
     remove(models, &conflicting);
+
     let claims = paths.iter().enumerate().map(|(position, (matches, rule, attachments))| Claim {
         position,
         route: path_routes[&rule.rule.route],
@@ -65,14 +67,21 @@ pub(in crate::compile) fn remove_conflicts(
 }
 
 fn remove<T>(entries: &mut Vec<T>, positions: &HashSet<usize>) {
-    let mut next = 0..;
-    entries.retain(|_| next.next().is_some_and(|position| !positions.contains(&position)));
+    let mut position = 0;
+    entries.retain(|_| {
+        let is_kept = !positions.contains(&position);
+        position += 1;
+        is_kept
+    });
 }
 
 /// The positions of the tenants' claims that overlap an earlier claim of another namespace.
 fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<Problem>) -> HashSet<usize> {
     claims.sort_by_cached_key(|claim| index.precedence(claim.route));
-    let (mut by_model, mut others): (HashMap<&str, Vec<&Claim<'_>>>, Vec<&Claim<'_>>) = Default::default();
+
+    // The accepted claims are also kept by exact model, so that such a claim is not compared with every other.
+    let mut by_model: HashMap<&str, Vec<&Claim<'_>>> = HashMap::new();
+    let mut others: Vec<&Claim<'_>> = Vec::new();
     let mut accepted: Vec<&Claim<'_>> = Vec::new();
     let mut conflicting = HashSet::new();
     for claim in &claims {
@@ -121,9 +130,11 @@ impl Claim<'_> {
 
 impl<'a> Subject<'a> {
     fn from_headers(headers: &'a [HeaderMatch]) -> Self {
-        let pattern =
-            || headers.iter().find(|header| header.name == MODEL_HEADER).map(|header| &header.value);
-        headers.iter().find_map(HeaderMatch::exact_model).map_or_else(|| Self::Models(pattern()), Self::Model)
+        if let Some(model) = headers.iter().find_map(HeaderMatch::exact_model) {
+            return Self::Model(model);
+        }
+        let model_header = headers.iter().find(|header| header.name == MODEL_HEADER);
+        Self::Models(model_header.map(|header| &header.value))
     }
 
     /// Whether a request could match both. Two regular expressions always count as overlapping.

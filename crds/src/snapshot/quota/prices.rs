@@ -130,6 +130,7 @@ impl PriceTable {
         let own =
             self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
         let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
+
         let name = vendors::makers_name(model);
         // All models of `MAKERS` have one of these prefixes. For other names, avoid parsing those vendors' rows.
         let makers = if ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start)) {
@@ -189,6 +190,8 @@ impl PriceTable {
         let mut patches = Vec::new();
         let mut discount = None;
         let mut found = None;
+
+        // The operator's entries are read until one sets a price. Those before it may change that price.
         let rows_of = |model| {
             self.overrides.matching(Query { model, ..query.own_vendor() }).map(move |row| (row, model))
         };
@@ -204,6 +207,7 @@ impl PriceTable {
                 (None, None) => {}
             }
         }
+
         let listed = || {
             let (price, model) = self.list_price(query, catalog_names)?;
             Some(FoundPrice {
@@ -215,6 +219,7 @@ impl PriceTable {
             let price = self.fallback.price(Query { model, ..query.own_vendor() })?;
             Some(FoundPrice { price: Arc::clone(price), model })
         };
+
         let found = found.or_else(listed).or_else(|| names.iter().find_map(fallback))?;
         let price = patches.iter().rev().fold(found.price, |price, patch| patch.apply(&price).into());
         Some(FoundPrice { price, ..found })
@@ -244,12 +249,9 @@ impl PriceTable {
             let start = found.len();
             found.extend(self.imported.matching(query).map(|row| (row, false)));
             for vendor in query.vendors.iter().copied().map(Some).chain([None]) {
-                found.extend(
-                    self.built_in
-                        .into_iter()
-                        .flat_map(|rows| rows(vendor).matching(query))
-                        .map(|row| (row, true)),
-                );
+                if let Some(built_in) = self.built_in {
+                    found.extend(built_in(vendor).matching(query).map(|row| (row, true)));
+                }
             }
             let position = |row: &PriceRow| {
                 query.vendors.iter().position(|vendor| row.scope == PriceScope::Vendor(*vendor))

@@ -36,9 +36,13 @@ pub(super) fn is_certain(backend: &Backend) -> bool {
 
 /// The maker that defined the API schema. Its prices apply to its models if the backend's vendor has no price for them.
 pub(super) fn of_schema(schema: Schema) -> &'static [Vendor] {
-    let makers: [(_, &[_]); 2] =
-        [(Schema::OpenAi, &[Vendor::OpenAi]), (Schema::Anthropic, &[Vendor::Anthropic])];
-    makers.into_iter().find(|(own, _)| *own == schema).map_or(&[], |(_, maker)| maker)
+    if schema == Schema::OpenAi {
+        &[Vendor::OpenAi]
+    } else if schema == Schema::Anthropic {
+        &[Vendor::Anthropic]
+    } else {
+        &[]
+    }
 }
 
 /// Recognizes a vendor by the backend's host. If the host is unknown, such as a proxy, the backend's name is compared
@@ -67,9 +71,13 @@ fn recognize(backend: &Backend) -> Option<&'static Vendor> {
 /// the model ID with a region prefix.
 pub(super) fn names<'a>(vendors: &[Vendor], model: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
     let is_aws = vendors == [Vendor::Aws];
-    let shorter =
-        move |name: &&'a str| name.rsplit_once('/').or_else(|| name.split_once('.')).filter(|_| is_aws);
-    std::iter::successors(Some(model), move |name| shorter(name).map(|(_, rest)| rest))
+    std::iter::successors(Some(model), move |name: &&'a str| {
+        if !is_aws {
+            return None;
+        }
+        let (_prefix, rest) = name.rsplit_once('/').or_else(|| name.split_once('.'))?;
+        Some(rest)
+    })
 }
 
 /// The name that the maker uses for a model, without reseller prefixes as in `us.anthropic.claude-…` or `openai/gpt-…`.

@@ -69,7 +69,7 @@ pub enum KeyRejection {
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerTable {
     by_key: imbl::HashMap<Digest, Arc<KeyRecord>>,
-    /// By `KeyRecord::key`.
+    /// The hash of each key, by `KeyRecord::key`.
     digests: OrdMap<Arc<str>, Digest>,
     /// The hashes that [`ConsumerTable::revoke`] has disabled.
     revoked: imbl::HashSet<Digest>,
@@ -189,7 +189,8 @@ impl ConsumerTable {
 
     /// Returns the hash of the key named `namespace/consumer/key`, even if it is revoked.
     pub fn hash_of(&self, key: &str) -> Option<String> {
-        Some(format!("sha256:{}", hex::encode(self.digests.get(key)?.0)))
+        let Digest(bytes) = self.digests.get(key)?;
+        Some(format!("sha256:{}", hex::encode(bytes)))
     }
 
     pub(crate) fn by_digest(&self, digest: &Digest) -> Option<&KeyRecord> {
@@ -197,7 +198,8 @@ impl ConsumerTable {
     }
 
     fn enabled(&self, digest: &Digest) -> Option<&KeyRecord> {
-        self.by_digest(digest).filter(|_| !self.revoked.contains(digest))
+        let record = self.by_digest(digest)?;
+        if self.revoked.contains(digest) { None } else { Some(record) }
     }
 
     /// Whether anonymous requests are allowed, which is the case only if no Consumer is defined. An invalid Consumer
@@ -286,7 +288,9 @@ impl ConsumerTable {
     }
 
     pub(crate) fn remove_subject(&mut self, issuer: &str, subject: &str) {
-        self.by_subject.get_mut(issuer).map(|subjects| subjects.remove(subject));
+        if let Some(subjects) = self.by_subject.get_mut(issuer) {
+            subjects.remove(subject);
+        }
     }
 }
 
