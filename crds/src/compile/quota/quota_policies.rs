@@ -9,10 +9,10 @@ use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::Context;
 use super::budgets::{add, with_defaults};
 use super::measures::{self, CostUnit};
 use super::selectors::{self, Selection};
+use crate::compile::context::Context;
 use crate::compile::grants;
 use crate::compile::index::Entry;
 use crate::load::Loaded;
@@ -67,7 +67,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             let kind = (&*target.group, &*target.kind);
             let found = grants::check(index, (AI_GROUP, "QuotaPolicy", own_namespace), kind, &backend)
                 .and_then(|()| {
-                    index.service_backends.find(&backend).ok_or_else(|| index.missing(kind.1, &backend))
+                    index.service_backends.find(&backend).ok_or_else(|| index.missing(&target.kind, &backend))
                 });
             if let Err(expected) = found {
                 let field = format!("spec.targetRefs[{i}]");
@@ -207,7 +207,7 @@ fn add_model_quota(
             model: Some(model),
             selected,
             enforcement: if *shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
-            alternatives: alternatives.filter(|_| !shadow_mode),
+            alternatives: if *shadow_mode { None } else { alternatives },
         };
         add_bucket(bucket, problems);
     }

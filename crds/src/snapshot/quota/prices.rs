@@ -130,6 +130,7 @@ impl PriceTable {
         let own =
             self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
         let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
+
         let name = vendors::makers_name(model);
         // All models of `MAKERS` have one of these prefixes. For other names, avoid parsing those vendors' rows.
         let makers = if ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start)) {
@@ -141,7 +142,8 @@ impl PriceTable {
         facts.or(ModelFacts { on_disconnect: None, ..at_maker.fold(ModelFacts::default(), merge) })
     }
 
-    /// The models that `backend` may have: those of the vendors whose prices apply to it, and those that PriceLists name.
+    /// The models that `backend` may have: those of the vendors whose prices apply to it, and those that PriceLists
+    /// name.
     pub(crate) fn possible_models(&self, backend: &Backend) -> Vec<&str> {
         self.models(backend, vendors::of(backend), |_| true)
     }
@@ -188,6 +190,8 @@ impl PriceTable {
         let mut patches = Vec::new();
         let mut discount = None;
         let mut found = None;
+
+        // The operator's entries are read until one sets a price. Those before it may change that price.
         let rows_of = |model| {
             self.overrides.matching(Query { model, ..query.own_vendor() }).map(move |row| (row, model))
         };
@@ -203,6 +207,7 @@ impl PriceTable {
                 (None, None) => {}
             }
         }
+
         let listed = || {
             let (price, model) = self.list_price(query, catalog_names)?;
             Some(FoundPrice {
@@ -214,6 +219,7 @@ impl PriceTable {
             let price = self.fallback.price(Query { model, ..query.own_vendor() })?;
             Some(FoundPrice { price: Arc::clone(price), model })
         };
+
         let found = found.or_else(listed).or_else(|| names.iter().find_map(fallback))?;
         let price = patches.iter().rev().fold(found.price, |price, patch| patch.apply(&price).into());
         Some(FoundPrice { price, ..found })
@@ -224,7 +230,10 @@ impl PriceTable {
         let find = |vendors, model: &'m str| {
             let mut rows = self.in_catalog(Query { vendors, model, ..query });
             rows.find_map(|(row, is_built_in)| {
-                Some((row.price.as_ref().filter(|_| !(is_built_in && self.drops_built_in_prices))?, model))
+                if is_built_in && self.drops_built_in_prices {
+                    return None;
+                }
+                Some((row.price.as_ref()?, model))
             })
         };
         let vendors = [query.vendors, vendors::of_schema(query.backend.schema)];
@@ -240,12 +249,9 @@ impl PriceTable {
             let start = found.len();
             found.extend(self.imported.matching(query).map(|row| (row, false)));
             for vendor in query.vendors.iter().copied().map(Some).chain([None]) {
-                found.extend(
-                    self.built_in
-                        .into_iter()
-                        .flat_map(|rows| rows(vendor).matching(query))
-                        .map(|row| (row, true)),
-                );
+                if let Some(built_in) = self.built_in {
+                    found.extend(built_in(vendor).matching(query).map(|row| (row, true)));
+                }
             }
             let position = |row: &PriceRow| {
                 query.vendors.iter().position(|vendor| row.scope == PriceScope::Vendor(*vendor))
