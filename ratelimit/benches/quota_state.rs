@@ -1,7 +1,7 @@
-//! How fast the quota state applies, how much a bucket weighs, and how long a snapshot takes. Prints figures; asserts nothing
-//! about time.
+//! How fast the quota state applies commands, how much a bucket weighs, and how long a snapshot takes. Prints figures;
+//! asserts nothing about time.
 //!
-//! `cargo bench -p tollgate-ratelimit --bench ledger`
+//! `cargo bench -p tollgate-ratelimit --bench quota_state`
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! What the wallet's hot path costs: `cargo bench -p tollgate-ratelimit --bench wallet`. Prints one line a figure, the best of
-//! several runs: what else runs on the machine only adds.
+//! What the wallet's hot path costs: `cargo bench -p tollgate-ratelimit --bench wallet`. Prints one line a figure, the
+//! best of several runs: what else runs on the machine only adds.
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::hint::black_box;
@@ -132,7 +132,7 @@ fn local_bucket(wallet: &Wallet, budget: u32, user: u32) -> Arc<LocalBucket> {
         refill: tollgate_ratelimit::window::Refill::Rarely,
         idle_ms: None,
     };
-    wallet.local_bucket(&name, &terms).expect("few allotments")
+    wallet.local_bucket(&name, &terms).expect("few local buckets")
 }
 
 fn row(user: usize) -> (RowKey, Row) {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!            a node                                    the cluster
-//!  request ──reserve──▶ Wallet ──Batch──▶ (Raft) ──▶ Quota state::apply ──▶ BatchResponse ──▶ Wallet
+//!  request ──reserve──▶ Wallet ──Batch──▶ (Raft) ──▶ QuotaState::apply ──▶ BatchResponse ──▶ Wallet
 //!     │                   │ leases                     │ buckets, leases, sessions
 //!     └──settle / drop──▶ │ rows ─────────────────────▶│ rows: usage totals
 //!                         ▼
@@ -10,8 +10,8 @@
 //! ```
 //!
 //! Suggested reading order: [`budget`] and [`window`] (definitions), [`quota_state`] (the replicated state machine),
-//! [`wallet`] (a node's leases), [`capacity`] (who goes first at a provider's limit), `response` (how much to reserve), [`journal`] (a node's write-ahead log), [`wire`]
-//! (versioned encodings).
+//! [`wallet`] (a node's leases), [`capacity`] (who goes first at a provider's limit), `response` (how much to reserve),
+//! [`journal`] (a node's write-ahead log), [`wire`] (versioned encodings).
 //!
 //! # Terms
 //!
@@ -20,14 +20,19 @@
 //! | budget | a limit on one unit per window, with a selector and the dimensions that divide it into buckets |
 //! | bucket | a budget's counter for one key in one window |
 //! | lease | the share of a bucket that one session may spend; its totals (granted, settled, overrun, returned) only grow |
-//! | session | one run of a node's process |
+//! | quota state | the replicated state machine of budgets, buckets and leases: [`QuotaState`] |
+//! | leader | the Raft leader, which applies a wallet's batches to the quota state and responds to them |
+//! | session | one run of a node's process, which owns its leases; unrelated to a client's or an operator's session |
 //! | wallet | all leases of a node |
+//! | local bucket | a node's leases for one bucket |
 //! | reservation | the amount held for a running request; it may grow with the response, and is settled, released or forfeited |
 //! | allowance | what a node may spend without a lease: nothing for a strict budget, `per_node` for a bounded one |
 //! | overrun | spend without a lease: by bounded and shadow budgets, or by a response that exceeds its reservation |
-//! | recall | the quota state's request that a node return the part of a lease that it does not need |
+//! | job | the reservation for a provider's batch or background response; the quota state keeps it, so any node can settle it |
+//! | recall | the leader's request that a node return the part of a lease that it does not need |
 //! | settlement | a request's actual usage, which replaces its reservation |
 //! | row | the sum of settlements for one consumer, model, backend and hour |
+//! | ledger | the usage history: all rows |
 //! | forfeit | the balance of a closed session's leases, which counts as spent |
 //!
 //! # Invariants
@@ -42,8 +47,8 @@
 //! 6. The same commands produce the same bytes, and a snapshot restores to the same bytes.
 //! 7. A reservation ends exactly once.
 //!
-//! [`QuotaState::check`] checks the invariants that the quota state can see. The simulator and the model checker check all of
-//! them, and use planted faults ([`fault`]) to prove that they detect violations.
+//! [`QuotaState::check`] checks the invariants that the quota state can see. The simulator and the model checker check
+//! all of them, and use planted faults ([`fault`]) to prove that they detect violations.
 
 pub mod budget;
 pub mod capacity;

@@ -71,7 +71,7 @@ pub struct Tier {
     pub rates: Rates,
 }
 
-/// Usage that is priced separately but not recorded separately in the quota state.
+/// Usage that is priced separately but not recorded separately in the ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExtraUsage {
     /// The part of the cache writes that is kept for an hour instead of a few minutes.

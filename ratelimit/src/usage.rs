@@ -1,4 +1,4 @@
-//! Token usage by kind, as providers bill it and the quota state records it.
+//! Token usage by kind, as providers bill it and the ledger records it.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! The model checker runs the wallet's balance through every order that its threads can take. Does nothing in a normal test run:
-//! `deploy/test loom`.
+//! The model checker runs the wallet's balance through every order that its threads can take. Does nothing in a normal
+//! test run: `deploy/test loom`.
 #![cfg(loom)]
 
 use std::sync::Arc;

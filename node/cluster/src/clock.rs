@@ -77,7 +77,8 @@ pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTim
     if cluster != wall {
         clock.peer_offset_ms = Some(offset_ms);
     } else if let Some(before_ms) = clock.peer_offset_ms.take() {
-        // Continue from the peers' time. The filter accepts the wall clock now if it is close, or else once it is stable.
+        // Continue from the peers' time. The filter accepts the wall clock now if it is close, or else once it is
+        // stable.
         let is_close = before_ms.abs_diff(offset_ms) <= TOLERANCE_MS;
         clock.filter =
             JumpFilter { offset_ms: Some(if is_close { offset_ms } else { before_ms }), pending_jump: None };

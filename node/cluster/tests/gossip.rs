@@ -68,8 +68,8 @@ async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("not within {TIMEOUT:?}: {what}"))
 }
 
-/// Counts time in timer ticks of the test's only thread, which also runs the nodes. Time during which the machine does not
-/// schedule that thread, or the thread computes, is not counted: a slow machine reads less, never more.
+/// Counts time in timer ticks of the test's only thread, which also runs the nodes. Time during which the machine does
+/// not schedule that thread, or the thread computes, is not counted: a slow machine reads less, never more.
 struct TickClock(Arc<AtomicU32>);
 
 impl TickClock {

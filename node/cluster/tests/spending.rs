@@ -1,4 +1,4 @@
-//! Spending across three nodes: a strict budget is never exceeded, the quota state records each request exactly once, and a
+//! Spending across three nodes: a strict budget is never exceeded, the ledger records each request exactly once, and a
 //! leader failover does not affect nodes that hold leases.
 
 use std::collections::BTreeMap;
@@ -182,8 +182,8 @@ async fn usage_before_a_crash_is_reported_after_restart() {
     member.node.stop().await;
 }
 
-/// The quota state closes the session of a running process, as happens when an operator names the wrong node. The process
-/// continues under a new session, and each request is recorded exactly once.
+/// The quota state closes the session of a running process, as happens when an operator names the wrong node. The
+/// process continues under a new session, and each request is recorded exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_session_is_replaced() {
     let member = cluster(1).await.remove(0);

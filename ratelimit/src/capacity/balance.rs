@@ -7,7 +7,7 @@ use crate::wallet::{RefusalReason, Refused};
 
 /// The smallest step. Each costs a log entry, and admits requests in a batch.
 const MIN_STEP_MS: f64 = 100.0;
-/// The pause after a denial. The wallet caches denials, so a retry rarely reaches the quota state.
+/// The pause after a denial. The wallet caches denials, so a retry rarely reaches the leader.
 const RETRY_MS: u64 = 20;
 /// A denial then shows that less than this is left.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
@@ -31,12 +31,12 @@ pub enum DrawResult {
     Granted,
     /// The bucket lacks the amount for now.
     Denied,
-    /// The quota state gave no decision. The node then paces itself by the whole limit.
+    /// The leader gave no decision. The node then paces itself by the whole limit.
     Unreachable,
 }
 
 impl Draw {
-    /// How long a draw waits for the quota state, which is long enough for an election.
+    /// How long a draw waits for the leader, which is long enough for an election.
     pub const fn timeout_ms(latency_ms: u64) -> u64 {
         1_000 + 3 * latency_ms
     }
@@ -82,7 +82,7 @@ impl Balance {
         self.large_ms = (self.large_ms - ms.max(0.0)).min(-self.ms).max(0.0);
     }
 
-    /// Without a quota state, time repays the debt. A large credit expires while no request wants it.
+    /// Without a leader, time repays the debt. A large credit expires while no request wants it.
     pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting: usize) {
         if self.is_unreachable && self.ms < 0.0 {
             self.add((elapsed_ms * usable).min(-self.ms));

@@ -7,8 +7,8 @@
 //!          other nodes                                      Balance ◀─ Draw ─ leases on a rolling budget
 //! ```
 //!
-//! The limit is an ordinary rolling budget in the quota state, and nodes lease from it. Its unit is a microsecond of the
-//! provider's rate, so a limit that nodes learn needs no change of the budget. A request is charged to its node's
+//! The limit is an ordinary rolling budget in the quota state, and nodes lease from it. Its unit is a microsecond of
+//! the provider's rate, so a limit that nodes learn needs no change of the budget. A request is charged to its node's
 //! balance when it is admitted, and the node then repays the balance from its leases. A request therefore waits for a
 //! lease only if the node's debt is too large, and one that ranks ahead of others may cause a larger debt.
 //!

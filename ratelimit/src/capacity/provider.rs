@@ -101,9 +101,9 @@ impl Provider {
         }
     }
 
-    /// Records a 429. Whether a provider counts in windows or with a token bucket, it refuses only after it has accepted at
-    /// least its limit within a minute. `accepted`, the tokens of the last minute, is therefore an upper bound. It is
-    /// `None` if the tokens of some node are unknown.
+    /// Records a 429. Whether a provider counts in windows or with a token bucket, it refuses only after it has
+    /// accepted at least its limit within a minute. `accepted`, the tokens of the last minute, is therefore an upper
+    /// bound. It is `None` if the tokens of some node are unknown.
     pub(super) fn record_throttle(&mut self, retry_after_ms: Option<u64>, accepted: Option<f64>) {
         let since_ms = self.throttled_ms.replace(0).filter(|since_ms| *since_ms < REPEAT_MS);
         if self.pause_ms == 0 {

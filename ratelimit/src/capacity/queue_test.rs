@@ -1,4 +1,5 @@
-//! The order and the pace of one queue. `capacity_sim` in `jepsen-style-tests` runs several with a quota state and a provider.
+//! The order and the pace of one queue. `capacity_sim` in `jepsen-style-tests` runs several with a quota state and a
+//! provider.
 
 use std::collections::BTreeMap;
 
@@ -149,7 +150,7 @@ fn a_full_queue_evicts_the_newest_request_of_the_largest_lowest_line() {
 }
 
 #[test]
-fn each_meter_is_paced_with_and_without_a_quota_state() {
+fn each_meter_is_paced_with_and_without_a_leader() {
     for (meter, per_minute) in [(Meter::Requests, 600), (Meter::Tokens, 60_000), (Meter::InputTokens, 60_000)]
     {
         for drawn in [Some([0; 4]), None] {

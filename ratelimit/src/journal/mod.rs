@@ -6,13 +6,14 @@
 //! ```
 //!
 //! Replay is only correct if the writer follows these rules:
-//! 1. Write `Reserved` and `Extended` before bytes go upstream, and append `Settled` before `PendingSettlement::record`.
-//!    Records may be buffered, in order. A write survives a killed process; a flush survives a power loss. Resolve a
-//!    record's sources when writing it: the first lease may arrive between `WalletReservation::spend` and `Settled`,
-//!    and an amount recorded under the bucket's name after `Leased` is misattributed.
-//! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the quota state never receives
-//!    anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so threads may
-//!    write in any order that follows rules 1 and 2.
+//! 1. Write `Reserved` and `Extended` before bytes go upstream, and append `Settled` before
+//!    `PendingSettlement::record`. Records may be buffered, in order. A write survives a killed process; a flush
+//!    survives a power loss. Resolve a record's sources when writing it: the first lease may arrive between
+//!    `WalletReservation::spend` and `Settled`, and an amount recorded under the bucket's name after `Leased` is
+//!    misattributed.
+//! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the quota state never
+//!    receives anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so threads
+//!    may write in any order that follows rules 1 and 2.
 //! 3. One file belongs to one session. A new file has a greater number than the previous one, starts with a
 //!    checkpoint, and takes over once that is flushed. The same holds for the first file of a session that replaces
 //!    a lost one (see `JournalState::resumed`).

@@ -49,7 +49,7 @@ pub enum Record<'a> {
         parts: Cow<'a, [Part]>,
         /// The row key, if it differs from the intent's: it has what the response said about the bill.
         key: Option<Arc<RowKey>>,
-        /// The usage to report to the quota state.
+        /// The usage to record in the ledger.
         row: Row,
     },
     /// A request ended at no cost.
@@ -69,8 +69,8 @@ pub enum Record<'a> {
         /// The lease.
         lease: LeaseId,
     },
-    /// A batch is about to be sent. If the previous batch had the same number, the quota state refused that batch. Otherwise
-    /// the quota state applied it.
+    /// A batch is about to be sent. If the previous batch had the same number, the quota state refused that batch.
+    /// Otherwise the quota state applied it.
     Sent {
         /// The batch's sequence number.
         sequence: u64,

@@ -1,4 +1,4 @@
-//! Builds the batches that a restarted node sends for its previous session, so that the quota state records every request
+//! Builds the batches that a restarted node sends for its previous session, so that the ledger records every request
 //! once and gets back what was not spent.
 //!
 //! A batch of the previous session may have been applied without its response arriving, or may still be in transit and
@@ -30,7 +30,7 @@ use crate::unit::Amount;
 /// Max items, and max rows, per recovery batch.
 const MAX_BATCH_SIZE: usize = 4096;
 const _: () =
-    assert!(MAX_BATCH_SIZE <= MAX_ITEMS && MAX_BATCH_SIZE <= MAX_BATCH_ROWS, "exceeds the ledger's limit");
+    assert!(MAX_BATCH_SIZE <= MAX_ITEMS && MAX_BATCH_SIZE <= MAX_BATCH_ROWS, "exceeds the batch limits");
 
 /// The step that remains after the batches are applied: closing the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,8 +79,8 @@ pub fn settle_previous_session(
         }
     }
     let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
-    // The journal's end is missing if the quota state has applied more batches than the journal and an earlier recovery can
-    // account for.
+    // The journal's end is missing if the quota state has applied more batches than the journal and an earlier recovery
+    // can account for.
     let complete = replayed.complete && unfinished.last_sequence <= last;
     let (items, forfeited) = lease_items(unfinished, replayed, complete);
     let left = (replayed.state.sent..).zip(contents).filter(|(sequence, _)| *sequence >= next_sequence);
@@ -93,9 +93,9 @@ pub fn settle_previous_session(
     Ok((batches, PendingClose { session, forfeited }))
 }
 
-/// The rows of a journal whose quota state no longer exists, in parts that are the same on every call. `last_applied` is the
-/// session's last batch according to a copy of that quota state. Without it, or if the copy is out of date, the batch that
-/// was in flight is left out, because it may have been applied.
+/// The rows of a journal whose quota state no longer exists, in parts that are the same on every call. `last_applied`
+/// is the session's last batch according to a copy of that quota state. Without it, or if the copy is out of date, the
+/// batch that was in flight is left out, because it may have been applied.
 pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
     let opened = replayed.opened();
     let sent = replayed.state.sent;

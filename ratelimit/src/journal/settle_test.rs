@@ -1,4 +1,4 @@
-//! Crashes a session after every event, with every outcome of the in-flight batch. In each case the quota state must record
+//! Crashes a session after every event, with every outcome of the in-flight batch. In each case the ledger must record
 //! each request once and recover the unspent amount.
 
 use std::borrow::Cow;
@@ -384,7 +384,7 @@ fn only_provably_unspent_amounts_are_returned() {
     let journal = |records: &[Record<'_>]| Some(replayed(records, BOOT));
     #[rustfmt::skip]
     let cases = [
-        // journal                          last  what the quota state knows                        settled overrun returned keep   forfeited why
+        // journal                          last  what the quota state knows                   settled overrun returned keep   forfeited why
         (journal(&all),                     1, lease,                                          Some((12,  0, 88, Keep::Close)),  0), // all of it
         (journal(&[]),                      0, lease,                                          Some(( 0,  0, 100, Keep::Close)), 0), // never used
         (journal(&all[..1]),                0, lease,                                          Some((20,  0, 80, Keep::Close)),  0), // open: in full

@@ -154,9 +154,9 @@ impl JournalState {
         Ok(())
     }
 
-    /// The initial checkpoint of a new session, for when the quota state has closed the old session of a running process
-    /// (`Wallet::resume`). Unreported rows and running requests move to the new session. The balance of the old leases
-    /// was counted as spent when they were closed.
+    /// The initial checkpoint of a new session, for when the quota state has closed the old session of a running
+    /// process (`Wallet::resume`). Unreported rows and running requests move to the new session. The balance of the old
+    /// leases was counted as spent when they were closed.
     ///
     /// After this call the old file must receive no more records, and it is never settled. The writer must create and
     /// flush the new file before the wallet resumes.

@@ -1,5 +1,5 @@
-//! Checks the quota state's invariants. Tests and the simulator check them after every command. Debug builds do so while the
-//! quota state is small.
+//! Checks the quota state's invariants. Tests and the simulator check them after every command. Debug builds do so
+//! while the quota state is small.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -89,8 +89,8 @@ pub struct QuotaState {
     rows: Rows,
     adjustments: VecDeque<AppliedAdjustment>,
     regions: Regions,
-    /// Set once the cluster has data format 4. Until then, commands have the effects that they have in format 3, because
-    /// released versions apply the same log.
+    /// Set once the cluster has data format 4. Until then, commands have the effects that they have in format 3,
+    /// because released versions apply the same log.
     rules: Option<Rules>,
     /// The recent spend of each regional group.
     demand: BTreeMap<SessionId, GroupDemand>,
@@ -115,7 +115,8 @@ pub(crate) struct BudgetEntry {
     pub(crate) budget: Budget,
     pub(crate) deleted: bool,
     pub(crate) open_buckets: u32,
-    /// Whether the limit was ever lowered or an override changed. Only this or an overrun can make a bucket's free amount negative.
+    /// Whether the limit was ever lowered or an override changed. Only this or an overrun can make a bucket's free
+    /// amount negative.
     pub(crate) lowered: bool,
     /// Whether any of the budget's buckets ever had spend beyond a lease.
     pub(crate) overran: bool,

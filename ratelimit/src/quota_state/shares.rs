@@ -8,8 +8,8 @@
 //!   of the rate as it is of the burst, so the parts together never exceed the rate or the burst.
 //! - In windows of one second, the holder gets its share of each window a few seconds before the window begins.
 //!
-//! A share is a lease, so the quota state's invariants apply. Sizes are max-min fair, and requests that wait for an ordinary
-//! lease come first. A regional group holds the shares of its nodes as one share of the global bucket.
+//! A share is a lease, so the quota state's invariants apply. Sizes are max-min fair, and requests that wait for an
+//! ordinary lease come first. A regional group holds the shares of its nodes as one share of the global bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ const NEED_TTL_MS: u64 = 3_000;
 pub(super) struct Shares {
     /// By lease.
     holders: BTreeMap<u32, Holder>,
-    /// By lease on a bucket that shares or groups compete for, what its requests for an ordinary lease are waiting for, and since when.
+    /// By lease on a bucket that shares or groups compete for, what its requests for an ordinary lease are waiting for,
+    /// and since when.
     needs: BTreeMap<u32, (Amount, Timestamp)>,
     /// In a regional quota state, by bucket, the group's share of the global bucket.
     borrowed: BTreeMap<u32, Share>,
@@ -240,8 +241,9 @@ impl QuotaState {
         active.filter_map(|(lease, _)| Some((self.shares.holders.get(&lease)?.demand, lease)))
     }
 
-    /// The demands for a bucket, smallest per node first, each with its lease. Holders in the previous window that have not asked
-    /// for this one yet are included without a lease. Otherwise the first to ask would have to give their part back.
+    /// The demands for a bucket, smallest per node first, each with its lease. Holders in the previous window that have
+    /// not asked for this one yet are included without a lease. Otherwise the first to ask would have to give their
+    /// part back.
     fn claimants(&self, slot: u32) -> Vec<(ShareDemand, Option<u32>)> {
         let mut all: Vec<_> = self.holders_of(slot).map(|(demand, lease)| (demand, Some(lease))).collect();
         let bucket = &self.buckets[slot];

@@ -77,12 +77,12 @@ impl<T> std::ops::Index<u32> for Slab<T> {
     type Output = T;
 
     fn index(&self, slot: u32) -> &T {
-        self.get(slot).expect("the ledger only refers to occupied slots")
+        self.get(slot).expect("the quota state only refers to occupied slots")
     }
 }
 
 impl<T> std::ops::IndexMut<u32> for Slab<T> {
     fn index_mut(&mut self, slot: u32) -> &mut T {
-        self.get_mut(slot).expect("the ledger only refers to occupied slots")
+        self.get_mut(slot).expect("the quota state only refers to occupied slots")
     }
 }

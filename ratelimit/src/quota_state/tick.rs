@@ -48,8 +48,8 @@ impl QuotaState {
         due
     }
 
-    /// Closes the bucket of a session if no node has leased it since its check was scheduled, and no job will settle into
-    /// it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
+    /// Closes the bucket of a session if no node has leased it since its check was scheduled, and no job will settle
+    /// into it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
     fn close_if_idle(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
         let bucket = &self.buckets[slot];
         let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());

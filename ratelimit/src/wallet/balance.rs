@@ -3,11 +3,11 @@
 //! ```text
 //!   granted ─┬─ avail ──take──▶ held ──settle──▶ spent
 //!            │    ▲──────────────┘ give back
-//!            └─ withdrawn (deducted here before it is reported to the quota state)
+//!            └─ withdrawn (deducted here before it is reported to the leader)
 //! ```
 //!
 //! The held amount is not stored. It is `granted - withdrawn - spent - avail`, so no two counters can disagree about
-//! it. Only the reporter (the part of the wallet that talks to the quota state) writes `granted` and `withdrawn`. Any thread
+//! it. Only the reporter (the part of the wallet that talks to the leader) writes `granted` and `withdrawn`. Any thread
 //! may write the other counters.
 
 use super::sync::{AtomicBool, AtomicU64, Ordering};
@@ -199,7 +199,7 @@ pub enum Usable {
     AllowanceOnly,
 }
 
-/// How soon spend is reported to the quota state.
+/// How soon spend is reported to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportUrgency {
     /// With the next regular report.
@@ -214,7 +214,7 @@ pub(super) enum ReportUrgency {
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct Balance {
-    /// The amount that the quota state granted.
+    /// The amount that the leader granted.
     pub lease: Account,
     /// The amount that may be spent beyond the lease: 0 for strict budgets, `per_node` for bounded ones, unlimited for
     /// shadow ones.

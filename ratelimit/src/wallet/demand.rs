@@ -40,7 +40,7 @@ pub(super) struct Demand {
 /// The inputs to lease sizing other than the averages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizing {
-    /// The round-trip time to the quota state.
+    /// The round-trip time to the leader.
     pub(super) round_trip_ms: u64,
     /// The typical request size.
     pub(super) typical: Amount,

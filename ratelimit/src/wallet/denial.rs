@@ -1,11 +1,11 @@
-//! Caches the quota state's denials with the amounts denied, so that repeated requests need no round trip.
+//! Caches the leader's denials with the amounts denied, so that repeated requests need no round trip.
 //!
 //! A need is the part of a request's amount that the node does not have. Three rules apply a cached denial to other
 //! requests:
 //!
 //! - If a need was denied, every larger need is denied too, for a reason at least as permanent.
 //! - A need between two needs that were denied for the same reason is denied for that reason.
-//! - The quota state only promises a notification when the last denied need, or a larger need, can be met. Denials of
+//! - The leader only promises a notification when the last denied need, or a larger need, can be met. Denials of
 //!   smaller needs therefore expire quickly.
 
 use super::local_bucket::CONTENDED_TTL_MS;
@@ -62,7 +62,7 @@ impl Denied {
 }
 
 impl Denials {
-    /// The cached denial for a request. `None` if the quota state might decide differently and must be asked. `limit` is the
+    /// The cached denial for a request. `None` if the leader might decide differently and must be asked. `limit` is the
     /// bucket's assumed capacity.
     pub(super) fn lookup(&self, query: DenialQuery, limit: Amount, now: NodeTime) -> Option<Denied> {
         let valid = |denial: &&Denial| now < denial.expires_at;
@@ -89,7 +89,7 @@ impl Denials {
         self.needs.iter().any(|denial| now < denial.expires_at)
     }
 
-    /// Caches a denial from the quota state.
+    /// Caches a denial from the leader.
     pub(super) fn add(&mut self, query: DenialQuery, reason: Denied, expires_at: NodeTime, now: NodeTime) {
         let DenialQuery { amount, need } = query;
         self.expire_soon(need, now);
@@ -112,13 +112,13 @@ impl Denials {
         self.needs.insert(index, Denial { need, amount, reason, expires_at });
     }
 
-    /// Updates the cache after the quota state granted `need`.
+    /// Updates the cache after the leader granted `need`.
     pub(super) fn granted(&mut self, need: Amount, now: NodeTime) {
         self.needs.retain(|old| old.need > need);
         self.expire_soon(Amount::MAX, now);
     }
 
-    /// Shortens the lifetime of denials below `below`, because the quota state will send no notification for them.
+    /// Shortens the lifetime of denials below `below`, because the leader will send no notification for them.
     fn expire_soon(&mut self, below: Amount, now: NodeTime) {
         for old in self.needs.iter_mut().filter(|old| old.need < below) {
             old.expires_at = old.expires_at.min(now.plus(CONTENDED_TTL_MS));
@@ -174,8 +174,8 @@ mod tests {
             (&[(0, 10, SPENT), (1, 300, LARGE)], 2,   200, Some(LARGE), "more than the bucket ever has"),
             (&[(0, 10, SPENT), (1, 300, LARGE)], 2,   100, Some(SPENT), "and no more than that"),
             (&[(0, 300, LARGE)],               1,     100, None,        "says nothing of smaller ones"),
-            (&[(0, 10, SPENT), (1, 300, LARGE)], 252, 10,  None,        "the ledger would tell of 300 only"),
-            (&[(0, 300, LARGE), (1, 10, SPENT)], 252, 10,  Some(SPENT), "the ledger would tell of 10"),
+            (&[(0, 10, SPENT), (1, 300, LARGE)], 252, 10,  None,        "the leader would tell of 300 only"),
+            (&[(0, 300, LARGE), (1, 10, SPENT)], 252, 10,  Some(SPENT), "the leader would tell of 10"),
             (&[(0, 10, SPENT), (1, 30, HELD)], 2,     10,  None,        "30 are there: 10 can't be spent for good"),
             (&[(0, 30, HELD), (1, 10, SPENT)], 2,     30,  Some(SPENT), "10 are not there: 30 are not"),
         ];
@@ -190,7 +190,7 @@ mod tests {
         let denials = denials(&[(0, 10, SPENT)]);
         let of = |amount, need| denials.lookup(DenialQuery { amount, need }, 100, NodeTime(1));
         assert_eq!(of(50, 10), Some(SPENT));
-        assert_eq!(of(50, 9), None, "the allotment has the rest");
+        assert_eq!(of(50, 9), None, "the local bucket has the rest");
     }
 
     #[test]

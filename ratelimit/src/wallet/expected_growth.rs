@@ -1,7 +1,7 @@
 //! What running streams will add to their reservations, so that the lease has it before they ask.
 //!
 //! A provider keeps generating while the cluster stalls, so a stream cannot wait for a lease. The amount is leased but
-//! not reserved: other requests may use it, and the quota state recalls it if another node needs it.
+//! not reserved: other requests may use it, and the leader recalls it if another node needs it.
 
 use std::sync::Arc;
 // These values never decide whether an amount may be spent, so the model checker need not track them.
@@ -46,7 +46,7 @@ impl ExpectedGrowth {
     }
 
     /// Asks for the leases that are missing. Returns whether the stream should start now, because the strict budgets'
-    /// leases cover all streams as far as the quota state can spare it.
+    /// leases cover all streams as far as the leader can spare it.
     pub fn request_leases(&self, now: NodeTime) -> bool {
         let mut may_start = true;
         for ExpectedPart { local_bucket, .. } in &self.parts {
@@ -72,7 +72,7 @@ impl Drop for ExpectedGrowth {
 #[derive(Debug)]
 pub(super) struct StreamDemand {
     expected: AtomicU64,
-    /// How much the quota state can spare, judging by its last grant or recall.
+    /// How much the leader can spare, judging by its last grant or recall.
     obtainable: AtomicU64,
     /// The reporter has been told that the lease is short, and has not looked at it yet.
     is_reported: AtomicBool,
@@ -91,7 +91,7 @@ impl StreamDemand {
         self.obtainable.store(amount, Ordering::Relaxed);
     }
 
-    /// Records that the quota state granted `more` in response to a request for `want`.
+    /// Records that the leader granted `more` in response to a request for `want`.
     pub(super) fn record_grant(&self, more: Amount, want: Amount) {
         if more < want {
             self.set_obtainable(more);
@@ -122,7 +122,7 @@ impl LocalBucket {
         if is_fast || terms.enforcement == Enforcement::Shadow { 0 } else { terms.limit / LIMIT_DIVISOR }
     }
 
-    /// Whether the lease has too little for the streams, and the quota state is likely to grant more.
+    /// Whether the lease has too little for the streams, and the leader is likely to grant more.
     pub(super) fn is_short_for_streams(&self, now: NodeTime) -> bool {
         let target = self.wanted_for_streams().min(self.streams.obtainable.load(Ordering::Relaxed));
         target > 0 && self.avail(now) < target - target / MISSING_DIVISOR && !self.has_denials(now)

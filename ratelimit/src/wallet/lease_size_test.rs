@@ -99,7 +99,7 @@ fn expect_stream(pair: &mut Pair, amount: Amount) -> ExpectedGrowth {
 }
 
 #[test]
-fn a_stream_grows_without_the_quota_state_and_its_lease_goes_back_afterwards() {
+fn a_stream_grows_without_the_leader_and_its_lease_goes_back_afterwards() {
     let mut pair = lifetime();
     let growth = expect_stream(&mut pair, 1_500_000);
     let mut stream = pair.acquire(0, 100_000).unwrap();

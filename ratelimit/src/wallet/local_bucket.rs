@@ -1,4 +1,4 @@
-//! A local bucket: a node's current lease on one bucket, and the quota state's cached denials for that bucket. The lease is
+//! A local bucket: a node's current lease on one bucket, and the leader's cached denials for that bucket. The lease is
 //! replaced when the window ends. Callers keep a consumer's local buckets, so that a request needs no lookup.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -72,7 +72,7 @@ pub struct Part<'a> {
 pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
     pub(super) usage: LeaseUse,
-    /// Set when the quota state grants the lease.
+    /// Set when the leader grants the lease.
     pub(super) id: OnceLock<LeaseId>,
     /// The local bucket's index in the reporter.
     pub(super) index: u32,
@@ -156,7 +156,7 @@ impl LocalBucket {
         lock(&self.terms).idle_ms
     }
 
-    /// The amount that can be reserved now without asking the quota state.
+    /// The amount that can be reserved now without asking the leader.
     pub fn avail(&self, now: NodeTime) -> Amount {
         let current = self.current.load();
         let leased = if current.is_usable(now) { current.balance.lease.avail() } else { 0 };

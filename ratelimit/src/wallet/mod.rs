@@ -1,22 +1,22 @@
 //! A node's wallet: its leases, and the reservations that spend them.
 //!
 //! ```text
-//!   requests ──reserve/settle──▶ Local bucket ─▶ Balance (atomics)          hot path: no lock, map or message
+//!   requests ──reserve/settle──▶ LocalBucket ─▶ Balance (atomics)          hot path: no lock, map or message
 //!                 │ NeedsLease              │ spent, low
 //!                 ▼                         ▼
 //!           enqueue ──▶ Reporter ◀── lists of changed local buckets
 //!                         │ poll        ▲ handle, notify, tick
 //!                         ▼             │
-//!                       Batch ──────▶ quota state
+//!                       Batch ──────▶ leader
 //! ```
 //!
-//! A request spends only what the quota state has already deducted, so safety does not depend on the quota state being timely or
-//! reachable. Time is an argument. The caller transports batches and calls [`Wallet::tick`].
+//! A request spends only what the quota state has already deducted, so safety does not depend on the leader being
+//! timely or reachable. Time is an argument. The caller transports batches and calls [`Wallet::tick`].
 //!
 //! # Waiting
 //!
 //! A request that finds too little balance gets a ticket. Its reservation or refusal is later returned to the one task
-//! that talks to the quota state. That task calls `tick` and `poll` about every 10 ms, and immediately if
+//! that talks to the leader. That task calls `tick` and `poll` about every 10 ms, and immediately if
 //! [`Wallet::is_urgent`] is true after a `reserve` or `enqueue`. If the client disconnects, the request drops its
 //! receiver and calls [`Wallet::cancel`]. A reservation that is not received is dropped, which releases it.
 //!
@@ -31,24 +31,24 @@
 //! ```
 //! # use std::{collections::BTreeMap, sync::{Mutex, mpsc}};
 //! # use tollgate_ratelimit::budget::{Budget, BudgetId, BucketName, Enforcement, Key, OnExhausted};
-//! # use tollgate_ratelimit::quota state::command::{NodeId, SessionId};
+//! # use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 //! # use tollgate_ratelimit::time::{NodeTime, Timestamp};
-//! # use tollgate_ratelimit::{Command, Quota state, Outcome, selector::BudgetSelector, unit::Unit, window::Window};
+//! # use tollgate_ratelimit::{Command, Outcome, QuotaState, selector::BudgetSelector, unit::Unit, window::Window};
 //! use tollgate_ratelimit::wallet::{Enqueued, Part, Settings, Terms, Wallet};
 //! # let (limit, enforcement, at, now) = (1_000, Enforcement::Strict, Timestamp(1), NodeTime(1));
 //! # let budget = Budget { name: "b".to_owned(), covers: BudgetSelector::default(), per: vec![], limit,
 //! #     unit: Unit::TotalTokens, window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
-//! # let mut quota state = Quota state::new(1);
-//! # quota state.apply(&Command::SetBudget(Box::new(budget.clone())), at);
-//! # quota state.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
+//! # let mut quota_state = QuotaState::new(1);
+//! # quota_state.apply(&Command::SetBudget(Box::new(budget.clone())), at);
+//! # quota_state.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
 //! # let name = BucketName { budget: BudgetId(1), key: Key::default() };
 //! let wallet = Wallet::new(SessionId(1), Settings::default());
 //! let terms = Terms::of(&budget);
-//! let local bucket = wallet.local bucket(&name, &terms).expect("the wallet is not full");
+//! let local_bucket = wallet.local_bucket(&name, &terms).expect("the wallet is not full");
 //! let waiting = Mutex::new(BTreeMap::new()); // Waiting requests by ticket.
 //!
 //! // A request. There is no lease yet, so it is queued and waits for up to 250 ms.
-//! let parts = [Part { local bucket: &local bucket, amount: 10 }];
+//! let parts = [Part { local_bucket: &local_bucket, amount: 10 }];
 //! let (sender, receiver) = mpsc::channel(); // A server would use an async oneshot channel.
 //! assert!(wallet.reserve(&parts, now).is_err_and(|refused| refused.reason.needs_lease()));
 //! let enqueued = wallet.enqueue_with(&parts, now.plus(250), now, |ticket| {
@@ -56,10 +56,10 @@
 //! });
 //! assert!(matches!(enqueued, Enqueued::Pending(_)));
 //!
-//! // The task that talks to the quota state.
+//! // The task that talks to the leader.
 //! let mut results = wallet.tick(now);
 //! if let Some(batch) = wallet.poll(now) {
-//!     let outcome = quota state.apply(&Command::Batches(vec![batch]), at).outcome;
+//!     let outcome = quota_state.apply(&Command::Batches(vec![batch]), at).outcome;
 //!     let Outcome::Answers(responses) = outcome else { panic!("every batch gets a response") };
 //!     responses.iter().for_each(|response| results.extend(wallet.handle(response, now)));
 //! }
@@ -169,7 +169,7 @@ impl Wallet {
         Arc::new(Self { shared, reporter: Mutex::new(reporter) })
     }
 
-    /// Returns the local bucket for a bucket, creating it if needed. Callers should keep it for later requests.
+    /// Returns the local bucket for `name`, creating it if needed. Callers should keep it for later requests.
     pub fn local_bucket(&self, name: &BucketName, terms: &Terms) -> Result<Arc<LocalBucket>, WalletFull> {
         lock(&self.reporter).local_bucket(name, terms)
     }
@@ -183,7 +183,7 @@ impl Wallet {
         reservation::reserve(&self.shared, parts, |_| Precedence::New, now)
     }
 
-    /// Queues a request that was refused with `NeedsLease`, and asks the quota state for a lease. The result comes from
+    /// Queues a request that was refused with `NeedsLease`, and asks the leader for a lease. The result comes from
     /// [`Wallet::handle`], [`Wallet::tick`] or [`Wallet::drain`], by `deadline` at the latest.
     pub fn enqueue(&self, parts: &[Part<'_>], deadline: NodeTime, now: NodeTime) -> Enqueued {
         self.enqueue_with(parts, deadline, now, |_| {})
@@ -216,7 +216,7 @@ impl Wallet {
         self.shared.is_urgent()
     }
 
-    /// The batch to send to the quota state now. `None` while a batch is in flight, or if there is nothing to report.
+    /// The batch to send to the leader now. `None` while a batch is in flight, or if there is nothing to report.
     pub fn poll(&self, now: NodeTime) -> Option<Batch> {
         lock(&self.reporter).poll(now)
     }
@@ -227,12 +227,12 @@ impl Wallet {
         lock(&self.reporter).amend(now)
     }
 
-    /// Applies the quota state's response. A duplicate, or a response for another session, is ignored.
+    /// Applies the leader's response. A duplicate, or a response for another session, is ignored.
     pub fn handle(&self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).handle(response, now)
     }
 
-    /// Applies a notification from the quota state.
+    /// Applies a notification from the leader.
     pub fn notify(&self, notification: &LeaseNotification, now: NodeTime) {
         lock(&self.reporter).notify(notification, now);
     }
@@ -269,7 +269,7 @@ impl Wallet {
         (started, started.saturating_sub(ended))
     }
 
-    /// Whether the quota state has responded recently enough for leases to be spent.
+    /// Whether the leader has responded recently enough for leases to be spent.
     pub fn is_valid(&self, now: NodeTime) -> bool {
         now < self.shared.valid_until()
     }
@@ -289,7 +289,7 @@ impl Wallet {
         lock(&self.reporter).drained()
     }
 
-    /// Whether the quota state no longer knows the session. All leases are then gone, and a new session is needed.
+    /// Whether the leader no longer knows the session. All leases are then gone, and a new session is needed.
     pub fn session_is_lost(&self) -> bool {
         lock(&self.reporter).is_lost()
     }

@@ -45,7 +45,7 @@ pub enum RefusalReason {
         /// The budget.
         budget: BudgetId,
     },
-    /// The quota state did not respond before the request's deadline, or for so long that the leases have expired. This says
+    /// The leader did not respond before the request's deadline, or for so long that the leases have expired. This says
     /// nothing about the budget's balance.
     #[error("the ledger did not respond in time")]
     Unreachable,
@@ -61,7 +61,7 @@ pub enum RefusalReason {
 }
 
 impl RefusalReason {
-    /// Whether asking the quota state may help.
+    /// Whether asking the leader may help.
     pub const fn needs_lease(self) -> bool {
         matches!(self, Self::NeedsLease)
     }

@@ -66,7 +66,7 @@ pub struct PaidPart {
     pub paid: Paid,
 }
 
-/// A reservation that is settled but not yet added to a row. Write its journal record now. The quota state may receive the
+/// A reservation that is settled but not yet added to a row. Write its journal record now. The leader may receive the
 /// lease totals in the meantime. Until the record is written, a restart counts the reservation as fully spent.
 #[must_use = "the spend must be recorded in a row"]
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl PendingSettlement {
         })
     }
 
-    /// Adds the request's usage to the next report to the quota state.
+    /// Adds the request's usage to the next report to the leader.
     pub fn record(mut self, (key, row): (impl Into<Arc<RowKey>>, Row)) {
         let portions = mem::take(&mut self.portions);
         let shared = self.shared.take();
@@ -120,7 +120,8 @@ impl Drop for PendingSettlement {
     }
 }
 
-/// Reserves all of `parts` or nothing. `precedence` tells for each local bucket whether the request is its first waiter.
+/// Reserves all of `parts` or nothing. `precedence` tells for each local bucket whether the request is its first
+/// waiter.
 pub(super) fn reserve(
     shared: &Arc<SharedState>,
     parts: &[Part<'_>],

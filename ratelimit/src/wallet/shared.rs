@@ -187,7 +187,7 @@ impl SharedState {
         self.node_count.load(Ordering::Relaxed)
     }
 
-    /// Whether the quota state has responded before, but too long ago for leases to be spent.
+    /// Whether the leader has responded before, but too long ago for leases to be spent.
     pub(super) fn has_expired(&self, now: NodeTime) -> bool {
         let valid_until = self.valid_until();
         valid_until != NodeTime(0) && now >= valid_until
@@ -222,7 +222,7 @@ impl SharedState {
         self.valid_until.store(until.0, Ordering::Release);
     }
 
-    /// Until when leases may be spent without another response from the quota state. 0 before the first response.
+    /// Until when leases may be spent without another response from the leader. 0 before the first response.
     pub(super) fn valid_until(&self) -> NodeTime {
         NodeTime(self.valid_until.load(Ordering::Acquire))
     }

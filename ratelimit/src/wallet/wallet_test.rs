@@ -1,5 +1,5 @@
-//! The wallet against a minimal quota state: table tests, and random walks that check invariant I2 (avail + held + spent =
-//! granted - returned, per lease) after every step.
+//! The wallet against a minimal quota state: table tests, and random walks that check invariant I2 (avail + held +
+//! spent = granted - returned, per lease) after every step.
 
 use std::collections::BTreeMap;
 
@@ -380,7 +380,7 @@ fn spend_before_the_first_lease_is_attributed_to_it() {
 }
 
 #[test]
-fn leases_are_not_spent_when_the_quota_state_is_silent_for_too_long() {
+fn leases_are_not_spent_when_the_leader_is_silent_for_too_long() {
     let mut sim = Harness::new(1_000, 0);
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     sim.acquire(&local_bucket, 1).expect("there is plenty").release();
@@ -468,7 +468,7 @@ fn reservations_settle_into_their_original_window() {
 }
 
 #[test]
-fn ended_window_is_usable_only_if_the_quota_state_confirms_it() {
+fn ended_window_is_usable_only_if_the_leader_confirms_it() {
     let mut sim = Harness::new(1_000, 60_000);
     let end = sim.quota_state.window(sim.at()).end.0 - START;
     sim.now = end - 10_000;

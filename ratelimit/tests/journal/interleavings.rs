@@ -1,4 +1,5 @@
-//! Two requests settle while the reporter polls, in every order that threads can take, and the node is killed after every step.
+//! Two requests settle while the reporter polls, in every order that threads can take, and the node is killed after
+//! every step.
 
 use crate::journal::world::{Actor, VisitedStates, World, check, key};
 use tollgate_ratelimit::RowKey;

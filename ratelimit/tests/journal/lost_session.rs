@@ -1,5 +1,5 @@
-//! The quota state closes the session of a running node. Unreported usage must be reported under the new session, even by a
-//! restart that has only the new session's journal.
+//! The quota state closes the session of a running node. Unreported usage must be reported under the new session, even
+//! by a restart that has only the new session's journal.
 
 use tollgate_ratelimit::journal::{BootId, JournalState, LastBatch, Opened};
 use tollgate_ratelimit::quota_state::command::Command;

@@ -1,4 +1,4 @@
-//! The journal with a real wallet and quota state: after any crash, the quota state records each request once.
+//! The journal with a real wallet and quota state: after any crash, the ledger records each request once.
 
 mod interleavings;
 mod lost_session;

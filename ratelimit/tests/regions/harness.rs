@@ -1,4 +1,5 @@
-//! A global quota state, regional groups and one node per region. Messages between quota states are delivered only by the test.
+//! A global quota state, regional groups and one node per region. Messages between quota states are delivered only by
+//! the test.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ pub(crate) const LIMIT: u64 = 600;
 pub(crate) const REGIONS: [&str; 3] = ["ap", "eu", "us"];
 /// Refills the whole limit every minute.
 pub(crate) const ROLLING: Window = Window::Rolling(Rolling { period_ms: 60_000, burst: LIMIT });
-/// The key of the global quota state among the group quota states.
+/// The key of the global quota state among the regional ones.
 pub(crate) const GLOBAL: SessionId = SessionId(0);
 
 /// A node's session in one quota state.

@@ -29,7 +29,7 @@ fn settle(sim: &mut Harness, id: u8, actual: u64) {
     assert_eq!(sim.apply(GLOBAL, Command::Job(Box::new(command))), Outcome::Done);
 }
 
-/// The budget's spend, and the requests in the quota state.
+/// The budget's spend, and the requests in the ledger.
 fn totals(sim: &Harness) -> (u64, u64) {
     (sim.global().total_spent(BudgetId(1)), sim.global().rows().rows().map(|(_, row)| row.requests).sum())
 }

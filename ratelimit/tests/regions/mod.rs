@@ -89,7 +89,7 @@ fn a_region_that_is_cut_off_has_its_advance_in_each_window_of_its_grant_permit()
     assert_eq!(sim.spend(ap, "bob", 1, &[]), Unreachable);
     assert_eq!(sim.spend(eu, "alice", LIMIT, &[eu, us]), Granted, "the others have all again");
     sim.sync(&[ap, eu, us], 3);
-    assert!(is_spent(sim.spend(ap, "alice", 1, &[ap, eu, us])), "a new mandate gives nothing that is spent");
+    assert!(is_spent(sim.spend(ap, "alice", 1, &[ap, eu, us])), "a new permit gives nothing that is spent");
     assert_eq!(sim.global().total_spent(bucket("").budget), 2 * LIMIT);
 }
 

@@ -29,7 +29,7 @@ fn nothing_is_overspent_and_totals_match() {
     for seed in 0..seeds {
         let steady = Run::through(seed, STEPS);
         let restarted = Run::through(seed, 97);
-        assert!(steady == restarted, "seed {seed}: ledgers that began from snapshots went another way");
+        assert!(steady == restarted, "seed {seed}: states that began from snapshots went another way");
     }
 }
 

@@ -1,5 +1,5 @@
-//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, a real quota state and real journals, and compares
-//! the output. The scenarios also serve as documentation.
+//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, a real quota state and real journals, and
+//! compares the output. The scenarios also serve as documentation.
 //!
 //! A file has a title, a line `shows: <rule>, ...`, a paragraph, and then blocks of commands, `----`, the expected
 //! output and an empty line. `UPDATE_GOLDEN=1` rewrites the output; review the diff afterwards.
@@ -105,8 +105,8 @@ fn renew(path: &Path, text: &str) {
 
 /// Every scenario by its name, in order.
 fn scenarios() -> BTreeMap<String, String> {
-    let files = std::fs::read_dir(directory()).expect("the folder of scenarios");
-    let paths = files.map(|file| file.expect("an entry of the folder").path());
+    let files = std::fs::read_dir(directory()).expect("the directory of scenarios");
+    let paths = files.map(|file| file.expect("an entry of the directory").path());
     let texts = paths.filter(|path| path.extension().is_some_and(|ending| ending == "txt"));
     let named = |path: &PathBuf| path.file_name().map(|name| name.to_string_lossy().into_owned());
     texts.filter_map(|path| Some((named(&path)?, read(&path)))).collect()

@@ -92,7 +92,8 @@ impl World {
         Ok(())
     }
 
-    /// Opens a session and its journal, and lists unfinished earlier sessions. `None` if the quota state is unreachable.
+    /// Opens a session and its journal, and lists unfinished earlier sessions. `None` if the quota state is
+    /// unreachable.
     fn open_session(&mut self, name: &str) -> Result<Option<(SessionId, Vec<UnfinishedSession>)>, String> {
         let quorum = self.quorum;
         let one = self.node(name)?;

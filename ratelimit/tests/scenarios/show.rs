@@ -141,7 +141,7 @@ impl World {
         let terms = tollgate_ratelimit::wallet::Terms::of(rule);
         let local_bucket = self.node(node)?.life()?.wallet.local_bucket(&name, &terms);
         let avail =
-            local_bucket.map_err(|full| format!("{} allotments are known already", full.max))?.avail(now);
+            local_bucket.map_err(|full| format!("{} local buckets are known already", full.max))?.avail(now);
         self.say(format!("{node} can spend {avail} of {text} without asking"));
         Ok(())
     }

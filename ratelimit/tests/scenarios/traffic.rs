@@ -94,7 +94,7 @@ impl World {
         let terms = Terms::of(rule);
         let local_bucket = self.node(node)?.life()?.wallet.local_bucket(&bucket, &terms);
         let local_bucket =
-            local_bucket.map_err(|full| format!("{} allotments are known already", full.max))?;
+            local_bucket.map_err(|full| format!("{} local buckets are known already", full.max))?;
         Ok(RequestPart { text, bucket, unit: terms.unit, local_bucket, amount })
     }
 

@@ -1,8 +1,8 @@
 //! Replaces the crate `base2histogram` with histograms that record nothing.
 //!
 //! openraft fills histograms for its runtime statistics even without its feature `runtime-stats`, when nothing can read
-//! them. The first histogram of `base2histogram` 0.2.4 builds the lookup tables of all 16 precisions, which keeps 25 MiB
-//! resident. This crate has only what openraft needs to compile. Remove it when either crate stops doing that.
+//! them. The first histogram of `base2histogram` 0.2.4 builds the lookup tables of all 16 precisions, which keeps 25
+//! MiB resident. This crate has only what openraft needs to compile. Remove it when either crate stops doing that.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -83,7 +83,7 @@ fn a_restored_state_belongs_to_a_new_cluster() {
     let OpenedDirectory::Existing(identity) =
         NodeIdentity::open(Directory::open(data.path()).unwrap()).unwrap()
     else {
-        panic!("the folder has no identity");
+        panic!("the directory has no identity");
     };
     assert!(cluster != old_cluster && *identity.secret() != old_secret);
     assert_eq!(object_key(&state, cluster, identity.secret()), old_key);

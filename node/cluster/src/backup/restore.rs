@@ -43,8 +43,8 @@ impl RestoreDirectory {
         self.0.path()
     }
 
-    /// Creates the identity of a new cluster's first node, and stores the state for its first start. Adds `entry` to the
-    /// audit log. Returns the new cluster's ID.
+    /// Creates the identity of a new cluster's first node, and stores the state for its first start. Adds `entry` to
+    /// the audit log. Returns the new cluster's ID.
     pub fn finish(self, mut backup: Backup, entry: &AuditEntry) -> Result<ClusterId, String> {
         let identity = NodeIdentity::bootstrap(self.0, FIRST_NODE, SystemTime::now())
             .map_err(|error| error.to_string())?;

@@ -248,8 +248,8 @@ async fn measure_rtt(raft: Raft<Types, StateMachine>, peers: Peers) {
     }
 }
 
-/// Opens the log, or creates it on the first start. The log is created before the snapshot directory, so a missing log is
-/// an error if that directory exists.
+/// Opens the log, or creates it on the first start. The log is created before the snapshot directory, so a missing log
+/// is an error if that directory exists.
 fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
     if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {

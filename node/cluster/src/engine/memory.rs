@@ -1,4 +1,4 @@
-//! An in-memory log on a simulated disk that tracks what was synced. The mock provider uses it to test power loss.
+//! An in-memory log on a simulated disk that tracks what was synced. The simulator uses it to test power loss.
 //!
 //! ```text
 //!  MemoryEngine ──append, put, …──▶ unsynced changes ──sync──▶ durable

@@ -40,8 +40,8 @@ pub trait LogEngine: Send + 'static {
     /// instead.
     fn sync(&mut self) -> io::Result<()>;
 
-    /// Like `sync` without changes, but the housekeeping may continue in the background, so that appends do not wait for
-    /// it. A later call returns its error.
+    /// Like `sync` without changes, but the housekeeping may continue in the background, so that appends do not wait
+    /// for it. A later call returns its error.
     fn start_housekeeping(&mut self) -> io::Result<()> {
         self.sync()
     }

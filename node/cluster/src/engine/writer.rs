@@ -16,7 +16,7 @@
 //! An engine error is permanent, and is returned to all waiting and future callers. A failed sync is never retried: the
 //! kernel may have dropped the dirty pages, so a second sync would succeed without them.
 //!
-//! `Writer::run_batch` uses no thread and no clock, so a mock provider can call it when its simulated disk is ready.
+//! `Writer::run_batch` uses no thread and no clock, so a simulator can call it when its simulated disk is ready.
 //! [`start`] runs it on a thread.
 
 use std::io;
@@ -36,8 +36,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the engine does its housekeeping under load.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a slow batch, the next one waits for more jobs for 1/N of that time. A job that just misses a sync waits for two,
-/// and wallets on equally slow disks send their next batch just after the sync that follows their response.
+/// After a slow batch, the next one waits for more jobs for 1/N of that time. A job that just misses a sync waits for
+/// two, and wallets on equally slow disks send their next batch just after the sync that follows their response.
 const LINGER_DIVISOR: u32 = 10;
 /// The minimum is the resolution of timers.
 const LINGER_RANGE: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);

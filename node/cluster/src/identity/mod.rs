@@ -1,4 +1,5 @@
-//! Node identity and authentication: cluster ID, node ID, certificates, the join token and the directory that stores them.
+//! Node identity and authentication: cluster ID, node ID, certificates, the join token and the directory that stores
+//! them.
 //!
 //! ```text
 //!  data directory (0700, one process)

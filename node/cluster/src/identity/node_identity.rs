@@ -40,7 +40,7 @@ pub struct NodeIdentity {
 struct StoredIdentity {
     cluster: ClusterId,
     node: u64,
-    /// The run number. It increases at each start, and when the quota state session is lost.
+    /// The run number. It increases at each start, and when the wallet's session is lost.
     incarnation: u64,
     /// The machine's boot ID at the latest start.
     boot: String,
@@ -198,7 +198,8 @@ impl NodeIdentity {
         FILE.replace(&self.directory, &self.stored)
     }
 
-    /// Reads the join token from the directory. Only the node that bootstrapped the cluster or rotated the token has one.
+    /// Reads the join token from the directory. Only the node that bootstrapped the cluster or rotated the token has
+    /// one.
     pub fn token(&self) -> Result<Option<JoinToken>, DirectoryError> {
         let Some(text) = self.directory.read(TOKEN)? else { return Ok(None) };
         let token = String::from_utf8(text).map_err(|_| "expected one line of ASCII".to_owned());

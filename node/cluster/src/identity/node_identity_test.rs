@@ -22,7 +22,7 @@ fn bootstrapped(path: &Path) -> NodeIdentity {
 fn reopened(path: &Path) -> NodeIdentity {
     match NodeIdentity::open(Directory::open(path).unwrap()).unwrap() {
         OpenedDirectory::Existing(identity) => *identity,
-        OpenedDirectory::Empty(_) => panic!("the folder forgot its node"),
+        OpenedDirectory::Empty(_) => panic!("the directory forgot its node"),
     }
 }
 

@@ -22,7 +22,7 @@ use crate::engine::{Record, Slot};
 /// Maximum size of the entries in one message to a follower. Below gRPC's default message limit of 4 MiB.
 const MAX_BATCH_BYTES: usize = 2 << 20;
 
-/// The log storage for openraft. Generic so that the mock provider can use its own runtime. Clones share the log.
+/// The log storage for openraft. Generic so that the simulator can use its own runtime. Clones share the log.
 pub struct LogStore<C> {
     log: Log,
     types: PhantomData<fn() -> C>,

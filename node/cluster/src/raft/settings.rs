@@ -1,4 +1,4 @@
-//! The openraft settings that differ from the defaults. The mock provider uses the same settings.
+//! The openraft settings that differ from the defaults. The simulator uses the same settings.
 //!
 //! openraft's timeouts are fixed at startup, so they are only upper bounds for the slowest supported link. The `timing`
 //! module triggers heartbeats and elections, and `compaction` triggers snapshots.

@@ -40,7 +40,7 @@ pub struct Setup {
 pub enum Offload {
     /// On the blocking thread pool.
     Threads,
-    /// On the calling thread. Used by the single-threaded mock provider.
+    /// On the calling thread. Used by the single-threaded simulator.
     Inline,
 }
 

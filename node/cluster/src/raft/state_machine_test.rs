@@ -1,4 +1,5 @@
-//! Tests of the state machine without Raft: applying entries, and writing, restoring, installing and rejecting snapshots.
+//! Tests of the state machine without Raft: applying entries, and writing, restoring, installing and rejecting
+//! snapshots.
 
 use std::collections::BTreeMap;
 use std::path::Path;

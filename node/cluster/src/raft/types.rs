@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
         LeaderId = LeaderId<u64, u64>,
 );
 
-/// The types that production and the mock provider share. The two differ only in the async runtime.
+/// The types that production and the simulator share. The two differ only in the async runtime.
 pub trait RaftTypes:
     RaftTypeConfig<
         D = Proposal,

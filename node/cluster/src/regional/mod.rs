@@ -1,6 +1,7 @@
 //! Runs regional groups on a node. A regional group is a second Raft group of three nodes, which leases quota from the
-//! global quota state and grants leases within its region. Its quota logic is in [`tollgate_ratelimit::quota_state::regions`].
-//! This module provides the Raft log, the voters and the link to the global quota state.
+//! global quota state and grants leases within its region. Its quota logic is in
+//! [`tollgate_ratelimit::quota_state::regions`]. This module provides the Raft log, the voters and the link to the
+//! global quota state.
 //!
 //! ```text
 //!  global leader   lifecycle: decides which regions have a group

@@ -67,8 +67,8 @@ async fn relay_reports(local_group: &LocalGroup) {
         let Some(report) = report.flatten() else { continue };
         let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
         let sequence = report.sequence;
-        // The global quota state grants the group its advances when it receives the first report. Delay that report until
-        // the group has all its voters, so that advances are never stored on only one node.
+        // The global quota state grants the group its advances when it receives the first report. Delay that report
+        // until the group has all its voters, so that advances are never stored on only one node.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
         let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
         let (is_closing, sessions) = consensus.replica.with_state(|state| {

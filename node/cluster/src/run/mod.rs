@@ -83,7 +83,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node stored in the data directory, or a new node if the directory is empty. Runs on the current runtime.
+    /// Starts the node stored in the data directory, or a new node if the directory is empty. Runs on the current
+    /// runtime.
     ///
     /// The body of an `async fn` is compiled in each crate that polls it, with that crate's optimization level. Boxing
     /// the future compiles Raft, gossip and the transport once, in this crate.

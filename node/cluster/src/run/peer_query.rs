@@ -20,8 +20,8 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const MAX_CONCURRENT: usize = 32;
 /// The number of connections to one node that carry relayed requests.
 const RELAY_CONNECTIONS: u8 = 4;
-/// Asks for the newest data format that a node accepts; the response is a decimal number. Released versions send and expect
-/// exactly these bytes.
+/// Asks for the newest data format that a node accepts; the response is a decimal number. Released versions send and
+/// expect exactly these bytes.
 pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
 
 /// Computes this node's response to a query.

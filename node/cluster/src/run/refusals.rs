@@ -1,4 +1,4 @@
-//! Tracks how many recent requests were refused because no quota state could be reached. A partitioned region that has run
+//! Tracks how many recent requests were refused because no leader could be reached. A partitioned region that has run
 //! out of quota should not be ready, but one user who has used up an advance should not take the region out of service.
 
 use std::collections::VecDeque;

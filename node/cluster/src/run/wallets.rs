@@ -30,10 +30,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FAILOVER_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 /// A wallet that is no longer needed is drained after it has been unused for this long.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
-/// A regional group writes to the global log every second, so a pause of this length means that the leader is unreachable.
+/// A regional group writes to the global log every second, so a pause of this length means that the leader is
+/// unreachable.
 const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A starting node waits this long for the global quota state before it serves from its regional group alone.
+/// A starting node waits this long for the global leader before it serves from its regional group alone.
 const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
 
 /// A node's global and regional wallets.
@@ -47,7 +48,7 @@ pub struct Wallets {
     changes: AtomicU64,
     /// The latency of the current wallet, so that requests need not lock it.
     latency_ms: AtomicU64,
-    /// The number of requests that were refused because no quota state could be reached.
+    /// The number of requests that were refused because no leader could be reached.
     unreachable: AtomicU64,
     refusals: Mutex<RecentRefusals>,
     /// The last global log entry that this node applied, and when that was first seen.
@@ -55,7 +56,7 @@ pub struct Wallets {
 }
 
 impl Wallets {
-    /// Opens the global wallet. Returns once the global quota state has opened a session or, if it does not respond, once
+    /// Opens the global wallet. Returns once the global leader has opened a session or, if it does not respond, once
     /// the regional group has. The future is boxed for the same reason as that of [`Node::start`].
     pub fn start<'a>(node: &'a Node, data: &'a Path) -> BoxFuture<'a, io::Result<Arc<Self>>> {
         Box::pin(Self::open(node, data))
@@ -138,13 +139,14 @@ impl Wallets {
         self.global().is_some_and(|global| global.ptr_eq(wallet))
     }
 
-    /// Returns the global wallet if its quota state responds. An idle wallet sends nothing, so the global log is checked too.
+    /// Returns the global wallet if the global leader responds. An idle wallet sends nothing, so the global log is
+    /// checked too.
     pub fn responsive_global(&self) -> Option<NodeWallet> {
         let is_advancing = lock(&self.global_progress).1.elapsed() < GLOBAL_LOG_TIMEOUT;
         self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_DELAYS.1).cloned()
     }
 
-    /// Whether the global quota state has responded since this node started.
+    /// Whether the global leader has responded since this node started.
     pub fn has_reached_leader(&self) -> bool {
         self.global.get().is_some()
     }
@@ -157,12 +159,13 @@ impl Wallets {
         self.current().pending_for().max(global)
     }
 
-    /// Records that a request was refused because no quota state could be reached.
+    /// Records that a request was refused because no leader could be reached.
     pub fn record_unreachable(&self) {
         self.unreachable.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether a considerable part of the requests was refused, recently or just now, because no quota state could be reached.
+    /// Whether a considerable part of the requests was refused, recently or just now, because no leader could be
+    /// reached.
     pub fn refusing(&self) -> Refusing {
         self.record_refusals();
         lock(&self.refusals).status(clock::now())
@@ -238,7 +241,7 @@ impl Wallets {
         }
     }
 
-    /// Selects the current wallet. If neither quota state responds, keeps the current one, which holds the leases.
+    /// Selects the current wallet. If neither leader responds, keeps the current one, which holds the leases.
     fn select_current(&self) {
         let local_groups = self.groups.local_groups();
         let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());

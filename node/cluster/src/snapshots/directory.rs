@@ -1,4 +1,4 @@
-//! The minimal file system interface that snapshots need. One implementation uses the disk. The mock provider's
+//! The minimal file system interface that snapshots need. One implementation uses the disk. The simulator's
 //! implementation loses unsynced data in a crash, and tracks file contents and names separately, as real file systems
 //! do.
 

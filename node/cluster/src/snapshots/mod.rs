@@ -1,6 +1,6 @@
-//! Stores Raft snapshots on disk. A snapshot is written under a temporary name, synced and renamed, and then the directory
-//! is synced, so a file with a final name is always complete. The newest two are kept. Unfinished files are removed at
-//! startup.
+//! Stores Raft snapshots on disk. A snapshot is written under a temporary name, synced and renamed, and then the
+//! directory is synced, so a file with a final name is always complete. The newest two are kept. Unfinished files are
+//! removed at startup.
 //!
 //! ```text
 //! begin ─▶ SnapshotWriter ─finish (sync)─▶ SnapshotFile ─commit (rename, sync, prune)─▶ stored ─snapshot─▶ SnapshotFile

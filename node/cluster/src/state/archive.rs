@@ -2,7 +2,7 @@
 //! locations:
 //!
 //! ```text
-//!  the quota state's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a segment
+//!  the table in the quota state ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a segment
 //! ```
 //!
 //! Each step names its segment number. Duplicate steps and steps from a deposed leader are ignored. Expired segments

@@ -1,4 +1,5 @@
-//! The historical part of the replicated state: segments, the audit log and budget warnings. It exists since data format
+//! The historical part of the replicated state: segments, the audit log and budget warnings. It exists since data
+//! format
 //! 2. An empty history writes no snapshot sections, so older versions can still read snapshots of format 1.
 
 use std::collections::VecDeque;
@@ -36,7 +37,8 @@ const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
 const REPLACING: u8 = 114;
 const REPLACED: u8 = 115;
-/// Added to the quota state's section numbers for the rows of the closing segment, which therefore use sections 120 to 123.
+/// Added to the quota state's section numbers for the rows of the closing segment, which therefore use sections 120 to
+/// 123.
 const ROWS_SHIFT: u8 = 100;
 
 /// An update to the history. Add new variants at the end.
@@ -60,8 +62,8 @@ pub enum Record {
     OfferReplacements(Vec<Replacement>),
     /// A quorum has these offered files on disk, so they take the place of their segments. Since format 7.
     Replace(Vec<Digest>),
-    /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded up. Since
-    /// format 7.
+    /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded
+    /// up. Since format 7.
     Exhausted(Vec<Level>),
 }
 

@@ -159,7 +159,7 @@ fn the_cutoff_follows_the_clock_slowly() {
         (400,   0,    expire(),         12, "a clock that is far ahead costs one day"),
         (22,    0,    expire(),         12, "and no more after it is corrected"),
         (400,   1,    expire(),         13, "one day per hour if it is not"),
-        (400,   1,    retain(None),     13, "expired volumes do not return"),
+        (400,   1,    retain(None),     13, "expired segments do not return"),
         (500,   0,    expire(),         13, "the others are kept"),
     ];
     for (day, hour, proposal, want, why) in steps {

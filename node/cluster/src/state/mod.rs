@@ -3,7 +3,7 @@
 //! ```text
 //!  Proposal ─▶ State::apply ─▶ cluster     ID, data format and credentials
 //!                         ├──▶ nodes       registered nodes
-//!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's quota state)
+//!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's `QuotaState`)
 //!                         ├──▶ history     segments, audit log, warnings
 //!                         └──▶ resources   configuration written by operators
 //! ```
@@ -256,7 +256,7 @@ impl State {
         &self.nodes
     }
 
-    /// The quota state of budgets and spending.
+    /// The state of budgets and leases.
     pub const fn quota(&self) -> &QuotaState {
         &self.quota
     }

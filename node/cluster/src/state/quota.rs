@@ -1,4 +1,4 @@
-//! Applies quota commands to the quota state. Only registered nodes may open sessions, and the quota state checks everything
+//! Applies commands to the quota state. Only registered nodes may open sessions, and the quota state checks everything
 //! else.
 
 use tollgate_ratelimit::QuotaState;
@@ -53,7 +53,8 @@ pub(super) fn apply(
 
 /// Closes the sessions of a removed node.
 pub(super) fn forget(quota_state: &mut QuotaState, node: u64, at: Timestamp) -> Vec<LeaseNotification> {
-    // The outcome is ignored: if the node never opened a session, the quota state does not know it and has nothing to close.
+    // The outcome is ignored: if the node never opened a session, the quota state does not know it and has nothing to
+    // close.
     quota_state.apply(&Command::ForgetNode { node: NodeId(node) }, at).notifications
 }
 

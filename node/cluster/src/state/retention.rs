@@ -1,7 +1,7 @@
-//! Quota state retention. A segment expires when all its rows are older than the cutoff day.
+//! Retention of the ledger. A segment expires when all its rows are older than the cutoff day.
 //!
-//! An operator's change moves the cutoff at once. After that, it follows the cluster's time by at most one day per hour,
-//! so a leader whose clock jumps ahead by a year does not delete a year of history.
+//! An operator's change moves the cutoff at once. After that, it follows the cluster's time by at most one day per
+//! hour, so a leader whose clock jumps ahead by a year does not delete a year of history.
 
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::{HOUR_MS, Timestamp};
@@ -20,7 +20,7 @@ pub const MAX_DAYS: u32 = 36_500;
 pub struct Retention {
     /// The number of whole UTC days that are kept before today. `None` keeps everything.
     pub days: Option<u32>,
-    /// The quota state is complete from this hour on. It is 0 until a segment expires.
+    /// The ledger is complete from this hour on. It is 0 until a segment expires.
     pub first_hour: u32,
     /// The first day that is kept.
     cutoff_day: u32,

@@ -121,7 +121,7 @@ fn cluster_is_bootstrapped_once_and_first() {
     #[rustfmt::skip]
     let steps = [
         (register(2, "n2"),                      refused(Refused::NotBootstrapped), "nothing comes before the founding"),
-        (open(1),                                refused(Refused::NotBootstrapped), "not even what the ledger would refuse"),
+        (open(1),                                refused(Refused::NotBootstrapped), "not even what the quota state would refuse"),
         (even,                                   voters("4"),                  "an even number is no better than one less"),
         (nameless,          refused(Refused::invalid("name", "a value", "an empty string")), "the first node is a node"),
         (bootstrap_with(|_| ()),                          Applied::Bootstrapped,             "a cluster"),

@@ -85,8 +85,8 @@ impl Warnings {
         }
     }
 
-    /// Whether proposing the exhaustion of a bucket at `level` would change the state. The bucket's lower thresholds must
-    /// be recorded first.
+    /// Whether proposing the exhaustion of a bucket at `level` would change the state. The bucket's lower thresholds
+    /// must be recorded first.
     pub fn is_new_exhaustion(&self, level: &Level) -> bool {
         let crossed = self.crossed.get(&level.bucket).filter(|(_, allowed)| *allowed == level.allowed);
         self.pending.len() < MAX_PENDING

@@ -5,9 +5,9 @@
 //!         ◀── receipt … receipt ──
 //! ```
 //!
-//! A sender cannot see its own progress: sockets, proxies and peer relays buffer megabytes, and an HTTP/2 ping waits behind
-//! them. So the receiver sends receipts while data arrives. A receipt is an extension frame, which HTTP/2 itself and
-//! nodes of older releases ignore (RFC 9113, section 5.5).
+//! A sender cannot see its own progress: sockets, proxies and peer relays buffer megabytes, and an HTTP/2 ping waits
+//! behind them. So the receiver sends receipts while data arrives. A receipt is an extension frame, which HTTP/2 itself
+//! and nodes of older releases ignore (RFC 9113, section 5.5).
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

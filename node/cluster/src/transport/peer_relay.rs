@@ -5,9 +5,9 @@
 //!  this node ═════════════TLS═══════▶ target      encrypted end to end
 //! ```
 //!
-//! All RPCs work over a peer relay, so Raft, wallets and reads keep working on a node that can reach a quorum but not the
-//! leader. A peer relay has one hop: the intermediate member connects directly, and only to other members. The peer relay
-//! closes when a direct connection is possible again.
+//! All RPCs work over a peer relay, so Raft, wallets and reads keep working on a node that can reach a quorum but not
+//! the leader. A peer relay has one hop: the intermediate member connects directly, and only to other members. The peer
+//! relay closes when a direct connection is possible again.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -60,8 +60,8 @@ impl PeerRelays {
         &self.members
     }
 
-    /// Opens a peer relay to `node` through the first member that reaches it. `address` is probed to detect when the direct
-    /// connection recovers.
+    /// Opens a peer relay to `node` through the first member that reaches it. `address` is probed to detect when the
+    /// direct connection recovers.
     pub(super) async fn open(&self, (node, lane): (u64, Lane), address: &str) -> Option<DuplexStream> {
         if lock(&self.failed_at).get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return None;

@@ -40,7 +40,7 @@ pub enum LeaderMessage {
     Response {
         /// The Raft group.
         group: u32,
-        /// The quota state's response.
+        /// The leader's response.
         response: BatchResponse,
     },
     /// A hint that a lease has changed, for example that quota may be available again.

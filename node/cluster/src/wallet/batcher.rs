@@ -42,7 +42,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
 const MAX_IN_FLIGHT: usize = 32;
-/// Interval of the `Tick` command, which advances the quota quota state's time, while wallets are active.
+/// Interval of the `Tick` command, which advances the quota state's time, while wallets are active.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
@@ -185,9 +185,9 @@ impl Batcher {
         }
     }
 
-    /// Returns `false` if this is a regional group whose grant permit has expired. The grant permit is a deadline that the group
-    /// renews by reporting to the global quota state. A group may learn of a new budget slightly later than its nodes, so
-    /// this first waits for any budget in the batch that the group does not know yet.
+    /// Returns `false` if this is a regional group whose grant permit has expired. The permit is a deadline that the
+    /// group renews by reporting to the global quota state. A group may learn of a new budget slightly later than its
+    /// nodes, so this first waits for any budget in the batch that the group does not know yet.
     async fn may_serve(&self, batch: &Batch) -> bool {
         let started = Instant::now();
         loop {

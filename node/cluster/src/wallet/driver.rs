@@ -304,8 +304,8 @@ impl Driver {
         self.shared.dispatch(woken);
     }
 
-    /// Starts opening a new session, under a new incarnation, after the quota state has dropped the current one. Waiting
-    /// requests still time out in the meantime.
+    /// Starts opening a new session, under a new incarnation, after the quota state has dropped the current one.
+    /// Waiting requests still time out in the meantime.
     fn reopen(&mut self) {
         let is_due = self.reopened_at.is_none_or(|at| at.elapsed() >= REOPEN_INTERVAL);
         if self.reopening.is_some() || !is_due {

@@ -8,9 +8,9 @@ pub(crate) const FLUSH: &str = "tollgate.journal.flush.seconds";
 pub(crate) const ROUND_TRIP: &str = "tollgate.batches.round_trip.seconds";
 /// Time that a request waited for a lease, if it had to wait.
 pub(crate) const WAIT: &str = "tollgate.leases.wait.seconds";
-/// Leases that the quota state granted or increased.
+/// Leases that the leader granted or increased.
 pub(crate) const GRANTED: &str = "tollgate.leases.granted";
-/// Leases that the quota state partially recalled.
+/// Leases that the leader partially recalled.
 pub(crate) const RECALLED: &str = "tollgate.leases.recalled";
-/// Lease requests that the quota state denied, by reason.
+/// Lease requests that the leader denied, by reason.
 pub(crate) const DENIED: &str = "tollgate.leases.denied";

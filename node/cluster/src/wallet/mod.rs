@@ -138,7 +138,7 @@ impl NodeWallet {
         Ok(Self { shared, driver: Arc::new(Mutex::new(Some(Running { stop, task }))) })
     }
 
-    /// Returns the local bucket of a bucket. Callers should look it up once per consumer and cache it.
+    /// Returns the local bucket for `name`. Callers should look it up once per consumer and cache it.
     pub fn local_bucket(&self, name: &BucketName, terms: &Terms) -> Result<Arc<LocalBucket>, WalletFull> {
         self.shared.wallet.local_bucket(name, terms)
     }
@@ -182,7 +182,8 @@ impl NodeWallet {
         may_start
     }
 
-    /// Reserves an amount that has no ledger row and no journal record. After a crash, it counts as spent or as unspent.
+    /// Reserves an amount that has no ledger row and no journal record. After a crash, it counts as spent or as
+    /// unspent.
     pub async fn lease(&self, part: Part<'_>, max_wait_ms: u64) -> ReserveResult {
         self.shared.reserve(&[part], max_wait_ms).await
     }

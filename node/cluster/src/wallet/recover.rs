@@ -61,8 +61,9 @@ pub(super) async fn recover(
     }
 }
 
-/// Reads the journals in the directory of a quota state that no longer exists. Returns each session's unreported rows, in parts.
-/// `sessions` has the quota state's open sessions with their last batches, or is empty if they are unknown. Blocks.
+/// Reads the journals in the directory of a quota state that no longer exists. Returns each session's unreported rows,
+/// in parts. `sessions` has the quota state's open sessions with their last batches, or is empty if they are unknown.
+/// Blocks.
 pub(crate) fn unreported_rows(
     directory: &Path,
     boot: BootId,

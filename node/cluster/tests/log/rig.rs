@@ -97,8 +97,8 @@ impl Drop for Rig {
     }
 }
 
-/// A shell script with `directory` as `$1`. It has its own process group, so that Ctrl-C does not stop it: a file system
-/// that stays frozen blocks every program that syncs.
+/// A shell script with `directory` as `$1`. It has its own process group, so that Ctrl-C does not stop it: a file
+/// system that stays frozen blocks every program that syncs.
 fn script(source: &str, directory: &Path) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", source, "sh"]).arg(directory).stdout(Stdio::null()).process_group(0);

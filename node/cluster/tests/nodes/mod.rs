@@ -85,7 +85,7 @@ fn empty() -> (tempfile::TempDir, Directory) {
     let directory = Directory::open(data.path()).unwrap();
     match NodeIdentity::open(directory).unwrap() {
         OpenedDirectory::Empty(directory) => (data, directory),
-        OpenedDirectory::Existing(identity) => panic!("an empty folder knows {identity:?}"),
+        OpenedDirectory::Existing(identity) => panic!("an empty directory knows {identity:?}"),
     }
 }
 

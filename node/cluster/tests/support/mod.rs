@@ -68,7 +68,7 @@ impl Member {
         self.node.forward().catch_up(TIMEOUT).await.unwrap();
     }
 
-    /// Stops the node without reporting to the quota state, as a crash would.
+    /// Stops the node without reporting to the leader, as a crash would.
     pub(crate) async fn crash(self) -> tempfile::TempDir {
         self.wallet.abandon().await;
         self.node.stop().await;

@@ -251,7 +251,8 @@ impl Queue {
         self.provider.record_status(meter, status, now.since(of.at));
     }
 
-    /// Whether a 429 says only that this request is too large, and not that others must wait. Finish it as not sent then.
+    /// Whether a 429 says only that this request is too large, and not that others must wait. Finish it as not sent
+    /// then.
     pub fn is_too_large(&self, admission: &Admission) -> bool {
         Meter::ALL.into_iter().any(|meter| {
             let room = self.provider.room(meter).or(self.provider.limit(meter, &self.settings));

@@ -8,8 +8,8 @@ use crate::time::NodeTime;
 
 /// Any request may be admitted up to this debt, plus the time that two leases take to arrive.
 const OVERDRAFT_MS: f64 = 200.0;
-/// A request that outranks waiting ones may be admitted up to this debt in tokens, or half the burst if that is more. In
-/// requests, it gets one burst.
+/// A request that outranks waiting ones may be admitted up to this debt in tokens, or half the burst if that is more.
+/// In requests, it gets one burst.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
 /// A priority that goes on to build up a backlog repays its overdraft with this part of the rate, and keeps the rest.
 const REPAYMENT: f64 = 0.25;
@@ -19,7 +19,7 @@ const OVERDRAWN_MS: f64 = 500.0;
 const BACKLOG_MS: u64 = 500;
 /// How long a request that could not be admitted holds back other nodes, and how long others can outrank it.
 const BLOCKED_TTL_MS: (u64, u64) = (150, 2_000);
-/// Slots that are denied for this long, although no node uses them, are held by a node that is gone. The quota state
+/// Slots that are denied for this long, although no node uses them, are held by a node that is gone. The leader
 /// recovers them within the second time.
 const STRANDED_MS: (u64, u64) = (3_000, 90_000);
 /// The part of a minute's tokens that running requests may have reserved at the provider. The rest is for the burst.
@@ -78,13 +78,13 @@ impl Queue {
             && self.blocked.as_ref().is_some_and(|last| last.obstacle == Obstacle::Concurrency)
     }
 
-    /// Whether to draw a slot, if only to find out whether the quota state is back.
+    /// Whether to draw a slot, if only to find out whether the leader is back.
     pub fn wants_slot(&self) -> bool {
         self.lacks_slot() || self.is_unreachable && self.running > 0 && self.settings.concurrency.is_some()
     }
 
-    /// Ends the draw of a slot. Slots need no lease while the quota state is unreachable, or after it has kept denying slots that no
-    /// node uses. The nodes' reports then keep them near the limit.
+    /// Ends the draw of a slot. Slots need no lease while the leader is unreachable, or after it has kept denying slots
+    /// that no node uses. The nodes' reports then keep them near the limit.
     pub fn end_slot_draw(&mut self, result: DrawResult, now: NodeTime) {
         let is_unused = result == DrawResult::Denied && self.has_unused_slot();
         self.unused_since = is_unused.then(|| self.unused_since.unwrap_or(now));

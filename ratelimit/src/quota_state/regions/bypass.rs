@@ -1,8 +1,9 @@
 //! Decides which buckets bypass the regional groups. Since data format 4.
 //!
 //! If a fast rolling bucket has fewer units than the cluster has nodes, not every node can have a share (see `shares`).
-//! Under load, groups would keep passing its few units to each other, and lose much of the rate. From when such a bucket
-//! runs short until it is idle again, nodes therefore lease it from the global quota state while they can reach it.
+//! Under load, groups would keep passing its few units to each other, and lose much of the rate. From when such a
+//! bucket runs short until it is idle again, nodes therefore lease it from the global quota state while they can reach
+//! it.
 //!
 //! A lightly used bucket stays with the groups, which grant it without a round trip to another region, and keep
 //! granting it in a partition.

@@ -2,7 +2,8 @@
 //!
 //! They are in two places. A surviving voter's log has the rows that the group had received, and each node's journal
 //! has those that it had not. The voter also lists the group's sessions, which tells each node whether its last batch
-//! is among the former. Budgets are not affected: a lost group's leases count as spent, because no log proves otherwise.
+//! is among the former. Budgets are not affected: a lost group's leases count as spent, because no log proves
+//! otherwise.
 
 use std::collections::BTreeMap;
 

@@ -42,7 +42,8 @@ pub enum NodeState {
 }
 
 impl QuotaState {
-    /// The commands that give each region the group that it should have. `nodes` are all registered nodes, oldest first.
+    /// The commands that give each region the group that it should have. `nodes` are all registered nodes, oldest
+    /// first.
     pub fn plan_groups(&self, nodes: &[NodeFacts<'_>]) -> Vec<RegionCommand> {
         let mut regions: BTreeMap<&str, Vec<&NodeFacts<'_>>> = BTreeMap::new();
         for node in nodes {
@@ -75,8 +76,8 @@ impl QuotaState {
         commands
     }
 
-    /// In a regional quota state, the nodes whose sessions should be given up: those that the cluster has forgotten and, so
-    /// that a closing group can end, those that no longer respond. They report their rows when they return.
+    /// In a regional quota state, the nodes whose sessions should be given up: those that the cluster has forgotten
+    /// and, so that a closing group can end, those that no longer respond. They report their rows when they return.
     pub fn nodes_to_forget(&self, is_forgotten: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
         let is_closing =
             self.rules.is_some() && self.group_state().is_some_and(|group_state| group_state.is_closing);
@@ -84,8 +85,9 @@ impl QuotaState {
         nodes.filter(|node| is_forgotten(*node) || is_closing && !self.has_active_session(*node)).collect()
     }
 
-    /// In a regional quota state, whether a majority of `voters` is reachable and has not begun to stop. A voter that stops
-    /// closes its session and then asks this, so one of several that stop together sees that the group must close.
+    /// In a regional quota state, whether a majority of `voters` is reachable and has not begun to stop. A voter that
+    /// stops closes its session and then asks this, so one of several that stop together sees that the group must
+    /// close.
     pub fn keeps_quorum(&self, voters: &[NodeId], is_reachable: impl Fn(NodeId) -> bool) -> bool {
         let staying = voters.iter().filter(|voter| is_reachable(**voter) && self.has_active_session(**voter));
         2 * staying.count() > voters.len()

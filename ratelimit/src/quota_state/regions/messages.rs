@@ -1,5 +1,5 @@
-//! Messages between the global quota state and regional quota states. Since data format 3, the logs of both quota states store them.
-//! See `regions` for the terms.
+//! Messages between the global quota state and regional quota states. Since data format 3, the logs of both quota
+//! states store them. See `regions` for the terms.
 
 use std::collections::BTreeMap;
 
@@ -59,8 +59,8 @@ pub enum RegionCommand {
         /// The report.
         report: Report,
     },
-    /// Applies notices to a regional quota state, and drafts the next report if one is due. The first such command makes an
-    /// empty quota state regional.
+    /// Applies notices to a regional quota state, and drafts the next report if one is due. The first such command
+    /// makes an empty quota state regional.
     ApplyNotices(Notices),
     /// Sets the rules. The first such command enables the behavior of data format 4. Since that format.
     Configure(Rules),

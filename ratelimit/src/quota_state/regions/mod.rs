@@ -1,14 +1,15 @@
-//! Regional quota. A region with enough nodes has a *group*: its own quota state, which leases from the cluster's *global*
-//! quota state and grants leases to the region's nodes.
+//! Regional quota. A region with enough nodes has a *group*: its own quota state, which leases from the cluster's
+//! *global* quota state and grants leases to the region's nodes.
 //!
 //! ```text
-//!  wallets ── batches ──▶ regional quota state ── reports ──▶ global quota state ◀── batches ── wallets of other regions
-//!          ◀─ responses ─   (group state)    ◀── notices ──    (lender)
+//!  wallets ── batches ──▶ regional state ── reports ──▶ global state ◀── batches ── wallets of other regions
+//!          ◀─ responses ─ (`group_state`) ◀─ notices ──  (`lender`)
 //! ```
 //!
 //! | term | meaning |
 //! | --- | --- |
 //! | advance | the amount that a group may spend from any bucket of a budget without asking |
+//! | group state | a regional quota state's record of its exchange with the global one |
 //! | claim | a group's report that it took its advance of a bucket, which turns the advance into a lease |
 //! | grant permit | a deadline that reports renew; advances apply only to windows that begin before it |
 //! | reserve | the part of each bucket that only one region may spend, with or without a group |
@@ -16,13 +17,13 @@
 //! Reports and notices are numbered and applied exactly once, in order. They therefore carry deltas, not totals.
 //!
 //! 1. The global quota state never grants an unclaimed advance to others. A budget's advances total at most its limit.
-//! 2. The global quota state withholds a larger advance before it notifies the group. Buckets that cannot fit the larger
-//!    advance are recalled first, so that the group opens them with the old one.
-//! 3. The global quota state withholds less only after the group has confirmed the smaller advance and claimed everything
-//!    that it took before.
+//! 2. The global quota state withholds a larger advance before it notifies the group. Buckets that cannot fit the
+//!    larger advance are recalled first, so that the group opens them with the old one.
+//! 3. The global quota state withholds less only after the group has confirmed the smaller advance and claimed
+//!    everything that it took before.
 //! 4. A group closes a bucket before its window ends only with a full advance unspent, which it may then take again.
-//! 5. A disconnected group refills rolling buckets at its share of the rate. The global quota state stops using that share
-//!    first. A bucket that fills within seconds is always refilled by whoever holds it (see `shares`).
+//! 5. A disconnected group refills rolling buckets at its share of the rate. The global quota state stops using that
+//!    share first. A bucket that fills within seconds is always refilled by whoever holds it (see `shares`).
 //! 6. Advances do not apply to a bucket whose override is below the budget's limit (see `lender::exemptions`).
 
 mod bypass;

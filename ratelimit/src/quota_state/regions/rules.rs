@@ -9,7 +9,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::outcome::Rejected;
 use crate::time::DAY_MS;
 
-/// The default length of a grant permit, which is a group's time-limited permission to grant leases. It bounds how long a
+/// The default length of a group's grant permit. It bounds how long a
 /// disconnected region accepts a revoked API key.
 pub const GRANT_PERMIT_MS: u64 = 75 * 60_000;
 /// The interval between renewals of a grant permit of the default length. Each renewal scans all buckets.
@@ -56,8 +56,8 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Whether this is a regional quota state that may not grant leases, because its time has passed the end of its grant permit.
-    /// A leader whose clock is far ahead therefore cannot grant the quota of a later window.
+    /// Whether this is a regional quota state that may not grant leases, because its time has passed the end of its
+    /// grant permit. A leader whose clock is far ahead therefore cannot grant the quota of a later window.
     pub(in crate::quota_state) fn has_lost_grant_permit(&self) -> bool {
         self.rules.is_some()
             && self.group_state().is_some_and(|group_state| group_state.is_grant_permit_expired(self.now))

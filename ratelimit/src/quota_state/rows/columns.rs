@@ -15,7 +15,7 @@ const MAX_VALUE_BYTES: usize = 256;
 /// The same limit for all tags of a row together.
 const MAX_TAGS_BYTES: usize = 1_000;
 
-/// A text column of the quota state.
+/// A text column of the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Column {
     /// The consumer, as `namespace/name`.
@@ -86,7 +86,7 @@ impl PriceSource {
         Self::Provisioned,
     ];
 
-    /// The value in the quota state.
+    /// The value in the ledger's `price_source` column.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "",

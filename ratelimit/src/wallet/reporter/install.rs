@@ -1,4 +1,4 @@
-//! Applies the quota state's response to one item: installs the lease in its local bucket, and acts on the verdict.
+//! Applies the leader's response to one item: installs the lease in its local bucket, and acts on the verdict.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::wallet::denial::{DenialQuery, Denied};
 use crate::wallet::local_bucket::CONTENDED_TTL_MS;
 use crate::wallet::shared::SharedState;
 
-/// While the quota state recalls leases from other nodes, the lease request is retried after two round trips or this time,
+/// While the leader recalls leases from other nodes, the lease request is retried after two round trips or this time,
 /// whichever is longer.
 const MIN_RETRY_MS: u64 = 20;
 /// A lease whose window may have ended in transit is usable for at most this long after that end.
@@ -22,7 +22,7 @@ const MAX_EXTENSION_MS: u64 = 1_000;
 /// Relates the cluster time of a response to this node's clock.
 #[derive(Clone, Copy)]
 pub(super) struct Clocks {
-    /// The cluster time at which the quota state applied the batch.
+    /// The cluster time at which the leader applied the batch.
     pub(super) at: Timestamp,
     pub(super) sent_at: NodeTime,
     pub(super) now: NodeTime,
@@ -69,7 +69,7 @@ impl LocalBucketState {
             Verdict::Wait | Verdict::Held if self.note_contention(now) => {}
             Verdict::Wait => self.retry_at = now.plus(MIN_RETRY_MS.max(2 * round_trip_ms)),
             Verdict::Held => self.deny(context, Denied::Contended, now.plus(CONTENDED_TTL_MS), now),
-            // The window has already ended at the quota state, so request the current one.
+            // The window has already ended at the leader, so request the current one.
             Verdict::Exhausted { until } if until <= clocks.at => self.end_window(state.lease, now),
             Verdict::Exhausted { until } => {
                 let until = clocks.latest(until);
@@ -144,7 +144,7 @@ impl LocalBucketState {
         match (context.target, tracked.role) {
             (ItemTarget::Next, Role::Next) => balance.set_period(from, until),
             (ItemTarget::Current, Role::Current) => {
-                // The quota state says that this window is current, whatever this node's clock says. But a partition can
+                // The leader says that this window is current, whatever this node's clock says. But a partition can
                 // delay the response for any length of time.
                 if until <= clocks.now && window.end != Timestamp::NEVER {
                     let extended = clocks.latest(window.end).max(clocks.now.plus(1));

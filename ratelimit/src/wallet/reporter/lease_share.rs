@@ -1,7 +1,7 @@
 //! The node's side of one standing share (see `quota_state::shares`): refills it, and keeps it within its size.
 //!
-//! Spend from a rolling share stays outstanding at the quota state until the node has refilled it. The node then reports the
-//! spend and the refill together, so the quota state always counts the share's whole capacity as leased.
+//! Spend from a rolling share stays outstanding at the quota state until the node has refilled it. The node then
+//! reports the spend and the refill together, so the quota state always counts the share's whole capacity as leased.
 
 use super::tracked::TrackedLease;
 use crate::time::{NodeTime, Timestamp};
@@ -15,11 +15,11 @@ pub(super) struct LeaseShare {
     pub(super) wanted: Amount,
     /// The size in the last item, and when that item was built.
     pub(super) asked: (Amount, NodeTime),
-    /// The most that the quota state lets this node keep. `None` until it has responded.
+    /// The most that the leader lets this node keep. `None` until it has responded.
     pub(super) size: Option<Amount>,
     /// Refilled and not yet reported.
     pub(super) refilled: Amount,
-    /// The spend that was refilled or is left to the quota state.
+    /// The spend that was refilled or is left to the leader.
     reportable: Amount,
     /// The spend that was waiting to be refilled at the time in `minted`.
     deficit: Amount,

@@ -1,4 +1,4 @@
-//! Decides how much a local bucket asks the quota state for, and how much of its lease it returns unasked.
+//! Decides how much a local bucket asks the leader for, and how much of its lease it returns unasked.
 //!
 //! A lease is what a lost machine costs. If the bucket refills within a minute, that loss passes quickly, and the lease
 //! follows what requests *reserve*. If it refills slowly, the loss stays. The unreserved part of the lease then follows
@@ -14,7 +14,8 @@ use crate::window::Refill;
 
 /// Without a measured rate, a node asks for at most this many requests in advance.
 const REQUESTS_IN_ADVANCE: u64 = 100;
-/// What a node takes as a precaution is at most the limit divided by this, so that other nodes rarely have to recall it.
+/// What a node takes as a precaution is at most the limit divided by this, so that other nodes rarely have to recall
+/// it.
 const PRECAUTION_DIVISOR: u64 = 20;
 /// A lease of a slow bucket covers this much of the node's spending, so that an election delays no request.
 const COVERED_SPEND_MS: u64 = 10_000;
@@ -26,7 +27,8 @@ const SHRINK_ROUND_TRIPS: u64 = 20;
 const KEPT_TARGETS: u64 = 2;
 /// A lease that shrinks keeps the cost of this many requests, for occasional callers.
 const KEPT_REQUESTS: u64 = 4;
-/// It also keeps one reservation of at most the limit divided by this, so that such a caller is served without a quorum.
+/// It also keeps one reservation of at most the limit divided by this, so that such a caller is served without a
+/// quorum.
 const KEPT_RESERVATION_DIVISOR: u64 = 1_250;
 
 /// The periodic check for a part of the lease that no request needs.
@@ -148,7 +150,7 @@ impl LocalBucketState {
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
-    /// Where the quota state is in another region, even a rare caller's next request should find a lease.
+    /// Where the leader is in another region, even a rare caller's next request should find a lease.
     fn distant_floor(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
         let is_distant = handle.shared.cluster_time(now).is_some();

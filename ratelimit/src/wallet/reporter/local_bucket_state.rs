@@ -17,7 +17,7 @@ use crate::wallet::shared::SharedState;
 /// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
 const KEPT_AFTER_RECALL_MS: u64 = 50;
 /// For this long after a recall, the lease is not restocked, and amounts that requests release are returned to the
-/// quota state.
+/// leader.
 const RECALL_COOLDOWN_MS: u64 = 500;
 /// Interval between checks for such released amounts.
 const SURPLUS_CHECK_MS: u64 = 50;
@@ -34,7 +34,7 @@ const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
 /// matters because there may be a million such leases.
 const IDLE_RECHECK_MS: (u64, u64) = (RECALL_COOLDOWN_MS, 60_000);
 /// A horizon is the time that a lease is sized to last. A lease that is unused for this many horizons is returned,
-/// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the quota state recalls it if
+/// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the leader recalls it if
 /// other nodes need it.
 const IDLE_HORIZONS: u64 = 12;
 /// The lease of an agent session is returned sooner, because its idle timeout starts only then.
@@ -42,7 +42,7 @@ const MAX_SESSION_LEASE_MS: u64 = 30_000;
 /// A lease that is unused for this many horizons needs no successor in the next window.
 const UNUSED_HORIZONS: u64 = 2;
 
-/// The amounts to request from the quota state.
+/// The amounts to request from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaseRequest {
     pub(super) want: Amount,
@@ -61,7 +61,7 @@ pub(super) enum NextLease {
     Done,
 }
 
-/// How a node fared when the quota state last told all denied nodes that an amount had become free.
+/// How a node fared when the leader last told all denied nodes that an amount had become free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Race {
     NotEntered,
@@ -87,18 +87,18 @@ pub(super) struct LocalBucketState {
     pub(super) shrinking: Shrinking,
     /// What the last grant provided for later requests. The lease is restocked when its balance is below half of this.
     pub(super) last_grant: Amount,
-    /// The part of the last request that the quota state did not grant.
+    /// The part of the last request that the leader did not grant.
     pub(super) last_shortfall: Amount,
     /// No restocking is requested before this time, because the last attempt got nothing.
     pub(super) quiet_until: NodeTime,
-    /// A need is not requested again before this time, because the quota state is recalling from other nodes.
+    /// A need is not requested again before this time, because the leader is recalling from other nodes.
     pub(super) retry_at: NodeTime,
     last_race: Race,
-    /// When to report unleased spend again, in case the quota state had no window for it.
+    /// When to report unleased spend again, in case the leader had no window for it.
     pub(super) owed_at: Option<NodeTime>,
     /// When spend was last reported.
     pub(super) reported_at: Option<NodeTime>,
-    /// When the quota state last responded to a need.
+    /// When the leader last responded to a need.
     pub(super) responded_at: NodeTime,
     /// Until this time, other nodes are short of this bucket.
     pub(super) recalled_until: NodeTime,
@@ -150,12 +150,12 @@ impl LocalBucketState {
 
     pub(super) fn current(&self) -> &TrackedLease {
         let current = self.leases.iter().find(|tracked| tracked.role == Role::Current);
-        current.expect("an allotment always has a current balance")
+        current.expect("a local bucket always has a current balance")
     }
 
     pub(super) fn current_mut(&mut self) -> &mut TrackedLease {
         let current = self.leases.iter_mut().find(|tracked| tracked.role == Role::Current);
-        current.expect("an allotment always has a current balance")
+        current.expect("a local bucket always has a current balance")
     }
 
     pub(super) fn find(&self, id: LeaseId) -> Option<usize> {
@@ -321,8 +321,8 @@ impl LocalBucketState {
         }
     }
 
-    /// Schedules another request, because an amount has become free. The winner of the last such race lets the others go
-    /// first. Otherwise the nodes nearest to the quota state would get every one of a slow bucket's last units.
+    /// Schedules another request, because an amount has become free. The winner of the last such race lets the others
+    /// go first. Otherwise the nodes nearest to the leader would get every one of a slow bucket's last units.
     pub(super) fn enter_race(&mut self, now: NodeTime, round_trip_ms: u64) {
         let yields =
             self.last_race == Race::Won && !self.waiting.is_empty() && self.local_bucket.refill().is_slow();
@@ -347,7 +347,7 @@ impl LocalBucketState {
         }
     }
 
-    /// Whether something was spent without a lease, which the quota state must be told about.
+    /// Whether something was spent without a lease, which the leader must be told about.
     pub(super) fn has_unleased_spend(&self) -> bool {
         let tracked = self.current();
         tracked.id().is_none() && (tracked.handle.balance.overrun() > 0 || tracked.taken() > 0)

@@ -1,4 +1,4 @@
-//! The reporter: the part of the wallet that talks to the quota state. It has one owner and at most one batch in flight. A
+//! The reporter: the part of the wallet that talks to the leader. It has one owner and at most one batch in flight. A
 //! request that the current lease can pay for never reaches this code.
 
 mod install;
@@ -35,7 +35,7 @@ const TICKS_PER_SWEEP: usize = 1_024;
 /// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
 
-/// Builds batches for the quota state and applies its responses.
+/// Builds batches for the leader and applies its responses.
 #[derive(Debug)]
 pub(super) struct Reporter {
     session: SessionId,
@@ -68,14 +68,14 @@ pub(super) struct Reporter {
     /// The number of batch drafts, including empty ones.
     drafts: u64,
     in_flight: Option<InFlightBatch>,
-    /// Leases with a `Changed` notification since the in-flight batch was built. The quota state sends at most one such
+    /// Leases with a `Changed` notification since the in-flight batch was built. The leader sends at most one such
     /// notification per denial.
     changed: BTreeSet<LeaseId>,
     max_items: usize,
     round_trip_ms: u64,
     /// The cluster time of the last applied batch.
     applied_at: Option<Timestamp>,
-    /// The quota state no longer knows the session.
+    /// The leader no longer knows the session.
     is_lost: bool,
     pub(super) heartbeats: Heartbeats,
     waiters: BTreeMap<u64, Waiter>,
@@ -102,9 +102,9 @@ pub struct Stats {
     pub held: u64,
     /// The number of waiting requests.
     pub waiting: usize,
-    /// The average round-trip time to the quota state.
+    /// The average round-trip time to the leader.
     pub round_trip_ms: u64,
-    /// Items that the quota state has rejected since the wallet was created. More than a few indicate a bug.
+    /// Items that the leader has rejected since the wallet was created. More than a few indicate a bug.
     pub rejected: u64,
     /// Rows that were dropped because a lost session may already have reported them.
     pub unsure_rows: u64,
@@ -170,7 +170,7 @@ impl Reporter {
         }
         let index = self.unused.pop().unwrap_or_else(|| {
             self.entries.push(None);
-            u32::try_from(self.entries.len() - 1).expect("the allotment limit fits in a u32")
+            u32::try_from(self.entries.len() - 1).expect("the max number of local buckets fits in a u32")
         });
         let local_bucket = LocalBucket::new(name.clone(), terms.clone(), index, &self.shared);
         self.names.insert(name.clone(), index);
@@ -191,7 +191,8 @@ impl Reporter {
         for _ in 0..count.min(self.entries.len()) {
             self.swept = (self.swept + 1) % self.entries.len();
             let Some(entry) = &self.entries[self.swept] else { continue };
-            // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses it.
+            // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses
+            // it.
             let in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
             if entry.is_evictable() && !in_flight && Arc::strong_count(&entry.local_bucket) == 1 {
                 let index = entry.local_bucket.index;

@@ -1,4 +1,4 @@
-//! Applies the quota state's responses and notifications. Grants carry totals, so handling a response twice has no effect.
+//! Applies the leader's responses and notifications. Grants carry totals, so handling a response twice has no effect.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Reporter {
             BatchVerdict::Applied => self.on_applied(&flight, response, now, &mut results),
             BatchVerdict::TooLarge => self.requeue(flight, now),
             BatchVerdict::OutOfSequence { expected } if expected < flight.batch.sequence => {
-                // The quota state is missing earlier batches. Resend this one under the number that it expects.
+                // The leader is missing earlier batches. Resend this one under the number that it expects.
                 self.sequence = expected;
                 let batch = crate::quota_state::command::Batch { sequence: expected, ..flight.batch };
                 self.in_flight = Some(InFlightBatch { batch, resend_at: now, ..flight });
@@ -82,7 +82,7 @@ impl Reporter {
         }
     }
 
-    /// Stops using the leases that the quota state may have forfeited while this node was silent.
+    /// Stops using the leases that the leader may have forfeited while this node was silent.
     fn retire_rolling_leases(&mut self) {
         let mut retired = Vec::new();
         for entry in self.entries.iter_mut().flatten().filter(|entry| entry.current().id().is_some()) {
@@ -182,7 +182,7 @@ impl Reporter {
         }
     }
 
-    /// Handles a lost session. The quota state counted its leases as spent when it closed the session.
+    /// Handles a lost session. The leader counted its leases as spent when it closed the session.
     fn on_session_lost(&mut self, flight: InFlightBatch, now: NodeTime, results: &mut Vec<WaitResult>) {
         // A batch that was sent once and refused was not applied. A resent batch may have been, so its rows are dropped
         // to avoid counting them twice.

@@ -12,7 +12,7 @@ use crate::quota_state::limits;
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
 
-/// A batch is full at this many items, although the last local bucket may add a few more. Half of the quota state's limit.
+/// A batch is full at this many items, although the last local bucket may add a few more. Half of the leader's limit.
 pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
 /// Max rows per batch.
 const MAX_ROWS: usize = limits::MAX_BATCH_ROWS;
@@ -32,7 +32,7 @@ pub(super) const RESEND_ROUND_TRIPS: u64 = 4;
 pub(super) struct InFlightBatch {
     pub(super) batch: Batch,
     pub(super) contexts: Vec<ItemContext>,
-    /// When the first copy was sent. The quota state applied the batch after this time, whichever copy it received.
+    /// When the first copy was sent. The leader applied the batch after this time, whichever copy it received.
     pub(super) sent_at: NodeTime,
     pub(super) resend_at: NodeTime,
     /// How many times the batch was sent.
@@ -81,7 +81,7 @@ impl Reporter {
         let rows = self.take_rows();
         let is_standby = self.heartbeats == Heartbeats::WithLeases && self.leases.is_empty();
         if is_standby && now >= self.shared.valid_until() {
-            // The silence is the wallet's own, so the next request must ask the quota state and not assume that it is gone.
+            // The silence is the wallet's own, so the next request must ask the leader and not assume that it is gone.
             self.shared.set_valid_until(NodeTime(0));
         }
         if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || is_standby) {
@@ -288,7 +288,7 @@ impl LocalBucketState {
     }
 }
 
-/// The item that updates a lease, or `None` if the quota state is up to date.
+/// The item that updates a lease, or `None` if the leader is up to date.
 fn update_item(
     tracked: &mut TrackedLease,
     lease_request: Option<LeaseRequest>,

@@ -1,6 +1,6 @@
 //! Decides when a local bucket uses standing shares instead of ordinary leases, and how large they should be. See
-//! `quota_state::shares`. A local bucket switches when requests keep waiting for a bucket that refills within seconds, and
-//! switches back when it is idle or its share is too small for a request.
+//! `quota_state::shares`. A local bucket switches when requests keep waiting for a bucket that refills within seconds,
+//! and switches back when it is idle or its share is too small for a request.
 //!
 //! If the bucket is too small to give every node a share for one request, a share that waits for a rare request starves
 //! other nodes. Then only a node with about one request per refill keeps a share.
@@ -30,7 +30,7 @@ const MAX_QUEUE_MS: u64 = 3_000;
 /// The time that shares need to reach their sizes. Until then, a small share does not indicate overload.
 const WARM_UP_MS: u64 = 5_000;
 /// If the share cannot pay for a request for this long, ordinary leases are used for `PAUSE_MS`. The first time applies
-/// if the quota state has promised enough and is still collecting it.
+/// if the leader has promised enough and is still collecting it.
 const GIVE_UP_MS: (u64, u64) = (5_000, 1_000);
 const PAUSE_MS: u64 = 10_000;
 /// Shares of one-second windows are requested this long ahead, which leaves time to move them between regions.
@@ -163,7 +163,7 @@ impl LocalBucketState {
         }
     }
 
-    /// Returns to ordinary leases for a while, because the quota state has rejected an item.
+    /// Returns to ordinary leases for a while, because the leader has rejected an item.
     pub(super) fn pause_sharing(&mut self, now: NodeTime) {
         self.stop_sharing(now.plus(PAUSE_MS));
     }
@@ -200,7 +200,7 @@ impl LocalBucketState {
         tracked.end_share();
     }
 
-    /// Refills and resizes the shares. Returns whether the quota state should be told something now.
+    /// Refills and resizes the shares. Returns whether the leader should be told something now.
     pub(super) fn maintain_shares(&mut self, now: NodeTime) -> bool {
         let Some(&DemandHistory { refill, fill_ms, .. }) = self.share_demand() else { return false };
         let is_valid = self.can_share(now) && self.local_bucket.terms().refill == refill;
@@ -274,7 +274,7 @@ impl LocalBucketState {
         Ok(demand.wanted.0)
     }
 
-    /// Records the quota state's response for a share.
+    /// Records the leader's response for a share.
     pub(super) fn set_share_size(&mut self, lease: usize, size: Amount, asked: Amount) {
         let tracked = &mut self.leases[lease];
         if let (Sharing::On(demand), Role::Current) = (&mut self.sharing, tracked.role) {
@@ -345,7 +345,7 @@ const fn max_request_interval_ms(fill_ms: u64) -> u64 {
     fill_ms + fill_ms / 5 + 1
 }
 
-/// Whether a share has news for the quota state, or has to remind it of what it lacks.
+/// Whether a share has news for the leader, or has to remind it of what it lacks.
 pub(super) fn is_item_due(tracked: &TrackedLease, now: NodeTime) -> bool {
     let Some(share) = &tracked.share else { return false };
     let (asked, asked_at) = share.asked;

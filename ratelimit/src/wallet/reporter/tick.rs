@@ -47,7 +47,7 @@ impl Reporter {
         }
         if is_idle && entry.can_release() {
             entry.release_lease(&shared);
-            can_wait = true; // Not urgent: the quota state recalls a lease that another node needs.
+            can_wait = true; // Not urgent: the leader recalls a lease that another node needs.
         }
         if is_urgent {
             self.make_urgent(index);

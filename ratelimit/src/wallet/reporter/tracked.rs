@@ -19,7 +19,7 @@ pub(super) enum Role {
     Ended,
 }
 
-/// A lease's cumulative totals, as reported to the quota state.
+/// A lease's cumulative totals, as reported to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     pub(super) settled: Amount,
@@ -34,12 +34,12 @@ pub(super) struct TrackedLease {
     pub(super) role: Role,
     pub(super) window: Option<Span>,
     pub(super) reported: Totals,
-    /// The overrun that the quota state has covered. `restored` is the part of it added back to the allowance.
+    /// The overrun that the leader has covered. `restored` is the part of it added back to the allowance.
     pub(super) covered: Amount,
     pub(super) restored: Amount,
-    /// The quota state has recalled the lease, and the node has not replied yet.
+    /// The leader has recalled the lease, and the node has not replied yet.
     pub(super) recalled: bool,
-    /// Set from when the lease becomes a standing share until the quota state knows that it no longer is.
+    /// Set from when the lease becomes a standing share until the leader knows that it no longer is.
     pub(super) share: Option<Box<LeaseShare>>,
 }
 
@@ -70,7 +70,7 @@ impl TrackedLease {
         Totals { settled, overrun: balance.overrun(), returned }
     }
 
-    /// Applies the quota state's totals and returns the newly granted amount.
+    /// Applies the leader's totals and returns the newly granted amount.
     pub(super) fn install(&mut self, granted: Amount, covered: Amount) -> Amount {
         let balance = &self.handle.balance;
         let more_covered = covered.saturating_sub(self.covered);
@@ -99,7 +99,7 @@ impl TrackedLease {
         self.handle.balance.lease.spent().saturating_add(self.handle.balance.overrun())
     }
 
-    /// The size of this balance's allowance, excluding what was restored after the quota state covered it.
+    /// The size of this balance's allowance, excluding what was restored after the leader covered it.
     pub(super) fn allowance_size(&self) -> Amount {
         let parts = self.handle.balance.allowance.parts();
         parts.granted.saturating_sub(parts.withdrawn).saturating_sub(self.restored)

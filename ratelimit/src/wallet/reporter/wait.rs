@@ -33,7 +33,7 @@ pub enum Enqueued {
 pub struct WaitResult {
     /// The request's ticket.
     pub ticket: Ticket,
-    /// The reservation or refusal, never `NeedsLease`. At the deadline, the reason is `Contended` if the quota state has
+    /// The reservation or refusal, never `NeedsLease`. At the deadline, the reason is `Contended` if the leader has
     /// responded in the meantime, and `Unreachable` if it has not.
     pub result: Result<WalletReservation, Refused>,
 }
@@ -176,7 +176,8 @@ impl Reporter {
             match waiter.try_reserve(self, ticket, now) {
                 Err(refused) if refused.reason.needs_lease() => {
                     let short_index = waiter.parts[refused.part].0.index;
-                    // If both local buckets are short, the request stays queued here, so both are requested concurrently.
+                    // If both local buckets are short, the request stays queued here, so both are requested
+                    // concurrently.
                     if short_index == index || waiter.is_short_at(index, now) {
                         break;
                     }

@@ -1,5 +1,5 @@
-//! Replaces the journal's file with one that starts from a copy of the state. Requests continue meanwhile: their records
-//! go to the old file, and are copied to the new one just before it takes over.
+//! Replaces the journal's file with one that starts from a copy of the state. Requests continue meanwhile: their
+//! records go to the old file, and are copied to the new one just before it takes over.
 
 use std::io;
 use std::sync::PoisonError;

@@ -1,6 +1,6 @@
-//! The regional group's side of regional quota (see `regions` for the terms). A regional quota state has ordinary sessions
-//! and leases, but its buckets hold what the global quota state has lent instead of the budget's limit. `notices` applies
-//! notices, `report` drafts reports, and `refuse` decides denials.
+//! The regional group's side of regional quota (see `regions` for the terms). A regional quota state has ordinary
+//! sessions and leases, but its buckets hold what the global quota state has lent instead of the budget's limit.
+//! `notices` applies notices, `report` drafts reports, and `refuse` decides denials.
 
 mod notices;
 mod refuse;
@@ -84,8 +84,8 @@ struct Borrowed {
     recalled: Option<Recalled>,
 }
 
-/// A recall in progress. Until it expires or the global quota state lends again, amounts that nodes return are passed on to
-/// the global quota state.
+/// A recall in progress. Until it expires or the global quota state lends again, amounts that nodes return are passed
+/// on to the global quota state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Recalled {
     until: Timestamp,
@@ -107,7 +107,7 @@ impl GroupState {
         self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
     }
 
-    /// Whether the grant permit, the group's time-limited permission to grant leases, has expired. Nodes' leases must not be
+    /// Whether the group's grant permit has expired. Nodes' leases must not be
     /// renewed after that.
     pub fn is_grant_permit_expired(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
@@ -164,7 +164,8 @@ impl QuotaState {
         group_state.map(|group_state| group_state.advance(bucket.budget)).unwrap_or_default()
     }
 
-    /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's capacity.
+    /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's
+    /// capacity.
     fn stock_level(&self, slot: u32) -> Amount {
         let budget = self.buckets[slot].budget;
         let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
@@ -182,8 +183,8 @@ impl QuotaState {
         self.group_state_mut().rows.entry(key.clone()).or_default().merge(row);
     }
 
-    /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global quota state still
-    /// counts that amount as leased, so the two together never exceed the burst.
+    /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global quota state
+    /// still counts that amount as leased, so the two together never exceed the burst.
     pub(in crate::quota_state) fn refill(&mut self, slot: u32) {
         if self.refills_itself(slot) {
             return self.refill_fast(slot);

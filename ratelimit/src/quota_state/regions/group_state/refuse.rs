@@ -1,6 +1,6 @@
 //! Decides how a regional group responds when it cannot grant what a node needs. The group uses the last `Availability`
-//! that the global quota state sent, and refreshes it in the background. A request therefore waits for another region only
-//! if that is likely to help.
+//! that the global quota state sent, and refreshes it in the background. A request therefore waits for another region
+//! only if that is likely to help.
 
 use crate::quota_state::QuotaState;
 use crate::quota_state::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};

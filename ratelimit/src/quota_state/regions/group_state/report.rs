@@ -1,5 +1,5 @@
-//! Drafts a regional group's next report to the global quota state: bucket deltas, requests and rows. The report becomes
-//! part of the group's state before it is sent, so a new leader sends the same report.
+//! Drafts a regional group's next report to the global quota state: bucket deltas, requests and rows. The report
+//! becomes part of the group's state before it is sent, so a new leader sends the same report.
 
 use std::mem::{replace, take};
 

@@ -1,5 +1,5 @@
-//! Sizes and renews advances: the amounts that regional groups may spend without asking the global quota state. Advances are
-//! changed in an order that never lets two quota states spend the same amount.
+//! Sizes and renews advances: the amounts that regional groups may spend without asking the global quota state.
+//! Advances are changed in an order that never lets two quota states spend the same amount.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,8 @@ impl QuotaState {
         }
     }
 
-    /// Renews the grant permit and updates the advances of a group that has reported. Its demand has changed for `outgrown`.
+    /// Renews the grant permit and updates the advances of a group that has reported. Its demand has changed for
+    /// `outgrown`.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
         if let Some(rules) = self.rules
             && self.demand.entry(id).or_default().announced_rules.replace(rules) != Some(rules)
@@ -254,8 +255,8 @@ impl QuotaState {
             .max(1)
     }
 
-    /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this quota state
-    /// stops using that group's share of the refill rate, effective from when the group became disconnected.
+    /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this quota
+    /// state stops using that group's share of the refill rate, effective from when the group became disconnected.
     pub(in crate::quota_state) fn detect_disconnected(&mut self) {
         let now = self.now;
         let mut since = None;

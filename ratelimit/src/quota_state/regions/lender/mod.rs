@@ -78,8 +78,8 @@ pub enum Phase {
 }
 
 impl Group {
-    /// The next notices for a regional quota state that has applied `applied` of them. `None` if this replica or that quota state
-    /// is out of date.
+    /// The next notices for a regional quota state that has applied `applied` of them. `None` if this replica or that
+    /// quota state is out of date.
     pub fn notices(&self, applied: u64) -> Option<Notices> {
         let known = usize::try_from(applied.checked_sub(self.confirmed)?).ok()?;
         let left = self.notices.len().checked_sub(known)?;

@@ -149,8 +149,8 @@ impl QuotaState {
         outgrown
     }
 
-    /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes groups
-    /// that are not using the bucket, and empty leases that nodes still have from before their group opened.
+    /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes
+    /// groups that are not using the bucket, and empty leases that nodes still have from before their group opened.
     fn competitors(&self, requester: u32) -> u64 {
         let leases = self.bucket_leases(&self.buckets[self.leases[requester].bucket]);
         let competing = leases.filter(|(slot, lease)| {
