@@ -2,9 +2,10 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant, SystemTime};
 
 use chitchat::transport::UdpTransport;
 use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersion, spawn_chitchat};
@@ -23,6 +24,8 @@ const CLUSTER: &str = "5f0c";
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Poll interval for counters that have no change notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How often the runtime polls its sockets before a round counts as complete. A round's exchanges need a few dozen.
+const POLLS_PER_ROUND: usize = 200;
 
 fn key(number: u8) -> Key {
     Key::derive(&[number; 32], CLUSTER).expect("32 bytes are long enough")
@@ -68,28 +71,41 @@ async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("not within {TIMEOUT:?}: {what}"))
 }
 
-/// Counts time in timer ticks of the test's only thread, which also runs the nodes. Time during which the machine does
-/// not schedule that thread, or the thread computes, is not counted: a slow machine reads less, never more.
-struct TickClock(Arc<AtomicU32>);
-
-impl TickClock {
-    const TICK: Duration = Duration::from_millis(10);
-
-    fn start() -> Self {
-        let ticks = Arc::new(AtomicU32::new(0));
-        let counter = Arc::clone(&ticks);
-        tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(Self::TICK).await;
-                counter.fetch_add(1, Ordering::Relaxed);
-            }
-        });
-        Self(ticks)
+/// Runs `future`, and also returns the number of gossip rounds that were completed meanwhile.
+///
+/// The nodes run on the test's only thread, so whatever delays them delays the count too. A slow machine therefore
+/// counts fewer rounds than the clock suggests, and a test can limit the rounds without limiting real time.
+async fn count_rounds<T>(future: impl Future<Output = T>) -> (T, u32) {
+    let mut future = pin!(future);
+    let mut rounds = 0;
+    loop {
+        tokio::select! {
+            biased;
+            output = &mut future => return (output, rounds),
+            () = complete_round() => rounds += 1,
+        }
     }
+}
 
-    fn elapsed(&self) -> Duration {
-        Self::TICK * self.0.load(Ordering::Relaxed)
+/// Waits until every node has started a round, and its exchanges have had their turns on the thread.
+async fn complete_round() {
+    tokio::time::sleep(Config::INTERVAL).await;
+    for _ in 0..POLLS_PER_ROUND {
+        tokio::task::yield_now().await;
     }
+}
+
+/// The number of rounds that an idle machine completes in `duration`.
+fn rounds_in(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis() / Config::INTERVAL.as_millis()).expect("tests are short")
+}
+
+/// Starts `count` nodes, and waits until each sees all of them.
+async fn connected_nodes(count: NodeId) -> Vec<Gossip> {
+    let nodes = nodes(count).await;
+    let all: Vec<NodeId> = (1..=count).collect();
+    until_all_see(&nodes, &all).await;
+    nodes
 }
 
 async fn until<T>(what: &str, watched: &mut watch::Receiver<T>, condition: impl FnMut(&T) -> bool) {
@@ -119,47 +135,50 @@ async fn until_dropped(node: &Gossip, why: DropReason, at_least: u64) {
 
 #[tokio::test]
 async fn three_nodes_discover_each_other_quickly() {
-    let started = TickClock::start();
-    let nodes = nodes(3).await;
-    until_all_see(&nodes, &[1, 2, 3]).await;
-    let took = started.elapsed();
+    let (nodes, rounds) = count_rounds(connected_nodes(3)).await;
+
     let view: View = nodes[0].peers().borrow().clone();
     assert_eq!(view[&3].info, config(3, &[]).info);
     assert_eq!(view[&3].gossip, nodes[2].address());
-    assert!(took < Duration::from_secs(2), "it took {took:?}");
+    assert!(rounds < rounds_in(Duration::from_secs(2)), "it took {rounds} rounds");
 }
 
 #[tokio::test]
 async fn failure_and_restart_are_detected() {
-    let mut nodes = nodes(3).await;
-    until_all_see(&nodes, &[1, 2, 3]).await;
+    let started = Instant::now();
+    let (mut nodes, discovery_rounds) = count_rounds(connected_nodes(3)).await;
     let first_start = nodes[0].peers().borrow()[&3].generation;
-    let died = TickClock::start();
+
     drop(nodes.pop());
-    until_all_see(&nodes, &[1, 2]).await;
-    let took = died.elapsed();
+    let ((), rounds) = count_rounds(until_all_see(&nodes, &[1, 2])).await;
+
+    // The failure detector adapts to late heartbeats. Its timeout grows by less than the time that the machine stalled.
+    let stalled_rounds = rounds_in(started.elapsed()).saturating_sub(discovery_rounds + rounds);
+    let max_rounds = rounds_in(Duration::from_secs(3)) + stalled_rounds;
+    assert!(rounds < max_rounds, "it took {rounds} rounds, and the machine stalled for {stalled_rounds}");
+
     // A node that restarts before it is forgotten reappears immediately, with a new generation.
     let again = start(config(3, &[nodes[0].address()])).await.unwrap();
     until_all_see(&nodes, &[1, 2, 3]).await;
     assert!(nodes[0].peers().borrow()[&3].generation > first_start);
     assert_eq!(nodes[0].peers().borrow()[&3].gossip, again.address());
-    assert!(took < Duration::from_secs(3), "it took {took:?}");
 }
 
 #[tokio::test]
 async fn updates_reach_all_nodes_within_two_rounds() {
-    let nodes = nodes(5).await;
-    until_all_see(&nodes, &[1, 2, 3, 4, 5]).await;
-    let published = TickClock::start();
+    let nodes = connected_nodes(5).await;
+
     nodes[1].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
-    for node in [0, 2, 3, 4] {
-        let mut reports = nodes[node].unhealthy();
-        until("the report", &mut reports, |all| {
-            all.get("eu/openai").is_some_and(|v| v.reporters == [2].into())
-        })
-        .await;
-    }
-    let took = published.elapsed();
+    let all_have_report = async {
+        for node in [0, 2, 3, 4] {
+            let has_report = |all: &HealthReports| {
+                all.get("eu/openai").is_some_and(|report| report.reporters == [2].into())
+            };
+            until("the report", &mut nodes[node].unhealthy(), has_report).await;
+        }
+    };
+    let ((), rounds) = count_rounds(all_have_report).await;
+    assert!(rounds < 2, "it took {rounds} rounds");
     assert!(nodes[1].unhealthy().borrow().is_empty(), "a node does not receive its own reports");
 
     nodes[1].announce_serving_state(ServingState::Draining);
@@ -171,7 +190,6 @@ async fn updates_reach_all_nodes_within_two_rounds() {
     }
     nodes[1].announce_healthy("eu/openai");
     until("the withdrawal of the report", &mut nodes[0].unhealthy(), HealthReports::is_empty).await;
-    assert!(took < 2 * Config::INTERVAL, "it took {took:?}");
 }
 
 #[tokio::test]
