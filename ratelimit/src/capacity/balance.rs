@@ -5,14 +5,15 @@ use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::wallet::{RefusalReason, Refused};
 
-/// The smallest step. Each costs a log entry, and admits requests in a batch.
+/// The smallest draw. Each draw costs a log entry, so it should pay for several requests.
 const MIN_STEP_MS: f64 = 100.0;
 /// The pause after a denial. The wallet caches denials, so a retry rarely reaches the leader.
 const RETRY_MS: u64 = 20;
-/// A denial then shows that less than this is left.
+/// The largest draw that only empties the bucket. Its denial shows that less than this is left.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
+/// How often the size of a draw may double.
 const MAX_DOUBLINGS: u8 = 6;
-/// A smaller credit is kept, because it offsets the requests that use more than they were charged.
+/// The credit that an idle node keeps. It offsets the requests that use more than they were charged.
 const IDLE_CREDIT_MS: f64 = 2_000.0;
 
 /// An amount to take from the node's leases.
@@ -20,7 +21,7 @@ const IDLE_CREDIT_MS: f64 = 2_000.0;
 pub struct Draw {
     /// The meter to repay.
     pub meter: Meter,
-    /// In the unit of its budget.
+    /// The amount, in the unit of the meter's budget.
     pub amount: Amount,
 }
 
@@ -61,28 +62,37 @@ impl DrawResult {
     }
 }
 
+/// What a node owes, or has paid in advance, on one meter.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Balance {
-    /// Negative for a debt. Positive after a request has used less than it was charged.
+    /// The balance. It is negative for a debt, and positive after a request has used less than it was charged.
     pub(super) ms: f64,
     /// The step doubles with each grant, and shrinks with each denial.
     doublings: u8,
+    /// Whether a draw is in flight.
     is_drawing: bool,
     /// How much more may be drawn only to empty the bucket.
     discard_ms: f64,
+    /// No draw starts before this time, because the last one failed.
     retry_at: NodeTime,
     /// What is left of the debt for a large request. A higher priority does not wait for it.
     pub(super) large_ms: f64,
+    /// Whether the last draw got no decision from the leader.
     pub(super) is_unreachable: bool,
 }
 
 impl Balance {
+    /// Adds a payment, or a charge if `ms` is negative. A payment repays the debt for large requests first.
     pub(super) fn add(&mut self, ms: f64) {
         self.ms = (self.ms + ms).clamp(-real(MINUTE_MS), real(MINUTE_MS));
-        self.large_ms = (self.large_ms - ms.max(0.0)).min(-self.ms).max(0.0);
+
+        let repaid_ms = ms.max(0.0);
+        let debt_ms = -self.ms;
+        self.large_ms = (self.large_ms - repaid_ms).min(debt_ms).max(0.0);
     }
 
-    /// Without a leader, time repays the debt. A large credit expires while no request wants it.
+    /// Lets time pass. While the leader is unreachable, time repays the debt. A large credit expires while no request
+    /// is waiting.
     pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting: usize) {
         if self.is_unreachable && self.ms < 0.0 {
             self.add((elapsed_ms * usable).min(-self.ms));
@@ -91,7 +101,8 @@ impl Balance {
         }
     }
 
-    /// The provider's bucket is empty, so the quota state's must not pay for a burst. Draws empty it and repay nothing.
+    /// Gives up the next burst, because the provider's own bucket is empty. The following draws empty the budget's
+    /// bucket too, and repay nothing.
     pub(super) const fn discard_burst(&mut self, burst_ms: u64) {
         self.ms = self.ms.min(0.0);
         self.discard_ms = real(burst_ms);
@@ -105,14 +116,17 @@ impl Balance {
     pub(super) fn start_draw(
         &mut self,
         waiting_ms: f64,
-        (latency_ms, burst_ms): (u64, u64),
+        latency_ms: u64,
+        burst_ms: u64,
         now: NodeTime,
     ) -> Option<Amount> {
         if self.is_drawing || now < self.retry_at || !self.needs_draw() {
             return None;
         }
         self.is_drawing = true;
-        let step_ms = MIN_STEP_MS.max(2.0 * real(latency_ms)) * f64::from(1_u32 << self.doublings);
+
+        let first_step_ms = MIN_STEP_MS.max(2.0 * real(latency_ms));
+        let step_ms = first_step_ms * f64::from(1_u32 << self.doublings);
         let wanted_ms = if self.discard_ms > 0.0 {
             self.discard_ms.min(MAX_DISCARD_STEP_MS)
         } else {
@@ -122,13 +136,15 @@ impl Balance {
         Some(whole(ms * real(UNITS_PER_MS)))
     }
 
-    /// Only the fraction `usable` of a draw repays the debt. The rest is left to other users of the account.
+    /// Records the result of a draw. Only the fraction `usable` of it repays the debt. The rest is left to other users
+    /// of the account.
     pub(super) fn end_draw(&mut self, amount: Amount, result: DrawResult, usable: f64, now: NodeTime) {
         self.is_drawing = false;
         self.is_unreachable = result == DrawResult::Unreachable;
         if result == DrawResult::Granted {
             let ms = real(amount) / real(UNITS_PER_MS);
-            self.add((ms - self.discard_ms).max(0.0) * usable);
+            let kept_ms = (ms - self.discard_ms).max(0.0);
+            self.add(kept_ms * usable);
             self.discard_ms = (self.discard_ms - ms).max(0.0);
             self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
         } else {

@@ -15,7 +15,7 @@ pub enum Meter {
     Requests,
     /// Tokens, by the provider's [`Counting`].
     Tokens,
-    /// The input part of them.
+    /// Input tokens, by the provider's [`Counting`].
     InputTokens,
     /// Output tokens.
     OutputTokens,
@@ -80,10 +80,12 @@ pub(super) struct Tokens {
     output: f64,
 }
 
-/// The averages of recent requests, which predict the usage of the next one.
+/// The moving averages of recent requests, which predict the usage of the next one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Typical {
+    /// The average of the input tokens that were estimated before sending.
     estimated: f64,
+    /// The average usage that the provider reported.
     used: Tokens,
 }
 
@@ -108,13 +110,13 @@ impl Meter {
 }
 
 impl Counting {
-    /// The tokens of this much time may be sent at once. A token bucket holds a minute, of which half is left for
-    /// overdrafts. Where tokens are counted in windows, a burst comes on top of the window's rate.
+    /// The default of [`super::Settings::burst_ms`]. A provider's token bucket holds a minute, of which half is left
+    /// for overdrafts. Where tokens are counted in windows, a burst comes on top of the window's rate.
     pub const fn default_burst_ms(self) -> u64 {
         if matches!(self, Self::Azure | Self::Gemini) { 2_000 } else { 30_000 }
     }
 
-    /// What a request with this usage counts in the end.
+    /// What the provider finally counts on each meter for a request with this usage.
     pub(super) fn count(self, size: Size, Tokens { input, cached, output }: Tokens) -> Amounts {
         let estimate = real(size.input);
         let uncached = (input - cached).max(0.0);
@@ -126,7 +128,8 @@ impl Counting {
             Self::Gemini => (input, input),
             Self::Usage => (input + output, input),
         };
-        [1.0, tokens, input, output]
+        let requests = 1.0;
+        [requests, tokens, input, output]
     }
 
     /// The tokens that the provider sets aside while the request runs.
@@ -149,24 +152,24 @@ impl Default for Typical {
 }
 
 impl Typical {
+    /// Predicts a request's usage. Its estimated input is corrected by the error of earlier estimates.
     pub(super) fn predict(&self, size: Size) -> Tokens {
         let scale = real(size.input) / self.estimated.max(1.0);
         let output = self.used.output.min(size.max_output.map_or(f64::MAX, real));
         Tokens { input: self.used.input * scale, cached: self.used.cached * scale, output }
     }
 
+    /// Adds a finished request to the averages.
     pub(super) fn record(&mut self, size: Size, used: Tokens) {
-        let Self { estimated, used: Tokens { input, cached, output } } = self;
-        let pairs = [
-            (estimated, real(size.input)),
-            (input, used.input),
-            (cached, used.cached),
-            (output, used.output),
-        ];
-        for (average, sample) in pairs {
-            *average += (sample - *average) * SMOOTHING;
-        }
+        update_average(&mut self.estimated, real(size.input));
+        update_average(&mut self.used.input, used.input);
+        update_average(&mut self.used.cached, used.cached);
+        update_average(&mut self.used.output, used.output);
     }
+}
+
+fn update_average(average: &mut f64, sample: f64) {
+    *average += (sample - *average) * SMOOTHING;
 }
 
 #[cfg(test)]

@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Flow, Request, Ticket};
 use crate::time::NodeTime;
 
+/// A request that waits for capacity.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) request: Request,
+    /// When the request began to wait.
     pub(super) since: NodeTime,
-    /// How long the provider's rate is taken by this request.
+    /// The predicted cost: the time in which the provider's limit refills what this request counts.
     pub(super) cost_ms: f64,
 }
 
+/// The waiting requests of one flow and priority, with their total size and cost.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     pub(super) tickets: BTreeSet<Ticket>,
@@ -20,24 +23,29 @@ pub(super) struct Line {
     pub(super) cost_ms: f64,
 }
 
+/// All waiting requests of a node.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     waiters: BTreeMap<Ticket, Waiter>,
-    /// No line is empty.
+    /// The lines by priority and flow. An empty line is removed.
     by_flow: BTreeMap<(i32, Flow), Line>,
     bytes: usize,
+    /// The number of the last ticket.
     issued: u64,
 }
 
 impl Lines {
+    /// Adds a request to the end of its line.
     pub(super) fn push(&mut self, waiter: Waiter) -> Ticket {
         self.issued += 1;
         let ticket = Ticket(self.issued);
+
         let request = &waiter.request;
         let line = self.by_flow.entry((request.priority, request.flow.clone())).or_default();
         line.tickets.insert(ticket);
         line.bytes += request.bytes;
         line.cost_ms += waiter.cost_ms;
+
         self.bytes += request.bytes;
         self.waiters.insert(ticket, waiter);
         ticket
@@ -46,7 +54,8 @@ impl Lines {
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.waiters.remove(&ticket)?;
         let request = &waiter.request;
-        let key = (waiter.request.priority, waiter.request.flow.clone());
+        let key = (request.priority, request.flow.clone());
+
         let line = self.by_flow.get_mut(&key)?;
         line.tickets.remove(&ticket);
         line.bytes -= request.bytes;
@@ -70,6 +79,7 @@ impl Lines {
         self.waiters.values().next()
     }
 
+    /// Recomputes the cost of every request, after the limits have changed.
     pub(super) fn set_costs(&mut self, cost_ms: impl Fn(&Request) -> f64) {
         for line in self.by_flow.values_mut() {
             line.cost_ms = 0.0;
@@ -81,6 +91,7 @@ impl Lines {
         }
     }
 
+    /// Whether another request of the same flow and priority is waiting.
     pub(super) fn has_line(&self, request: &Request) -> bool {
         self.by_flow.contains_key(&(request.priority, request.flow.clone()))
     }

@@ -13,6 +13,19 @@
 //! lease only if the node's debt is too large, and one that ranks ahead of others may cause a larger debt.
 //!
 //! Reports decide only who gets the capacity. If they are lost, the limit still holds.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | meter | something that a provider limits per minute, such as requests or input tokens |
+//! | cost | the time in which the provider's limit refills what a request counts, in milliseconds |
+//! | debt | the cost that a node has admitted, but not yet paid from its leases |
+//! | overdraft | the debt up to which a request is still admitted |
+//! | draw | a payment from the node's leases that repays its debt |
+//! | slot | the right to run one request, where concurrency is limited |
+//! | flow | the requests of one class and owner |
+//! | service | the tokens that a flow has recently received |
 
 mod balance;
 mod counting;
@@ -42,6 +55,7 @@ use crate::window::{Rolling, Window};
 const MINUTE_MS: u64 = 60_000;
 /// Providers check requests over intervals as short as a second, so they are paced more evenly than tokens.
 const REQUEST_BURST_MS: u64 = 2_000;
+/// The unit of the rate budgets is a microsecond of the provider's rate.
 const UNITS_PER_MS: Amount = 1_000;
 
 /// How one queue is limited and shared.
@@ -51,11 +65,11 @@ pub struct Settings {
     pub per_minute: [Option<u64>; Meter::ALL.len()],
     /// The max requests in flight.
     pub concurrency: Option<u64>,
-    /// The tokens of this much time may be sent at once.
+    /// The burst size: the tokens that the provider's limit refills in this time may be sent at once.
     pub burst_ms: u64,
     /// The max size of the requests that wait on one node.
     pub max_bytes: usize,
-    /// By index. Never empty.
+    /// The classes, which flows refer to by index. There is at least one.
     pub classes: Vec<Class>,
 }
 
@@ -64,7 +78,7 @@ pub struct Settings {
 pub struct Class {
     /// The name in logs and metrics.
     pub name: Arc<str>,
-    /// Higher goes first.
+    /// Requests with a higher priority go first.
     pub priority: i32,
     /// The weight of each of its flows.
     pub weight: u32,
@@ -84,15 +98,15 @@ pub struct Flow {
 /// A request that asks for capacity.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Whose request it is.
+    /// The flow that the request belongs to.
     pub flow: Flow,
-    /// That of its class, or lower.
+    /// The request's priority, which is at most the priority of its class.
     pub priority: i32,
-    /// How its backend counts tokens.
+    /// How the request's backend counts tokens.
     pub counting: Counting,
-    /// What is known about its tokens.
+    /// What is known about the request's tokens.
     pub size: Size,
-    /// The memory that it takes while it waits.
+    /// The memory that the request takes while it waits.
     pub bytes: usize,
 }
 
@@ -162,11 +176,13 @@ impl Settings {
     }
 }
 
+/// Converts a count to a float.
 #[expect(clippy::cast_precision_loss, reason = "the result is an estimate")]
 const fn real(number: u64) -> f64 {
     number as f64
 }
 
+/// Rounds a float up to a count.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
 const fn whole(number: f64) -> u64 {
     number.ceil() as u64

@@ -12,51 +12,89 @@ use crate::time::NodeTime;
 /// The demand of a node that has not reported for this long is ignored.
 const REPORT_TTL_MS: u64 = 2_000;
 
-/// One node's view of a queue.
+/// One node's view of a queue. Nodes of different releases exchange it as JSON, so no field in it may be renamed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// On the sender's clock. Reports can overtake each other.
+    /// When the report was made, on the sender's clock. Reports can overtake each other.
     pub(super) at: NodeTime,
-    /// The first of its waiting requests, and the last.
-    pub(super) first: Option<(Rank, Flow)>,
+    /// The request that is next on the sender, if it has to wait.
+    pub(super) first: Option<FirstWaiter>,
+    /// The rank of the request that is last on the sender.
     pub(super) last: Option<Rank>,
-    /// By priority, the requests that wait and the capacity that they need.
-    pub(super) backlog: Vec<(i32, usize, f64)>,
-    /// Its largest debt.
+    /// The sender's waiting requests, by priority.
+    pub(super) backlog: Vec<Backlog>,
+    /// The sender's largest debt on any meter.
     pub(super) debt_ms: f64,
+    /// The number of requests that run on the sender.
     pub(super) running: u64,
-    /// How long its requests run on average.
+    /// How long the sender's requests run on average.
     pub(super) duration_ms: f64,
-    /// How long its oldest request has run.
+    /// How long the sender's oldest running request has run.
     pub(super) oldest_ms: u64,
-    /// What the provider has set aside for its running requests.
+    /// The tokens that the provider has set aside for the sender's running requests.
     pub(super) reserved_tokens: f64,
-    /// The tokens that it has sent within the last minute.
+    /// The tokens that the sender has admitted within the last minute.
     pub(super) volume: f64,
+    /// The service that each flow has received on the sender.
     pub(super) counters: Counters,
+    /// What the sender knows about the provider's limits.
     pub(super) provider: Provider,
 }
 
-/// The latest report of each other node, and when it arrived.
+/// The request that is next on a node. It is encoded as a tuple.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "(Rank, Flow)", into = "(Rank, Flow)")]
+pub(super) struct FirstWaiter {
+    pub(super) rank: Rank,
+    pub(super) flow: Flow,
+}
+
+/// The requests of one priority that wait on a node. It is encoded as a tuple.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "(i32, usize, f64)", into = "(i32, usize, f64)")]
+pub(super) struct Backlog {
+    pub(super) priority: i32,
+    pub(super) requests: usize,
+    /// The total cost of these requests.
+    pub(super) cost_ms: f64,
+}
+
+/// The latest report of each other node.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    reports: BTreeMap<u64, (Report, NodeTime)>,
+    reports: BTreeMap<u64, Received>,
+    /// When a node's report last expired.
     lost_at: Option<NodeTime>,
 }
 
+/// A report, and when it arrived on this node's clock.
+#[derive(Debug)]
+struct Received {
+    report: Report,
+    at: NodeTime,
+}
+
 impl Peers {
-    /// Returns false for an outdated report.
+    /// Stores a node's report. Returns false if a newer one is already known.
     pub(super) fn insert(&mut self, node: u64, report: Report, now: NodeTime) -> bool {
-        let is_new = self.reports.get(&node).is_none_or(|(known, _)| known.at <= report.at);
-        self.reports.extend(is_new.then_some((node, (report, now))));
-        is_new
+        let is_outdated = self.reports.get(&node).is_some_and(|known| known.report.at > report.at);
+        if is_outdated {
+            return false;
+        }
+        self.reports.insert(node, Received { report, at: now });
+        true
     }
 
-    /// Returns the reports that have expired, by node.
+    /// Removes the reports that have expired, and returns them with their nodes.
     pub(super) fn expire(&mut self, now: NodeTime) -> Vec<(u64, Report)> {
-        let expired = self.reports.extract_if(.., |_, (_, at)| now.since(*at) >= REPORT_TTL_MS);
-        let expired: Vec<_> = expired.map(|(node, (report, _))| (node, report)).collect();
-        self.lost_at = (!expired.is_empty()).then_some(now).or(self.lost_at);
+        let expired: Vec<_> = self
+            .reports
+            .extract_if(.., |_, received| now.since(received.at) >= REPORT_TTL_MS)
+            .map(|(node, received)| (node, received.report))
+            .collect();
+        if !expired.is_empty() {
+            self.lost_at = Some(now);
+        }
         expired
     }
 
@@ -66,6 +104,30 @@ impl Peers {
     }
 
     pub(super) fn reports(&self) -> impl Iterator<Item = &Report> {
-        self.reports.values().map(|(report, _)| report)
+        self.reports.values().map(|received| &received.report)
+    }
+}
+
+impl From<(Rank, Flow)> for FirstWaiter {
+    fn from((rank, flow): (Rank, Flow)) -> Self {
+        Self { rank, flow }
+    }
+}
+
+impl From<FirstWaiter> for (Rank, Flow) {
+    fn from(waiter: FirstWaiter) -> Self {
+        (waiter.rank, waiter.flow)
+    }
+}
+
+impl From<(i32, usize, f64)> for Backlog {
+    fn from((priority, requests, cost_ms): (i32, usize, f64)) -> Self {
+        Self { priority, requests, cost_ms }
+    }
+}
+
+impl From<Backlog> for (i32, usize, f64) {
+    fn from(backlog: Backlog) -> Self {
+        (backlog.priority, backlog.requests, backlog.cost_ms)
     }
 }

@@ -13,8 +13,9 @@ const MIN_USABLE: f64 = 0.05;
 const LOW_WATER: f64 = 0.25;
 /// A status is taken as current for this long. After that, the provider's bucket is assumed to refill.
 const STATUS_FRESH_MS: u64 = 5_000;
-/// The pause after a 429 that states none doubles within these limits.
-const BACKOFF_MS: (u64, u64) = (500, 4_000);
+/// The first pause after a 429 without a retry time. It doubles while such responses repeat.
+const MIN_BACKOFF_MS: u64 = 500;
+const MAX_BACKOFF_MS: u64 = 4_000;
 /// A 429 lowers the rate only if another came within this time. A single one may be a provider's hiccup.
 const REPEAT_MS: u64 = 10_000;
 /// After 429s, the rate is this fraction of what the provider has accepted.
@@ -33,22 +34,44 @@ pub struct RateLimitStatus {
     window_ends_in_ms: Option<u64>,
 }
 
+/// What a node knows about a provider account. It is part of a node's report, so no field may be renamed.
 /// Times are ages and durations, so that they mean the same on every node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Provider {
-    /// By meter, the last status and its age.
-    statuses: [Option<(RateLimitStatus, u64)>; Meter::ALL.len()],
-    /// The tokens per minute at which a provider without headers last refused requests, and the time since.
-    ceiling: Option<(f64, u64)>,
+    /// The last status of each meter.
+    statuses: [Option<Observed<RateLimitStatus>>; Meter::ALL.len()],
+    /// The tokens per minute at which a provider without rate limit headers last refused requests.
+    ceiling: Option<Observed<f64>>,
+    /// How much longer no request may be sent.
     pub(super) pause_ms: u64,
     /// The time since the last 429.
     throttled_ms: Option<u64>,
-    /// The last pause after a 429 that stated none.
+    /// The last pause after a 429 without a retry time.
     backoff_ms: u64,
 }
 
+/// A value, and how long ago a node observed it. It is encoded as a tuple.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "(T, u64)", into = "(T, u64)")]
+struct Observed<T: Copy> {
+    value: T,
+    age_ms: u64,
+}
+
+impl<T: Copy> From<(T, u64)> for Observed<T> {
+    fn from((value, age_ms): (T, u64)) -> Self {
+        Self { value, age_ms }
+    }
+}
+
+impl<T: Copy> From<Observed<T>> for (T, u64) {
+    fn from(observed: Observed<T>) -> Self {
+        (observed.value, observed.age_ms)
+    }
+}
+
 impl RateLimitStatus {
-    /// From the limit, what remains of it, and the time until its reset.
+    /// Builds a status from a response's headers: the limit, what remains of it, and the time until its reset.
     pub fn new(
         counting: Counting,
         meter: Meter,
@@ -67,37 +90,41 @@ impl RateLimitStatus {
 }
 
 impl Provider {
+    /// Lets time pass: observations age, and the pause runs down.
     pub(super) fn advance(&mut self, elapsed_ms: u64) {
-        let ages = self.statuses.iter_mut().flatten().map(|(_, age_ms)| age_ms);
-        for age_ms in
-            ages.chain(self.ceiling.iter_mut().map(|(_, age_ms)| age_ms)).chain(&mut self.throttled_ms)
-        {
-            *age_ms = age_ms.saturating_add(elapsed_ms);
+        for status in self.statuses.iter_mut().flatten() {
+            status.age_ms = status.age_ms.saturating_add(elapsed_ms);
         }
-        self.ceiling.take_if(|(_, age_ms)| *age_ms > CEILING_TTL_MS);
+        if let Some(ceiling) = &mut self.ceiling {
+            ceiling.age_ms = ceiling.age_ms.saturating_add(elapsed_ms);
+            if ceiling.age_ms > CEILING_TTL_MS {
+                self.ceiling = None;
+            }
+        }
+        if let Some(throttled_ms) = &mut self.throttled_ms {
+            *throttled_ms = throttled_ms.saturating_add(elapsed_ms);
+        }
         self.pause_ms = self.pause_ms.saturating_sub(elapsed_ms);
     }
 
-    /// Adopts the observations of another node that are clearly newer. Delays make a copy look a little newer.
+    /// Adopts the newer observations of another node, whose report took at most `max_delay_ms` to arrive.
     pub(super) fn merge(&mut self, other: &Self, max_delay_ms: u64) {
-        fn adopt<T: Copy + PartialEq>(own: &mut Option<(T, u64)>, other: Option<(T, u64)>) {
-            let is_newer = other.is_some_and(|(value, age_ms)| {
-                own.is_none_or(|(own, own_age_ms)| age_ms < own_age_ms && value != own)
-            });
-            *own = if is_newer { other } else { *own };
-        }
         for (own, other) in self.statuses.iter_mut().zip(other.statuses) {
-            adopt(own, other);
+            adopt_if_newer(own, other);
         }
-        adopt(&mut self.ceiling, other.ceiling);
-        self.pause_ms = self.pause_ms.max(other.pause_ms.saturating_sub(max_delay_ms));
+        adopt_if_newer(&mut self.ceiling, other.ceiling);
+
+        let other_pause_ms = other.pause_ms.saturating_sub(max_delay_ms);
+        self.pause_ms = self.pause_ms.max(other_pause_ms);
     }
 
-    /// `age_ms` is the time since the request was sent, which is when the provider computed the status.
+    /// Records a response's status, unless a newer one is known. `age_ms` is the time since the request was sent, which
+    /// is when the provider computed the status.
     pub(super) fn record_status(&mut self, meter: Meter, status: RateLimitStatus, age_ms: u64) {
         let known = &mut self.statuses[meter as usize];
-        if status.limit > 0 && known.is_none_or(|(_, known_ms)| age_ms <= known_ms) {
-            *known = Some((status, age_ms));
+        let is_newest = known.is_none_or(|known| age_ms <= known.age_ms);
+        if status.limit > 0 && is_newest {
+            *known = Some(Observed { value: status, age_ms });
         }
     }
 
@@ -105,15 +132,27 @@ impl Provider {
     /// accepted at least its limit within a minute. `accepted`, the tokens of the last minute, is therefore an upper
     /// bound. It is `None` if the tokens of some node are unknown.
     pub(super) fn record_throttle(&mut self, retry_after_ms: Option<u64>, accepted: Option<f64>) {
-        let since_ms = self.throttled_ms.replace(0).filter(|since_ms| *since_ms < REPEAT_MS);
+        let is_repeated = self.throttled_ms.is_some_and(|since_ms| since_ms < REPEAT_MS);
+        self.throttled_ms = Some(0);
+
         if self.pause_ms == 0 {
-            self.backoff_ms = since_ms.map_or(0, |_| 2 * self.backoff_ms).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
+            self.backoff_ms = if is_repeated {
+                (2 * self.backoff_ms).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS)
+            } else {
+                MIN_BACKOFF_MS
+            };
         }
-        self.pause_ms = self.pause_ms.max(retry_after_ms.unwrap_or(self.backoff_ms).min(MINUTE_MS));
-        let has_headers = self.statuses.iter().flatten().any(|(_, age_ms)| *age_ms < MINUTE_MS);
-        if let Some(accepted) = accepted.filter(|tokens| since_ms.is_some() && !has_headers && *tokens >= 1.0)
+        let pause_ms = retry_after_ms.unwrap_or(self.backoff_ms).min(MINUTE_MS);
+        self.pause_ms = self.pause_ms.max(pause_ms);
+
+        let has_headers = self.statuses.iter().flatten().any(|status| status.age_ms < MINUTE_MS);
+        if is_repeated
+            && !has_headers
+            && let Some(accepted) = accepted
+            && accepted >= 1.0
         {
-            self.ceiling = Some((self.ceiling().unwrap_or(f64::MAX).min(accepted * MARGIN), 0));
+            let previous = self.ceiling().unwrap_or(f64::MAX);
+            self.ceiling = Some(Observed { value: previous.min(accepted * MARGIN), age_ms: 0 });
         }
     }
 
@@ -123,31 +162,60 @@ impl Provider {
         if !settings.is_learned() {
             return settings.per_minute[meter as usize].map(real);
         }
-        let stated = self.statuses[meter as usize].map(|(status, _)| status.limit);
-        stated.map(real).into_iter().chain(self.ceiling().filter(|_| meter == Meter::Tokens)).reduce(f64::min)
+
+        let stated = self.statuses[meter as usize].map(|status| real(status.value.limit));
+        let ceiling = if meter == Meter::Tokens { self.ceiling() } else { None };
+        match (stated, ceiling) {
+            (Some(stated), Some(ceiling)) => Some(stated.min(ceiling)),
+            (Some(limit), None) | (None, Some(limit)) => Some(limit),
+            (None, None) => None,
+        }
     }
 
     /// The fraction of the limit that the cluster can use now.
     pub(super) fn usable(&self, meter: Meter) -> f64 {
-        let Some((status, age_ms)) = self.statuses[meter as usize] else { return MAX_USABLE };
+        let Some(Observed { value: status, age_ms }) = self.statuses[meter as usize] else {
+            return MAX_USABLE;
+        };
         let left = real(status.remaining) / real(status.limit);
         let usable = match status.window_ends_in_ms {
+            // The provider's window has ended, and its count is reset.
             Some(ends_in_ms) if ends_in_ms <= age_ms => MAX_USABLE,
+            // What is left must last until the window ends.
             Some(ends_in_ms) => left * real(MINUTE_MS) / real(ends_in_ms) * MAX_USABLE,
-            None => (left + real(age_ms.saturating_sub(STATUS_FRESH_MS)) / real(MINUTE_MS)) / LOW_WATER,
+            // The provider has a token bucket, which refills within a minute.
+            None => {
+                let refilled = real(age_ms.saturating_sub(STATUS_FRESH_MS)) / real(MINUTE_MS);
+                (left + refilled) / LOW_WATER
+            }
         };
         usable.clamp(MIN_USABLE, MAX_USABLE)
     }
 
     /// What the provider has just stated as remaining, if that is enough for ordinary requests.
     pub(super) fn room(&self, meter: Meter) -> Option<f64> {
-        let (status, _) = self.statuses[meter as usize].filter(|(_, age_ms)| *age_ms < STATUS_FRESH_MS)?;
-        Some(real(status.remaining)).filter(|remaining| *remaining >= MIN_USABLE * real(status.limit))
+        let Observed { value: status, age_ms } = self.statuses[meter as usize]?;
+        let remaining = real(status.remaining);
+        if age_ms >= STATUS_FRESH_MS || remaining < MIN_USABLE * real(status.limit) {
+            return None;
+        }
+        Some(remaining)
     }
 
+    /// The tokens per minute that were learned from 429s. The rate grows with its age, to probe for a higher limit.
     fn ceiling(&self) -> Option<f64> {
-        let (rate, age_ms) = self.ceiling?;
+        let Observed { value: rate, age_ms } = self.ceiling?;
         let age = real(age_ms) / real(CEILING_TTL_MS);
-        Some(rate * (1.0 + 0.1 * age + 16.0 * age.powi(6)))
+        let growth = 1.0 + 0.1 * age + 16.0 * age.powi(6);
+        Some(rate * growth)
+    }
+}
+
+/// Replaces `own` by a newer observation of another value. An equal value is not adopted: it may be a copy of this
+/// node's own observation, which looks newer because it did not age in transit.
+fn adopt_if_newer<T: Copy + PartialEq>(own: &mut Option<Observed<T>>, other: Option<Observed<T>>) {
+    let Some(other) = other else { return };
+    if own.is_none_or(|own| other.age_ms < own.age_ms && other.value != own.value) {
+        *own = Some(other);
     }
 }

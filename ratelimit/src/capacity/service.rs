@@ -11,7 +11,7 @@ use super::{Flow, Settings, real};
 
 /// The time constant of a flow's counter. It is long compared with the time that one request is worth.
 const FLOW_DECAY_MS: f64 = 30_000.0;
-/// That of a class's counter. It is shorter, because an idle class must not save up its minimum share.
+/// The time constant of a class's counter. It is shorter, because an idle class must not save up its minimum share.
 const CLASS_DECAY_MS: f64 = 10_000.0;
 /// Counters of other nodes arrive late, so a flow is ahead only if its counter is below this fraction of another.
 const CLEAR_LEAD: f64 = 0.97;
@@ -27,25 +27,29 @@ const MAX_REPORTED_FLOWS: usize = 256;
 /// A place in the order of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Rank {
-    /// Its class has less than its minimum share.
+    /// Whether the request's class has less than its minimum share.
     pub(super) is_starved: bool,
     pub(super) priority: i32,
     /// The flow's counter, divided by its weight.
     pub(super) service: f64,
 }
 
+/// The service of one flow, in tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Counter {
+    /// The tokens that the flow has received.
     served: f64,
-    /// What the flow did not receive, but is treated as if it had.
+    /// Tokens that the flow did not receive, but is treated as if it had; see [`Service::lift`].
     lifted: f64,
 }
 
-/// The counters of one node.
+/// The counters of one node, as it reports them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Counters {
     flows: Vec<(Flow, Counter)>,
+    /// The tokens of each class, by index.
     classes: Vec<f64>,
+    /// The cost of the requests that the node has recently admitted.
     busy_ms: f64,
 }
 
@@ -54,19 +58,21 @@ pub(super) struct Counters {
 pub(super) struct Served {
     pub(super) flow: Flow,
     pub(super) tokens: f64,
-    /// Its fraction of the provider's rate.
+    /// The fraction of the provider's rate that the flow took.
     pub(super) share: f64,
 }
 
+/// The service counters of this node and of the nodes that report to it.
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    /// The time of the provider's rate that this node has taken. It decays like the flows' counters.
+    /// The cost of the requests that this node has admitted. It decays like the flows' counters.
     busy_ms: f64,
     own: Table,
     /// The sum of the other nodes' counters.
     others: Table,
 }
 
+/// Counters by flow, and tokens by class index.
 #[derive(Debug, Default)]
 struct Table {
     flows: BTreeMap<Flow, Counter>,
@@ -74,20 +80,33 @@ struct Table {
 }
 
 impl Rank {
-    /// Orders the requests of one node. Less goes first.
+    /// Orders the requests of one node. The lesser rank goes first: a starved class, then the higher priority, then the
+    /// least service.
     pub(super) fn order(&self, other: &Self) -> std::cmp::Ordering {
-        let tiers = (other.is_starved, other.priority).cmp(&(self.is_starved, self.priority));
-        tiers.then(self.service.total_cmp(&other.service))
+        let starved_first = other.is_starved.cmp(&self.is_starved);
+        let higher_priority_first = other.priority.cmp(&self.priority);
+        let least_service_first = self.service.total_cmp(&other.service);
+        starved_first.then(higher_priority_first).then(least_service_first)
     }
 
-    /// Whether it is ahead by priority, or by more service than delays can explain.
+    /// Whether this rank is ahead of `other` by priority, or by more service than delays can explain.
     pub(super) fn leads(&self, other: &Self) -> bool {
-        self.priority > other.priority
-            || self.priority == other.priority && self.service < other.service * CLEAR_LEAD
+        if self.priority == other.priority {
+            self.service < other.service * CLEAR_LEAD
+        } else {
+            self.priority > other.priority
+        }
+    }
+}
+
+impl Counter {
+    fn total(self) -> f64 {
+        self.served + self.lifted
     }
 }
 
 impl Counters {
+    /// The flows that have recently received tokens on the reporting node.
     pub(super) fn served(&self) -> impl Iterator<Item = Served> {
         let total: f64 = self.flows.iter().map(|(_, counter)| counter.served).sum();
         self.flows.iter().filter(|(_, counter)| counter.served >= MIN_TOKENS).map(move |(flow, counter)| {
@@ -103,28 +122,30 @@ impl Counters {
 impl Service {
     /// The flow's counter on this node and those that report.
     pub(super) fn tokens(&self, flow: &Flow) -> f64 {
-        [&self.own, &self.others]
-            .iter()
-            .filter_map(|table| table.flows.get(flow))
-            .map(|counter| counter.served)
-            .sum()
+        self.own.counter(flow).served + self.others.counter(flow).served
     }
 
+    /// The rank of a request with this flow and priority.
     pub(super) fn rank(&self, flow: &Flow, priority: i32, settings: &Settings) -> Rank {
         let class = settings.class(flow);
-        let tables = [&self.own, &self.others];
-        let [own, others] = tables.map(|table| table.flows.get(flow).copied().unwrap_or_default());
-        let service = (own.served + others.served + own.lifted.max(others.lifted)) / f64::from(class.weight);
-        let of_class = || tables.iter().filter_map(|table| table.classes.get(flow.class)).sum::<f64>();
-        let total = || tables.iter().flat_map(|table| &table.classes).sum::<f64>();
+        let own = self.own.counter(flow);
+        let others = self.others.counter(flow);
+        let tokens = own.served + others.served + own.lifted.max(others.lifted);
         Rank {
-            is_starved: class.min_share > 0.0 && of_class() < class.min_share * total(),
+            is_starved: class.min_share > 0.0 && self.has_less_than(class.min_share, flow.class),
             priority,
-            service,
+            service: tokens / f64::from(class.weight),
         }
     }
 
-    /// The amounts are negative for a correction.
+    /// Whether a class has received less than the fraction `share` of all service.
+    fn has_less_than(&self, share: f64, class: usize) -> bool {
+        let of_class = self.own.class_tokens(class) + self.others.class_tokens(class);
+        let total: f64 = self.own.classes.iter().chain(&self.others.classes).sum();
+        of_class < share * total
+    }
+
+    /// Counts a request's tokens and cost. Both are negative for a correction.
     pub(super) fn add(&mut self, flow: &Flow, tokens: f64, busy_ms: f64) {
         self.busy_ms = (self.busy_ms + busy_ms).max(0.0);
         let served = &mut self.own.flows.entry(flow.clone()).or_default().served;
@@ -142,17 +163,22 @@ impl Service {
         }
     }
 
+    /// Lets the counters of this node decay, and drops the smallest.
     pub(super) fn decay(&mut self, elapsed_ms: u64) {
-        let [factor, of_classes] = [FLOW_DECAY_MS, CLASS_DECAY_MS].map(|ms| (-real(elapsed_ms) / ms).exp());
-        self.busy_ms *= factor;
-        self.own.classes.iter_mut().for_each(|served| *served *= of_classes);
-        let min = self.own.smallest_of_largest(MAX_FLOWS).max(MIN_TOKENS);
-        self.own.flows.retain(|_, Counter { served, lifted }| {
-            let is_kept = *served + *lifted > min;
-            *served *= factor;
-            *lifted *= factor;
-            is_kept
-        });
+        let flow_factor = (-real(elapsed_ms) / FLOW_DECAY_MS).exp();
+        let class_factor = (-real(elapsed_ms) / CLASS_DECAY_MS).exp();
+
+        self.busy_ms *= flow_factor;
+        for tokens in &mut self.own.classes {
+            *tokens *= class_factor;
+        }
+
+        let cutoff = self.own.cutoff(MAX_FLOWS).max(MIN_TOKENS);
+        self.own.flows.retain(|_, counter| counter.total() > cutoff);
+        for counter in self.own.flows.values_mut() {
+            counter.served *= flow_factor;
+            counter.lifted *= flow_factor;
+        }
     }
 
     /// The flow with the most service on one node.
@@ -161,21 +187,23 @@ impl Service {
         all.max_by(|(_, one), (_, other)| one.served.total_cmp(&other.served)).map(|(flow, _)| flow)
     }
 
+    /// The largest counters of this node, for its report.
     pub(super) fn counters(&self) -> Counters {
-        let min = self.own.smallest_of_largest(MAX_REPORTED_FLOWS);
-        let largest = self.own.flows.iter().filter(|(_, counter)| counter.served + counter.lifted > min);
+        let cutoff = self.own.cutoff(MAX_REPORTED_FLOWS);
+        let largest = self.own.flows.iter().filter(|(_, counter)| counter.total() > cutoff);
         let flows = largest.map(|(flow, counter)| (flow.clone(), *counter)).collect();
         Counters { flows, classes: self.own.classes.clone(), busy_ms: self.busy_ms }
     }
 
+    /// Replaces the counters of the other nodes by the sum of their latest reports.
     pub(super) fn set_others<'a>(&mut self, all: impl Iterator<Item = &'a Counters>) {
         self.others = Table::default();
         for Counters { flows, classes, .. } in all {
             for (flow, counter) in flows {
                 let sum = self.others.flows.entry(flow.clone()).or_default();
-                // Two nodes may lift a flow at the same time.
-                *sum =
-                    Counter { served: sum.served + counter.served, lifted: sum.lifted.max(counter.lifted) };
+                sum.served += counter.served;
+                // Two nodes may lift a flow at the same time, so lifts are not added.
+                sum.lifted = sum.lifted.max(counter.lifted);
             }
             for (class, served) in classes.iter().enumerate() {
                 self.others.add_to_class(class, *served);
@@ -185,18 +213,27 @@ impl Service {
 }
 
 impl Table {
+    fn counter(&self, flow: &Flow) -> Counter {
+        self.flows.get(flow).copied().unwrap_or_default()
+    }
+
+    fn class_tokens(&self, class: usize) -> f64 {
+        self.classes.get(class).copied().unwrap_or(0.0)
+    }
+
     fn add_to_class(&mut self, class: usize, tokens: f64) {
         self.classes.resize(self.classes.len().max(class + 1), 0.0);
         self.classes[class] = (self.classes[class] + tokens).max(0.0);
     }
 
     /// A value that at most `count` counters exceed.
-    fn smallest_of_largest(&self, count: usize) -> f64 {
+    fn cutoff(&self, count: usize) -> f64 {
         if self.flows.len() <= count {
             return 0.0;
         }
-        let mut sizes: Vec<f64> =
-            self.flows.values().map(|counter| counter.served + counter.lifted).collect();
-        *sizes.select_nth_unstable_by(count, |one, other| other.total_cmp(one)).1
+        let mut totals: Vec<f64> = self.flows.values().map(|counter| counter.total()).collect();
+        let (_larger, cutoff, _smaller) =
+            totals.select_nth_unstable_by(count, |one, other| other.total_cmp(one));
+        *cutoff
     }
 }

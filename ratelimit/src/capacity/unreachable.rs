@@ -11,55 +11,77 @@ use crate::time::NodeTime;
 
 /// A share is kept for this long, because the flow's clients may be gone too.
 const TTL_MS: u64 = 120_000;
-/// A flow competes here if the reachable nodes have served this fraction of what the unreachable one had.
+/// A flow counts as present on the reachable nodes once they have served this fraction of what the lost node had.
 const PRESENT: f64 = 0.05;
+/// The largest fraction of the limit that is left to lost nodes.
 const MAX_RESERVED: f64 = 0.9;
 
-/// By node, its last flows and the time that it was lost.
+/// The nodes that have stopped reporting, by ID.
 #[derive(Debug, Default)]
-pub(super) struct Unreachable(BTreeMap<u64, (Vec<LostFlow>, NodeTime)>);
+pub(super) struct Unreachable {
+    nodes: BTreeMap<u64, LostNode>,
+}
+
+#[derive(Debug)]
+struct LostNode {
+    /// The flows in the node's last report.
+    flows: Vec<LostFlow>,
+    lost_at: NodeTime,
+}
 
 #[derive(Debug)]
 struct LostFlow {
+    /// What the flow had received on the lost node.
     served: Served,
-    /// The flow's counter on the reachable nodes at that time.
+    /// The flow's counter on the reachable nodes when the node was lost.
     reachable_tokens: f64,
 }
 
 impl Unreachable {
+    /// Records that `node` has stopped reporting. `counters` are from its last report.
     pub(super) fn insert(&mut self, node: u64, counters: &Counters, service: &Service, now: NodeTime) {
         let flows = counters
             .served()
-            .map(|served| LostFlow { reachable_tokens: service.tokens(&served.flow), served });
-        self.0.insert(node, (flows.collect(), now));
+            .map(|served| LostFlow { reachable_tokens: service.tokens(&served.flow), served })
+            .collect();
+        self.nodes.insert(node, LostNode { flows, lost_at: now });
     }
 
+    /// Records that `node` reports again.
     pub(super) fn remove(&mut self, node: u64) {
-        self.0.remove(&node);
+        self.nodes.remove(&node);
     }
 
     pub(super) fn expire(&mut self, now: NodeTime) {
-        self.0.retain(|_, (_, at)| now.since(*at) < TTL_MS);
+        self.nodes.retain(|_, node| now.since(node.lost_at) < TTL_MS);
     }
 
-    /// The fraction of the limit that `request` leaves to higher priorities, and by weight to its own.
+    /// The fraction of the limit that `request` must leave to other flows on lost nodes.
+    ///
+    /// A flow with a higher priority keeps its share, less what has moved to the reachable nodes. Flows with the same
+    /// priority divide the rest with the request's flow by weight, unless they are present here and compete directly.
     pub(super) fn reserved(&self, request: &Request, service: &Service, settings: &Settings) -> f64 {
-        let mut higher = 0.0;
-        let mut equal = 0.0;
-        let mut weight = 0.0;
-        let flows = self.0.values().flat_map(|(flows, _)| flows);
-        for LostFlow { served, reachable_tokens } in flows.filter(|lost| lost.served.flow != request.flow) {
+        let mut higher_share = 0.0;
+        let mut equal_share = 0.0;
+        let mut equal_weight = 0.0;
+        for LostFlow { served, reachable_tokens } in self.nodes.values().flat_map(|node| &node.flows) {
+            if served.flow == request.flow {
+                continue;
+            }
             let class = settings.class(&served.flow);
             let tokens = service.tokens(&served.flow);
             if class.priority > request.priority {
                 let moved = (tokens - reachable_tokens) / served.tokens;
-                higher += served.share * (1.0 - moved).clamp(0.0, 1.0);
+                higher_share += served.share * (1.0 - moved).clamp(0.0, 1.0);
             } else if class.priority == request.priority && tokens < served.tokens * PRESENT {
-                equal += served.share;
-                weight += f64::from(class.weight);
+                equal_share += served.share;
+                equal_weight += f64::from(class.weight);
             }
         }
-        let by_weight = weight / (weight + f64::from(settings.class(&request.flow).weight));
-        f64::min(higher + equal.min((1.0 - higher).max(0.0) * by_weight), MAX_RESERVED)
+
+        let own_weight = f64::from(settings.class(&request.flow).weight);
+        let rest = f64::max(1.0 - higher_share, 0.0);
+        let fair_share = rest * (equal_weight / (equal_weight + own_weight));
+        f64::min(higher_share + f64::min(equal_share, fair_share), MAX_RESERVED)
     }
 }

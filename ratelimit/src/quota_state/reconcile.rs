@@ -30,11 +30,17 @@ impl QuotaState {
 
     /// Like [`QuotaState::reconcile`], but for the overrides too. A budget and its overrides change in one command.
     pub fn reconcile_definitions(&self, desired: Vec<Definition>, now: Timestamp) -> Vec<Command> {
-        let (budgets, overrides): (Vec<_>, Vec<_>) =
-            desired.into_iter().map(|one| (one.budget, one.overrides)).unzip();
-        self.reconcile_all(budgets.into_iter().zip(overrides.iter().map(Some)).collect(), now)
+        let mut budgets = Vec::with_capacity(desired.len());
+        let mut overrides = Vec::with_capacity(desired.len());
+        for definition in desired {
+            budgets.push(definition.budget);
+            overrides.push(definition.overrides);
+        }
+        let desired = budgets.into_iter().zip(overrides.iter().map(Some)).collect();
+        self.reconcile_all(desired, now)
     }
 
+    /// Reconciles all budgets. A desired budget without overrides keeps those that it has.
     fn reconcile_all(&self, desired: Vec<(Budget, Option<&Overrides>)>, now: Timestamp) -> Vec<Command> {
         let names: BTreeSet<&str> = desired.iter().map(|(budget, _)| budget.name.as_str()).collect();
         let obsolete: Vec<&str> = self
@@ -43,6 +49,7 @@ impl QuotaState {
             .filter(|name| !names.contains(name))
             .collect();
         let mut surplus = (desired.len() + obsolete.len()).saturating_sub(self.max_budgets());
+
         // Removals come first, to free capacity for the desired budgets.
         let mut commands: Vec<Command> =
             obsolete.into_iter().filter_map(|name| self.reconcile_obsolete(name, &mut surplus)).collect();
@@ -58,13 +65,14 @@ impl QuotaState {
         let (id, budget) = self.budget(name)?;
         let has_capacity = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;
         *surplus = surplus.saturating_sub(1);
+
         if !budget.is_retired() {
-            Some(Command::SetBudget(Box::new(budget.retired())))
-        } else if has_capacity && (self.budgets[&id].open_buckets > 0 || self.is_advanced(id)) {
-            None
-        } else {
-            Some(Command::DeleteBudget { name: name.to_owned() })
+            return Some(Command::SetBudget(Box::new(budget.retired())));
         }
+        if has_capacity && (self.budgets[&id].open_buckets > 0 || self.is_advanced(id)) {
+            return None; // Its spend still matters, and there is room to keep it.
+        }
+        Some(Command::DeleteBudget { name: name.to_owned() })
     }
 
     /// Adds the commands for one desired budget. Without `overrides`, it keeps those that it has.
@@ -75,21 +83,31 @@ impl QuotaState {
         now: Timestamp,
         commands: &mut Vec<Command>,
     ) {
-        let known = self.budget(&budget.name);
-        let compatible = known.filter(|(_, known)| check_compatible(known, &budget).is_ok());
-        let has_other = |overrides: &&Overrides| {
-            compatible.map(|(id, _)| self.overrides(id)).unwrap_or_default() != **overrides
+        let definition = match overrides {
+            Some(overrides) if self.kept_overrides(&budget) != *overrides => {
+                Some(Definition { budget: budget.clone(), overrides: overrides.clone() })
+            }
+            Some(_) | None => None,
         };
-        let definition = overrides
-            .filter(has_other)
-            .map(|overrides| Definition { budget: budget.clone(), overrides: overrides.clone() });
-        let before = commands.len();
-        reconcile_budget(known.map(|(_, known)| known), budget, now.max(self.now), commands);
+
+        let known = self.budget(&budget.name).map(|(_, known)| known);
+        let earlier_commands = commands.len();
+        reconcile_budget(known, budget, now.max(self.now), commands);
+
         if let Some(definition) = definition {
-            if commands.len() > before {
-                commands.pop_if(|command| matches!(command, Command::SetBudget(_)));
+            // `Define` sets the budget too, so it replaces a `SetBudget` that was just added.
+            if let [.., Command::SetBudget(_)] = &commands[earlier_commands..] {
+                commands.pop();
             }
             commands.push(Command::Define(Box::new(definition)));
+        }
+    }
+
+    /// The overrides that `desired` would take over from a compatible budget with its name.
+    fn kept_overrides(&self, desired: &Budget) -> Overrides {
+        match self.budget(&desired.name) {
+            Some((id, known)) if check_compatible(known, desired).is_ok() => self.overrides(id),
+            Some(_) | None => Overrides::default(),
         }
     }
 
@@ -99,6 +117,7 @@ impl QuotaState {
     }
 }
 
+/// Adds the commands that turn `known`, the current budget with that name, into `desired`.
 fn reconcile_budget(known: Option<&Budget>, desired: Budget, now: Timestamp, commands: &mut Vec<Command>) {
     let Some(known) = known else {
         commands.push(Command::SetBudget(Box::new(desired)));

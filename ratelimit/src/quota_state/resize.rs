@@ -42,28 +42,33 @@ impl QuotaState {
     pub(super) fn resize(&mut self, slot: u32, old: &Budget) {
         let now = self.now;
         let bucket = &mut self.buckets[slot];
-        let Some(entry) = self.budgets.get(&bucket.budget).filter(|_| bucket.minted.is_some()) else {
-            return;
-        };
+        if bucket.minted.is_none() {
+            return; // Only a rolling bucket has a capacity.
+        }
+        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         let rule = entry.rule(&bucket.key);
         let old_capacity = base_capacity(old);
         let capacity = base_capacity(rule);
         if old_capacity == capacity {
             return;
         }
+
         let before = self.excess.remove(&slot).unwrap_or_default();
         let kept = before.amount_at(now);
         let missing = bucket.missing(old);
         let (amount, until) = if capacity > old_capacity {
+            // The added capacity pays for the excess first.
             let paid = kept.min(capacity - old_capacity);
             bucket.resize(rule, old_capacity + paid);
             (kept - paid, before.until)
         } else {
+            // The spend that no longer fits into the bucket becomes excess.
             let full_at = bucket.full_at(old, now);
             bucket.resize(rule, old_capacity);
             let unpaid = missing.saturating_sub(bucket.missing(rule));
             (kept.saturating_add(unpaid), before.until.max(full_at))
         };
+
         if amount > 0 {
             self.excess.insert(slot, Excess { amount, since: now, until });
         }
@@ -71,9 +76,11 @@ impl QuotaState {
 }
 
 impl Excess {
+    /// The excess that is left at `now`, rounded up.
     fn amount_at(self, now: Timestamp) -> Amount {
-        let parts = u128::from(self.amount) * u128::from(self.until.since(now));
-        let whole = u128::from(self.until.since(self.since)).max(1);
-        Amount::try_from(parts.div_ceil(whole)).unwrap_or(self.amount)
+        let remaining_ms = u128::from(self.until.since(now));
+        let total_ms = u128::from(self.until.since(self.since)).max(1);
+        let left = (u128::from(self.amount) * remaining_ms).div_ceil(total_ms);
+        Amount::try_from(left).unwrap_or(self.amount)
     }
 }

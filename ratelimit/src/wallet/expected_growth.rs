@@ -25,6 +25,7 @@ pub struct ExpectedGrowth {
     parts: Vec<ExpectedPart>,
 }
 
+/// The amount that a stream is expected to reserve from one local bucket.
 #[derive(Debug)]
 struct ExpectedPart {
     local_bucket: Arc<LocalBucket>,
@@ -71,6 +72,7 @@ impl Drop for ExpectedGrowth {
 /// The expected growth of all streams of one local bucket.
 #[derive(Debug)]
 pub(super) struct StreamDemand {
+    /// The sum over all running streams.
     expected: AtomicU64,
     /// How much the leader can spare, judging by its last grant or recall.
     obtainable: AtomicU64,
@@ -115,6 +117,7 @@ impl LocalBucket {
         }
     }
 
+    /// The most that this node leases in advance for streams.
     fn max_for_streams(&self) -> Amount {
         let terms = self.terms();
         // An idle lease would keep a fast bucket from refilling.
@@ -125,7 +128,8 @@ impl LocalBucket {
     /// Whether the lease has too little for the streams, and the leader is likely to grant more.
     pub(super) fn is_short_for_streams(&self, now: NodeTime) -> bool {
         let target = self.wanted_for_streams().min(self.streams.obtainable.load(Ordering::Relaxed));
-        target > 0 && self.avail(now) < target - target / MISSING_DIVISOR && !self.has_denials(now)
+        let low_mark = target - target / MISSING_DIVISOR;
+        target > 0 && self.avail(now) < low_mark && !self.has_denials(now)
     }
 
     /// Notifies the reporter if the lease is short. Returns whether more is on its way.
@@ -134,7 +138,9 @@ impl LocalBucket {
         if shared.is_draining() || shared.has_expired(now) || !self.is_short_for_streams(now) {
             return false;
         }
-        if !self.streams.is_reported.swap(true, Ordering::Relaxed) {
+
+        let was_reported = self.streams.is_reported.swap(true, Ordering::Relaxed);
+        if !was_reported {
             shared.mark_low(self.index);
         }
         true

@@ -23,8 +23,15 @@ pub type HealthReports = BTreeMap<String, HealthReport>;
 /// Tracks when each report was first received.
 #[derive(Debug, Default)]
 pub(super) struct ReportTracker {
-    /// By node and backend: the reported expiry, and when it was first received.
-    first_seen: BTreeMap<(NodeId, String), (u64, u64)>,
+    /// The current reports, by node and backend.
+    first_seen: BTreeMap<(NodeId, String), FirstSeen>,
+}
+
+#[derive(Debug)]
+struct FirstSeen {
+    /// The expiry that the node reported.
+    until_ms: u64,
+    received_at_ms: u64,
 }
 
 impl ReportTracker {
@@ -37,10 +44,11 @@ impl ReportTracker {
             for (backend, &reported_until_ms) in &peer.status.unhealthy {
                 let key = (node, backend.clone());
                 let received_at_ms = match self.first_seen.get(&key) {
-                    Some((until_ms, at_ms)) if *until_ms == reported_until_ms => *at_ms,
+                    Some(seen) if seen.until_ms == reported_until_ms => seen.received_at_ms,
                     Some(_) | None => now_ms,
                 };
-                first_seen.insert(key, (reported_until_ms, received_at_ms));
+                first_seen.insert(key, FirstSeen { until_ms: reported_until_ms, received_at_ms });
+
                 let until_ms = reported_until_ms.min(received_at_ms.saturating_add(MAX_REPORT_AGE_MS));
                 if until_ms > now_ms {
                     let report = reports

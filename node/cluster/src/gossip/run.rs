@@ -124,7 +124,9 @@ impl Runner {
                     }
                 }
                 Ok(()) = self.contacts.changed() => {
-                    self.contacts.borrow().iter().for_each(|address| self.start_exchange(&chitchat, *address));
+                    for address in self.contacts.borrow().iter() {
+                        self.start_exchange(&chitchat, *address);
+                    }
                 }
                 Ok(()) = self.status.changed(), if urgent > 0 => {
                     urgent -= 1;
@@ -193,10 +195,13 @@ impl Runner {
         let region = &self.config.info.member.region;
         let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
         others.sort_by_cached_key(|peer| (peer.info.member.region != *region, rand::random::<u32>()));
+
         let leads = self.status.borrow().groups.values().any(|term| *term > 0);
         let fanout =
             if leads { 2 * BROADCAST_FANOUT } else { BROADCAST_FANOUT / self.throttle.slowdown() as usize };
-        others.iter().take(fanout).for_each(|peer| self.start_exchange(chitchat, peer.gossip));
+        for peer in others.iter().take(fanout) {
+            self.start_exchange(chitchat, peer.gossip);
+        }
     }
 
     fn start_exchange(&self, chitchat: &ChitchatHandle, address: SocketAddr) {

@@ -24,10 +24,8 @@ pub(super) struct Throttle {
 
 impl Throttle {
     pub(super) fn set_cluster_size(&self, nodes: usize) {
-        self.slowdown.store(
-            u32::try_from(nodes.div_ceil(MAX_UNTHROTTLED_NODES)).unwrap_or(u32::MAX),
-            Ordering::Relaxed,
-        );
+        let slowdown = u32::try_from(nodes.div_ceil(MAX_UNTHROTTLED_NODES)).unwrap_or(u32::MAX);
+        self.slowdown.store(slowdown, Ordering::Relaxed);
     }
 
     /// The slowdown factor N: one in N exchanges is started.
@@ -41,33 +39,50 @@ impl Throttle {
     }
 
     pub(super) fn allows_exchange(&self) -> bool {
-        let is_urgent = self.urgent.load(Ordering::Relaxed) > 0;
-        self.urgent.fetch_sub(u32::from(is_urgent), Ordering::Relaxed); // Only the socket decrements.
-        is_urgent || rand::random_ratio(1, self.slowdown())
+        if self.urgent.load(Ordering::Relaxed) > 0 {
+            self.urgent.fetch_sub(1, Ordering::Relaxed); // Only the socket decrements, so this cannot underflow.
+            return true;
+        }
+        rand::random_ratio(1, self.slowdown())
     }
 }
 
-/// Each node's last heartbeat, and the number of rounds since it arrived.
+/// The failure detector of a throttled cluster.
 #[derive(Debug, Default)]
-pub(super) struct HeartbeatTracker(BTreeMap<ChitchatId, (Heartbeat, u32)>);
+pub(super) struct HeartbeatTracker {
+    nodes: BTreeMap<ChitchatId, LastHeartbeat>,
+}
+
+#[derive(Debug)]
+struct LastHeartbeat {
+    heartbeat: Heartbeat,
+    /// The number of rounds since the heartbeat arrived.
+    silent_rounds: u32,
+}
 
 impl HeartbeatTracker {
     /// Advances by one round. Returns the live nodes if gossip is throttled.
     pub(super) fn round(&mut self, chitchat: &Chitchat, slowdown: u32) -> Option<View> {
         let states = chitchat.node_states();
-        self.0.retain(|id, _| states.contains_key(id));
+        self.nodes.retain(|id, _| states.contains_key(id));
         for (id, state) in states {
             let heartbeat = state.heartbeat();
-            match self.0.get_mut(id) {
-                Some((last, rounds)) => {
-                    *rounds = if *last == heartbeat { rounds.saturating_add(1) } else { 0 };
-                    *last = heartbeat;
+            match self.nodes.get_mut(id) {
+                Some(last) if last.heartbeat == heartbeat => {
+                    last.silent_rounds = last.silent_rounds.saturating_add(1);
                 }
+                Some(last) => *last = LastHeartbeat { heartbeat, silent_rounds: 0 },
                 // Peers also gossip about dead nodes, so a new node is not live until its heartbeat changes.
-                None => _ = self.0.insert(id.clone(), (heartbeat, u32::MAX)),
+                None => {
+                    self.nodes.insert(id.clone(), LastHeartbeat { heartbeat, silent_rounds: u32::MAX });
+                }
             }
         }
-        (slowdown > 1)
-            .then(|| build_view(states.iter().filter(|(id, _)| self.0[*id].1 < SILENT_ROUNDS * slowdown)))
+
+        if slowdown <= 1 {
+            return None;
+        }
+        let live = states.iter().filter(|(id, _)| self.nodes[*id].silent_rounds < SILENT_ROUNDS * slowdown);
+        Some(build_view(live))
     }
 }

@@ -125,7 +125,9 @@ pub(super) fn encode_state(info: &NodeInfo, status: &NodeStatus, applied: u64) -
         info.entries().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     entries.insert(SERVING_STATE.to_owned(), status.serving_state.name().to_owned());
     entries.insert(APPLIED.to_owned(), applied.to_string());
-    entries.extend(info.wants_no_group.then(|| (NO_GROUP.to_owned(), String::new())));
+    if info.wants_no_group {
+        entries.insert(NO_GROUP.to_owned(), String::new());
+    }
     entries.extend(status.groups.iter().map(|(group, term)| (format!("{GROUP}{group}"), term.to_string())));
     entries.extend(encode_health(&status.unhealthy));
     entries
@@ -182,9 +184,15 @@ fn decode_peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
     Some((node, peer))
 }
 
+/// Decodes the numbers whose keys start with `prefix`, by the rest of the key. Skips malformed entries.
 fn decode_numbers<K: Ord + std::str::FromStr>(state: &NodeState, prefix: &str) -> BTreeMap<K, u64> {
-    let all = state.iter_prefix(prefix);
-    all.filter_map(|(key, entry)| Some((key.strip_prefix(prefix)?.parse().ok()?, entry.value.parse().ok()?)))
+    state
+        .iter_prefix(prefix)
+        .filter_map(|(key, entry)| {
+            let name = key.strip_prefix(prefix)?.parse().ok()?;
+            let number = entry.value.parse().ok()?;
+            Some((name, number))
+        })
         .collect()
 }
 

@@ -3,9 +3,13 @@
 /// The length of the text that a client sends before its first frame (section 3.4).
 pub(super) const CLIENT_PREFACE_BYTES: usize = 24;
 pub(super) const HEADER_BYTES: usize = 9;
+
+// Frame types (section 6).
 pub(super) const DATA: u8 = 0x0;
 const HEADERS: u8 = 0x1;
 const CONTINUATION: u8 = 0x9;
+
+/// The flag on the last frame of a block of headers.
 const END_HEADERS: u8 = 0x4;
 
 /// The header of a frame.
@@ -29,6 +33,7 @@ pub(super) struct FrameCursor {
 }
 
 impl FrameCursor {
+    /// A cursor that skips `preface_bytes` before it expects the first frame.
     pub(super) fn after_preface(preface_bytes: usize) -> Self {
         Self { remaining_bytes: preface_bytes, ..Self::default() }
     }

@@ -47,9 +47,11 @@ pub(super) struct Monitored<S> {
     incoming: FrameCursor,
     outgoing: FrameCursor,
     transfer: Transfer,
+    /// When this node last wrote to the stream.
     written_at: Instant,
     /// The unwritten part of a receipt that has not been flushed.
     receipt: Option<&'static [u8]>,
+    /// The timer that runs while nothing arrives from the peer.
     silence: Pin<Box<Sleep>>,
     /// Whether the silence has lasted for `PING_INTERVAL`.
     is_ping_due: bool,
@@ -84,6 +86,7 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
         }
     }
 
+    /// Records that `bytes` have arrived, and prepares a receipt if one is due.
     fn record_read(&mut self, bytes: &[u8]) {
         let now = Instant::now();
         self.silence.as_mut().reset(now + PING_INTERVAL);
@@ -108,6 +111,7 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
         }
     }
 
+    /// Writes and flushes the pending receipt, if there is one.
     fn poll_send_receipt(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.receipt {
             if rest.is_empty() {
@@ -125,6 +129,7 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
         Poll::Ready(Ok(()))
     }
 
+    /// Writes `slices` after the pending receipt, and tracks where their frames end.
     fn poll_send(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         ready!(self.poll_send_receipt(cx))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, slices))?;

@@ -36,7 +36,8 @@ pub(crate) async fn timeout<F: Future>(
             Ok(output) => return Ok(output),
             Err(elapsed) => elapsed,
         };
-        match sources.iter().filter_map(|source| source.last_at()).max() {
+        let last_progress = sources.iter().filter_map(|source| source.last_at()).max();
+        match last_progress {
             Some(last_at) if last_at > since => since = last_at,
             Some(_) | None => return Err(elapsed),
         }

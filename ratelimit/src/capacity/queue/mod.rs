@@ -17,9 +17,10 @@ use super::provider::{Provider, RateLimitStatus};
 use super::service::{Rank, Service};
 use super::unreachable::Unreachable;
 use super::volume::Volume;
-use super::{MINUTE_MS, Request, Settings, Size, Ticket, real};
+use super::{MINUTE_MS, Request, Settings, Ticket, real};
 use crate::time::NodeTime;
-use order::Blocked;
+use crate::usage::Usage;
+use order::{Blocked, Outranking};
 
 /// The interval at which service counters decay.
 const DECAY_INTERVAL_MS: u64 = 100;
@@ -56,12 +57,15 @@ pub enum Event {
 #[derive(Debug)]
 pub struct Admission {
     request: Request,
+    /// When the request was admitted.
     at: NodeTime,
+    /// What the request was predicted to count on each meter.
     charged: Amounts,
-    /// What that took from each balance.
+    /// What the charge took from each balance.
     charged_ms: Amounts,
-    /// The factor on its charge that leaves a share to unreachable nodes.
+    /// The factor on the charge that leaves a share to unreachable nodes.
     markup: f64,
+    /// The tokens that the provider has set aside for the request, beyond the charge.
     reserved_tokens: f64,
 }
 
@@ -77,23 +81,28 @@ pub struct Queue {
     peers: Peers,
     unreachable: Unreachable,
     typical: Typical,
-    /// Kept for a while after the requests have left, because those that spill over never wait.
+    /// The last failure to admit a request. It outlasts the request, because requests that spill over never wait.
     blocked: Option<Blocked>,
-    /// The priority of the requests that last got the full overdraft, and when.
-    outranked: Option<(i32, NodeTime)>,
+    outranking: Option<Outranking>,
     /// The rank of the large requests whose debt is being repaid.
     debtor: Option<Rank>,
     running: u64,
     /// How many of the running requests were admitted at each time.
     started: BTreeMap<NodeTime, u64>,
-    /// See [`Queue::end_slot_draw`].
+    /// Whether the last draw of a slot got no decision from the leader.
     is_unreachable: bool,
+    /// Since when slots have been denied although the reports show an unused one.
     unused_since: Option<NodeTime>,
+    /// Until this time, slots need no lease, because a node that is gone holds some.
     stranded_until: NodeTime,
+    /// The sum of `reserved_tokens` over the running requests.
     reserved_tokens: f64,
+    /// How long requests run on average, or 0 until one has ended.
     duration_ms: f64,
     now: NodeTime,
+    /// When the service counters last decayed.
     decayed_at: NodeTime,
+    /// When the last request arrived.
     enqueued_at: NodeTime,
 }
 
@@ -105,7 +114,7 @@ impl Admission {
 
     /// Records the output cap that was sent, if it is not the client's.
     pub const fn set_max_output(&mut self, tokens: u64) {
-        self.request.size = Size { max_output: Some(tokens), ..self.request.size };
+        self.request.size.max_output = Some(tokens);
     }
 }
 
@@ -123,7 +132,7 @@ impl Queue {
             unreachable: Unreachable::default(),
             typical: Typical::default(),
             blocked: None,
-            outranked: None,
+            outranking: None,
             debtor: None,
             running: 0,
             started: BTreeMap::new(),
@@ -140,13 +149,18 @@ impl Queue {
 
     /// Applies new settings. Waiting requests keep their places, and debts keep their amounts.
     pub fn configure(&mut self, settings: Arc<Settings>) {
-        let before = Meter::ALL.map(|meter| self.cost_ms(meter, 1.0));
+        let old_unit_costs_ms = Meter::ALL.map(|meter| self.cost_ms(meter, 1.0));
         self.settings = settings;
-        for (meter, before_ms) in Meter::ALL.into_iter().zip(before).filter(|(_, ms)| *ms > 0.0) {
-            let factor = self.cost_ms(meter, 1.0) / before_ms;
-            let balance = &mut self.balances[meter as usize];
-            balance.add(balance.ms * (factor - 1.0));
+
+        // Balances are times, so they scale with the limits.
+        for (meter, old_ms) in Meter::ALL.into_iter().zip(old_unit_costs_ms) {
+            if old_ms > 0.0 {
+                let factor = self.cost_ms(meter, 1.0) / old_ms;
+                let balance = &mut self.balances[meter as usize];
+                balance.add(balance.ms * (factor - 1.0));
+            }
         }
+
         let mut lines = std::mem::take(&mut self.lines);
         lines.set_costs(|request| self.predict_ms(request));
         self.lines = lines;
@@ -180,24 +194,27 @@ impl Queue {
             supply.headroom = supply.headroom.map(|headroom| headroom - 1);
             events.push(Event::Admit(ticket, self.admit(waiter.request)));
         }
+
         while self.lines.bytes() > self.settings.max_bytes
             && let Some(ticket) = self.first_to_evict()
         {
             self.lines.remove(ticket);
             events.push(Event::Evict(ticket));
         }
+
         let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
         let backlog_ms = self.lines.iter().map(|(.., line)| line.cost_ms).sum();
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
             let waiting_ms = if obstacle == Some(Obstacle::Rate(meter)) { backlog_ms } else { 0.0 };
-            let amount =
-                balance.start_draw(waiting_ms, (supply.latency_ms, self.settings.burst_ms(meter)), now);
-            events.extend(amount.map(|amount| Event::Draw(Draw { meter, amount })));
+            let burst_ms = self.settings.burst_ms(meter);
+            if let Some(amount) = balance.start_draw(waiting_ms, supply.latency_ms, burst_ms, now) {
+                events.push(Event::Draw(Draw { meter, amount }));
+            }
         }
         events
     }
 
-    /// Ends a draw.
+    /// Records the result of an [`Event::Draw`].
     pub fn end_draw(&mut self, Draw { meter, amount }: Draw, result: DrawResult, now: NodeTime) {
         self.advance(now);
         self.balances[meter as usize].end_draw(amount, result, self.provider.usable(meter), now);
@@ -206,28 +223,20 @@ impl Queue {
     /// Corrects the charge of a request that has ended.
     pub fn finish(&mut self, admission: Admission, ending: Ending, now: NodeTime) {
         self.advance(now);
-        let Admission {
-            request: Request { flow, counting, size, .. },
-            at,
-            charged,
-            charged_ms,
-            markup,
-            reserved_tokens,
-        } = admission;
-        *self.started.entry(at).or_insert(1) -= 1;
-        if self.started[&at] == 0 {
-            self.started.remove(&at);
-        }
-        self.running -= 1;
+        let Admission { request, at, charged, charged_ms, markup, reserved_tokens } = admission;
+        let Request { flow, counting, size, .. } = request;
+
+        self.remove_running(at);
         self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
         if matches!(ending, Ending::Unknown | Ending::Used(_)) {
             let weight = if self.duration_ms > 0.0 { SMOOTHING } else { 1.0 };
             self.duration_ms += (real(now.since(at)) - self.duration_ms) * weight;
         }
+
         let counted = match ending {
             Ending::NotSent => Amounts::default(),
             // Some providers count a failed request by its estimate.
-            Ending::Rejected => counting.count(size, crate::Usage::default().into()),
+            Ending::Rejected => counting.count(size, Usage::default().into()),
             Ending::Unknown => charged,
             Ending::Used(usage) => {
                 self.typical.record(size, usage.into());
@@ -235,14 +244,19 @@ impl Queue {
             }
         };
         if ending == Ending::NotSent {
-            self.balances.iter_mut().zip(charged_ms).for_each(|(balance, ms)| balance.add(ms));
+            for (balance, ms) in self.balances.iter_mut().zip(charged_ms) {
+                balance.add(ms);
+            }
         } else {
-            self.charge(std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup));
+            let correction = std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup);
+            self.charge(correction);
         }
+
         let served = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
-        let busy_ms = self.longest_ms(counted) - self.longest_ms(charged);
-        self.service.add(&flow, served - charged[Meter::Tokens as usize], busy_ms);
-        self.volume.add(at, served - charged[Meter::Tokens as usize]);
+        let extra_tokens = served - charged[Meter::Tokens as usize];
+        let extra_ms = self.longest_ms(counted) - self.longest_ms(charged);
+        self.service.add(&flow, extra_tokens, extra_ms);
+        self.volume.add(at, extra_tokens);
     }
 
     /// Records the rate limit headers of a response.
@@ -263,15 +277,20 @@ impl Queue {
     /// Records that the provider has refused a request for its rate limit. Finish the request first.
     pub fn record_throttle(&mut self, retry_after_ms: Option<u64>, now: NodeTime) {
         self.advance(now);
-        let accepted =
-            self.volume.last_minute(now) + self.peers.reports().map(|report| report.volume).sum::<f64>();
         let is_partial =
             self.peers.has_lost_one(now) || self.balances.iter().any(|balance| balance.is_unreachable);
-        self.provider.record_throttle(retry_after_ms, (!is_partial).then_some(accepted));
-        for meter in
-            Meter::ALL.into_iter().filter(|meter| self.provider.limit(*meter, &self.settings).is_some())
-        {
-            self.balances[meter as usize].discard_burst(self.settings.burst_ms(meter));
+        let accepted = if is_partial {
+            None
+        } else {
+            let elsewhere: f64 = self.peers.reports().map(|report| report.volume).sum();
+            Some(self.volume.last_minute(now) + elsewhere)
+        };
+        self.provider.record_throttle(retry_after_ms, accepted);
+
+        for meter in Meter::ALL {
+            if self.provider.limit(meter, &self.settings).is_some() {
+                self.balances[meter as usize].discard_burst(self.settings.burst_ms(meter));
+            }
         }
     }
 
@@ -280,7 +299,7 @@ impl Queue {
         self.advance(now);
         Report {
             at: now,
-            first: self.first_blocked().map(|blocked| (blocked.first, blocked.flow.clone())),
+            first: self.first_blocked().map(|blocked| blocked.first.clone()),
             last: self.own_lasts().min_by_key(|rank| rank.priority),
             backlog: self.backlog(),
             debt_ms: self.debt_ms(),
@@ -310,21 +329,27 @@ impl Queue {
         self.lines.len() > 0 || self.balances.iter().any(Balance::needs_draw)
     }
 
+    /// Charges a request its predicted cost, and counts it as running.
     fn admit(&mut self, request: Request) -> Admission {
         let charged = self.predict(&request);
         let tokens = charged[Meter::Tokens as usize];
         let reserved_tokens = (request.counting.reserves(request.size) - tokens).max(0.0);
-        let markup = 1.0 / (1.0 - self.unreachable.reserved(&request, &self.service, &self.settings));
+        let left_to_unreachable = self.unreachable.reserved(&request, &self.service, &self.settings);
+        let markup = 1.0 / (1.0 - left_to_unreachable);
+
         let before = self.balances;
         self.charge(charged.map(|amount| amount * markup));
         let charged_ms: Amounts = std::array::from_fn(|meter| before[meter].ms - self.balances[meter].ms);
-        for (balance, ms) in self.balances.iter_mut().zip(charged_ms).filter(|(_, ms)| *ms > LARGE_MS) {
+
+        // Set the debt for a large request apart, so that higher priorities need not wait for it.
+        for (balance, ms) in self.balances.iter_mut().zip(charged_ms) {
             let is_lowest = self.debtor.is_none_or(|debtor| request.priority <= debtor.priority);
-            if is_lowest && balance.ms < 0.0 {
+            if ms > LARGE_MS && is_lowest && balance.ms < 0.0 {
                 balance.large_ms = (balance.large_ms + ms).min(-balance.ms);
                 self.debtor = Some(self.service.rank(&request.flow, request.priority, &self.settings));
             }
         }
+
         *self.started.entry(self.now).or_default() += 1;
         self.service.add(&request.flow, tokens, self.longest_ms(charged));
         self.volume.add(self.now, tokens);
@@ -333,6 +358,17 @@ impl Queue {
         Admission { request, at: self.now, charged, charged_ms, markup, reserved_tokens }
     }
 
+    /// Stops counting a request as running.
+    fn remove_running(&mut self, admitted_at: NodeTime) {
+        let count = self.started.entry(admitted_at).or_insert(1);
+        *count -= 1;
+        if *count == 0 {
+            self.started.remove(&admitted_at);
+        }
+        self.running -= 1;
+    }
+
+    /// What a request is expected to count on each meter.
     fn predict(&self, request: &Request) -> Amounts {
         request.counting.count(request.size, self.typical.predict(request.size))
     }
@@ -343,7 +379,7 @@ impl Queue {
 
     /// The cost on the meter where it is highest.
     fn longest_ms(&self, amounts: Amounts) -> f64 {
-        Meter::ALL.map(|meter| self.cost_ms(meter, amounts[meter as usize])).into_iter().fold(0.0, f64::max)
+        Meter::ALL.into_iter().map(|meter| self.cost_ms(meter, amounts[meter as usize])).fold(0.0, f64::max)
     }
 
     fn charge(&mut self, amounts: Amounts) {
@@ -363,10 +399,12 @@ impl Queue {
         self.started.keys().next().map_or(0, |at| self.now.since(*at))
     }
 
+    /// The largest debt on any meter.
     fn debt_ms(&self) -> f64 {
         self.balances.iter().map(|balance| -balance.ms).fold(0.0, f64::max)
     }
 
+    /// Applies the time that has passed since the last call.
     fn advance(&mut self, now: NodeTime) {
         let elapsed_ms = now.since(self.now);
         self.now = self.now.max(now);
@@ -374,19 +412,34 @@ impl Queue {
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
             balance.advance(real(elapsed_ms), self.provider.usable(meter), self.lines.len());
         }
-        self.debtor.take_if(|_| self.balances.iter().all(|balance| balance.large_ms <= 0.0));
-        if now.since(self.decayed_at) >= DECAY_INTERVAL_MS {
-            self.service.decay(now.since(std::mem::replace(&mut self.decayed_at, now)));
-            self.blocked.take_if(|blocked| blocked.has_expired(now));
-            let expired = self.peers.expire(now);
-            if !expired.is_empty() {
-                self.service.set_others(self.peers.reports().map(|report| &report.counters));
-            }
-            let is_in_use = self.lines.len() > 0 || now.since(self.enqueued_at) < IN_USE_MS;
-            for (node, report) in expired.iter().filter(|_| is_in_use) {
+        if self.balances.iter().all(|balance| balance.large_ms <= 0.0) {
+            self.debtor = None;
+        }
+
+        let since_decay_ms = now.since(self.decayed_at);
+        if since_decay_ms >= DECAY_INTERVAL_MS {
+            self.decayed_at = now;
+            self.service.decay(since_decay_ms);
+            self.expire(now);
+        }
+    }
+
+    /// Drops outdated state. A node whose report expires while the queue is in use counts as unreachable.
+    fn expire(&mut self, now: NodeTime) {
+        if self.blocked.as_ref().is_some_and(|blocked| blocked.has_expired(now)) {
+            self.blocked = None;
+        }
+
+        let expired = self.peers.expire(now);
+        if !expired.is_empty() {
+            self.service.set_others(self.peers.reports().map(|report| &report.counters));
+        }
+        let is_in_use = self.lines.len() > 0 || now.since(self.enqueued_at) < IN_USE_MS;
+        if is_in_use {
+            for (node, report) in &expired {
                 self.unreachable.insert(*node, &report.counters, &self.service, now);
             }
-            self.unreachable.expire(now);
         }
+        self.unreachable.expire(now);
     }
 }

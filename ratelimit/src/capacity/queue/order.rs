@@ -1,15 +1,18 @@
 //! Decides which request is next, and whether it may go now.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use super::super::lines::Waiter;
+use super::super::peers::FirstWaiter;
 use super::super::service::Rank;
-use super::super::{DrawResult, Flow, MINUTE_MS, Meter, Ticket, real};
+use super::super::{DrawResult, MINUTE_MS, Meter, Ticket, real};
 use super::{Queue, Supply};
 use crate::time::NodeTime;
 
 /// Any request may be admitted up to this debt, plus the time that two leases take to arrive.
 const OVERDRAFT_MS: f64 = 200.0;
-/// A request that outranks waiting ones may be admitted up to this debt in tokens, or half the burst if that is more.
-/// In requests, it gets one burst.
+/// The full overdraft on a token meter, unless half the burst is more. A request that outranks waiting ones gets it.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
 /// A priority that goes on to build up a backlog repays its overdraft with this part of the rate, and keeps the rest.
 const REPAYMENT: f64 = 0.25;
@@ -17,11 +20,14 @@ const REPAYMENT: f64 = 0.25;
 const OVERDRAWN_MS: f64 = 500.0;
 /// A request that has waited longer is part of a backlog, and gets only the ordinary overdraft.
 const BACKLOG_MS: u64 = 500;
-/// How long a request that could not be admitted holds back other nodes, and how long others can outrank it.
-const BLOCKED_TTL_MS: (u64, u64) = (150, 2_000);
-/// Slots that are denied for this long, although no node uses them, are held by a node that is gone. The leader
-/// recovers them within the second time.
-const STRANDED_MS: (u64, u64) = (3_000, 90_000);
+/// How long a request that could not be admitted holds back other nodes.
+const HOLD_BACK_MS: u64 = 150;
+/// How long other requests can outrank a request that could not be admitted.
+const OUTRANK_MS: u64 = 2_000;
+/// Slots that are denied for this long, although no node uses them, are stranded: the node that holds them is gone.
+const STRANDED_AFTER_MS: u64 = 3_000;
+/// The budget recovers stranded slots within this time.
+const STRANDED_RECOVERY_MS: u64 = 90_000;
 /// The part of a minute's tokens that running requests may have reserved at the provider. The rest is for the burst.
 const MAX_RESERVED: f64 = 0.4;
 
@@ -44,12 +50,31 @@ pub enum Obstacle {
 #[derive(Debug)]
 pub(super) struct Blocked {
     pub(super) obstacle: Obstacle,
-    /// The first waiting request and its flow.
-    pub(super) first: Rank,
-    pub(super) flow: Flow,
-    pub(super) last: Rank,
+    /// The request that was next.
+    pub(super) first: FirstWaiter,
+    /// The rank of the request that was last.
+    last: Rank,
     at: NodeTime,
+    /// Whether a request of the same flow as `first` has been admitted since.
     is_served: bool,
+}
+
+/// The last time that a request got the full overdraft, because it outranked waiting ones.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outranking {
+    /// The lowest priority that has recently got the full overdraft.
+    priority: i32,
+    at: NodeTime,
+}
+
+/// The request that is next on this node.
+#[derive(Clone, Copy)]
+struct Candidate {
+    rank: Rank,
+    /// The rank of the request that is last on this node.
+    last: Rank,
+    /// Whether the request has waited for longer than [`BACKLOG_MS`].
+    is_backlog: bool,
 }
 
 impl Obstacle {
@@ -67,7 +92,7 @@ impl Obstacle {
 
 impl Blocked {
     pub(super) const fn has_expired(&self, now: NodeTime) -> bool {
-        now.since(self.at) > BLOCKED_TTL_MS.1
+        now.since(self.at) > OUTRANK_MS
     }
 }
 
@@ -80,16 +105,21 @@ impl Queue {
 
     /// Whether to draw a slot, if only to find out whether the leader is back.
     pub fn wants_slot(&self) -> bool {
-        self.lacks_slot() || self.is_unreachable && self.running > 0 && self.settings.concurrency.is_some()
+        let runs_without_lease =
+            self.is_unreachable && self.running > 0 && self.settings.concurrency.is_some();
+        self.lacks_slot() || runs_without_lease
     }
 
     /// Ends the draw of a slot. Slots need no lease while the leader is unreachable, or after it has kept denying slots
     /// that no node uses. The nodes' reports then keep them near the limit.
     pub fn end_slot_draw(&mut self, result: DrawResult, now: NodeTime) {
-        let is_unused = result == DrawResult::Denied && self.has_unused_slot();
-        self.unused_since = is_unused.then(|| self.unused_since.unwrap_or(now));
-        if self.unused_since.is_some_and(|since| now.since(since) > STRANDED_MS.0) {
-            self.stranded_until = now.plus(STRANDED_MS.1);
+        if result == DrawResult::Denied && self.has_unused_slot() {
+            let since = *self.unused_since.get_or_insert(now);
+            if now.since(since) > STRANDED_AFTER_MS {
+                self.stranded_until = now.plus(STRANDED_RECOVERY_MS);
+            }
+        } else {
+            self.unused_since = None;
         }
         self.is_unreachable = result == DrawResult::Unreachable;
     }
@@ -100,162 +130,238 @@ impl Queue {
         self.settings.concurrency.is_some_and(|slots| running < slots)
     }
 
-    /// The first request, unless it has to wait.
+    /// The request that is next, unless it has to wait. In that case, records what it waits for.
     pub(super) fn next_admissible(&mut self, supply: Supply) -> Option<Ticket> {
-        let heads = self.ranks().filter_map(|(rank, tickets)| Some((rank, *tickets.first()?)));
-        let (first, ticket) = heads.min_by(|one, other| one.0.order(&other.0).then(one.1.cmp(&other.1)))?;
-        let lowest = |one: &Rank, other: &Rank| {
-            other.priority.cmp(&one.priority).then(one.service.total_cmp(&other.service))
-        };
-        let last = self.ranks().map(|(rank, _)| rank).max_by(lowest)?;
+        let (rank, ticket) = self.first_in_order()?;
+        let last = self.last_rank()?;
         let waiter = self.lines.waiter(ticket)?;
-        let Some(obstacle) = self.obstacle(waiter, (first, last), supply) else {
-            if self.outranks(waiter, (first, last)) {
-                let earlier = self.outranked.filter(|(_, at)| self.now.since(*at) <= BLOCKED_TTL_MS.1);
-                self.outranked = Some((
-                    earlier.map_or(first.priority, |(priority, _)| priority.min(first.priority)),
-                    self.now,
-                ));
-            }
-            // A request that has left must not hold back other nodes.
-            self.blocked
-                .iter_mut()
-                .for_each(|blocked| blocked.is_served |= blocked.flow == waiter.request.flow);
-            return Some(ticket);
-        };
+        let flow = &waiter.request.flow;
+        let candidate = Candidate { rank, last, is_backlog: self.is_backlog(waiter) };
 
-        self.blocked = Some(Blocked {
-            obstacle,
-            first,
-            flow: waiter.request.flow.clone(),
-            last,
-            at: self.now,
-            is_served: false,
-        });
-        None
+        if let Some(obstacle) = self.obstacle(candidate, supply) {
+            let first = FirstWaiter { rank, flow: flow.clone() };
+            self.blocked = Some(Blocked { obstacle, first, last, at: self.now, is_served: false });
+            return None;
+        }
+
+        if self.outranks(candidate) {
+            let priority = match self.outranking {
+                Some(earlier) if self.now.since(earlier.at) <= OUTRANK_MS => {
+                    earlier.priority.min(rank.priority)
+                }
+                Some(_) | None => rank.priority,
+            };
+            self.outranking = Some(Outranking { priority, at: self.now });
+        }
+
+        // A request that has left must not hold back other nodes.
+        if let Some(blocked) = &mut self.blocked
+            && blocked.first.flow == *flow
+        {
+            blocked.is_served = true;
+        }
+        Some(ticket)
     }
 
-    /// The newest request of the largest line among those that rank last. One that is larger than the queue evicts no
-    /// other, but may wait alone.
+    /// The request with the best rank on this node. Among equal ranks, the oldest request goes first.
+    fn first_in_order(&self) -> Option<(Rank, Ticket)> {
+        let heads = self.ranks().filter_map(|(rank, tickets)| Some((rank, *tickets.first()?)));
+        heads.min_by(|(rank, ticket), (other_rank, other_ticket)| {
+            rank.order(other_rank).then(ticket.cmp(other_ticket))
+        })
+    }
+
+    /// The rank with the lowest priority on this node, and among those the one with the most service.
+    fn last_rank(&self) -> Option<Rank> {
+        self.ranks().map(|(rank, _)| rank).max_by(|one, other| {
+            let lower_priority = other.priority.cmp(&one.priority);
+            lower_priority.then(one.service.total_cmp(&other.service))
+        })
+    }
+
+    /// The request to evict from a full queue: the newest of the largest line among those that rank last. A request
+    /// that is larger than the queue evicts no other, but may wait alone.
     pub(super) fn first_to_evict(&self) -> Option<Ticket> {
-        let (newest, waiter) = self.lines.newest().filter(|_| self.lines.len() > 1)?;
+        if self.lines.len() <= 1 {
+            return None;
+        }
+        let (newest, waiter) = self.lines.newest()?;
         if waiter.request.bytes > self.settings.max_bytes {
             return Some(newest);
         }
-        let tier = |priority, flow| (self.service.rank(flow, priority, &self.settings).is_starved, priority);
-        let lines = self.lines.iter();
-        let (_, _, line) =
-            lines.min_by_key(|(priority, flow, line)| (tier(*priority, flow), usize::MAX - line.bytes))?;
+
+        let (_, _, line) = self.lines.iter().min_by_key(|&(priority, flow, line)| {
+            let is_starved = self.service.rank(flow, priority, &self.settings).is_starved;
+            (is_starved, priority, Reverse(line.bytes))
+        })?;
         line.tickets.last().copied()
     }
 
     /// The least service of the flows with this priority that wait on any node.
     pub(super) fn lowest_service(&self, priority: i32) -> Option<f64> {
-        let firsts = self.peers.reports().filter_map(|report| Some(report.first.as_ref()?.0));
-        let all = self.ranks().map(|(rank, _)| rank).chain(firsts).chain(self.lasts());
-        all.filter(|rank| rank.priority == priority).map(|rank| rank.service).reduce(f64::min)
+        let own = self.ranks().map(|(rank, _)| rank);
+        let all = own.chain(self.peer_firsts()).chain(self.lasts());
+        least_service(all, priority)
     }
 
     /// Lifts the flows that have just begun to wait, which could not know about the flows of other nodes.
     pub(super) fn lift_new_lines(&mut self) {
-        let firsts = self.peers.reports().filter_map(|report| Some(report.first.as_ref()?.0));
-        let others: Vec<Rank> = firsts.chain(self.peers.reports().filter_map(|report| report.last)).collect();
+        let others: Vec<Rank> = self.peer_firsts().chain(self.peer_lasts()).collect();
         for (priority, flow, line) in self.lines.iter() {
-            let first = line.tickets.first().and_then(|ticket| self.lines.waiter(*ticket));
-            let lowest = others
-                .iter()
-                .filter(|rank| rank.priority == priority)
-                .map(|rank| rank.service)
-                .reduce(f64::min);
-            if let Some(lowest) =
-                lowest.filter(|_| first.is_some_and(|first| self.now.since(first.since) <= BACKLOG_MS))
-            {
+            let oldest = line.tickets.first().and_then(|ticket| self.lines.waiter(*ticket));
+            let is_new = oldest.is_some_and(|waiter| !self.is_backlog(waiter));
+            if is_new && let Some(lowest) = least_service(others.iter().copied(), priority) {
                 self.service.lift(flow, lowest, &self.settings);
             }
         }
     }
 
+    /// The last failure to admit a request, as long as that request holds back other nodes.
     pub(super) fn first_blocked(&self) -> Option<&Blocked> {
-        self.blocked
-            .as_ref()
-            .filter(|blocked| !blocked.is_served && self.now.since(blocked.at) <= BLOCKED_TTL_MS.0)
+        let blocked = self.blocked.as_ref()?;
+        if blocked.is_served || self.now.since(blocked.at) > HOLD_BACK_MS {
+            return None;
+        }
+        Some(blocked)
+    }
+
+    fn is_backlog(&self, waiter: &Waiter) -> bool {
+        self.now.since(waiter.since) > BACKLOG_MS
     }
 
     /// Whether a new request passes a lower priority that waits on any node.
-    fn outranks(&self, waiter: &Waiter, (rank, last): (Rank, Rank)) -> bool {
-        self.now.since(waiter.since) <= BACKLOG_MS
-            && self.lasts().chain([last]).any(|other| other.priority < rank.priority)
+    fn outranks(&self, Candidate { rank, last, is_backlog }: Candidate) -> bool {
+        !is_backlog && self.lasts().chain([last]).any(|other| other.priority < rank.priority)
     }
 
-    fn obstacle(&self, waiter: &Waiter, (rank, last): (Rank, Rank), supply: Supply) -> Option<Obstacle> {
-        let is_backlog = self.now.since(waiter.since) > BACKLOG_MS;
+    /// Whether a new request is clearly ahead of one that waits on any node.
+    fn leads_another(&self, Candidate { rank, last, is_backlog }: Candidate) -> bool {
+        !is_backlog && self.lasts().chain([last]).any(|other| rank.leads(&other))
+    }
+
+    /// What the request has to wait for, if anything.
+    fn obstacle(&self, candidate: Candidate, supply: Supply) -> Option<Obstacle> {
+        if self.provider.pause_ms > 0 {
+            return Some(Obstacle::Throttled);
+        }
+
+        let rank = candidate.rank;
         let ordinary_ms = OVERDRAFT_MS + 2.0 * real(supply.latency_ms);
-        let full_ms = |meter| match self.settings.burst_ms(meter) {
-            burst_ms if meter == Meter::Requests => real(burst_ms),
-            burst_ms => PRIORITY_OVERDRAFT_MS.max(real(burst_ms) / 2.0),
-        };
-        let behind = || self.lasts().chain([last]).filter(|other| !is_backlog && rank.leads(other));
-        let part = if self.outranks(waiter, (rank, last)) {
+        let fraction = self.overdraft_fraction(candidate);
+        for meter in Meter::ALL {
+            let overdraft_ms = ordinary_ms + self.extra_overdraft_ms(meter, rank, fraction);
+            if self.balance_ms(meter, rank) < -overdraft_ms {
+                return Some(Obstacle::Rate(meter));
+            }
+        }
+
+        let has_extra_overdraft = self.extra_overdraft_ms(Meter::Tokens, rank, fraction) > 0.0;
+        let max_reserved = if has_extra_overdraft { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
+        if self.reserved_ms() > max_reserved * real(MINUTE_MS) {
+            return Some(Obstacle::Rate(Meter::Tokens));
+        }
+        if supply.headroom == Some(0) {
+            return Some(Obstacle::Saturation);
+        }
+        if self.is_behind_peer(candidate) || (!has_extra_overdraft && self.is_peer_overdrawn(ordinary_ms)) {
+            return Some(Obstacle::OtherNodes);
+        }
+        if !self.has_slot(supply) {
+            return Some(Obstacle::Concurrency);
+        }
+        None
+    }
+
+    /// The fraction of the full overdraft that the request's rank earns it.
+    fn overdraft_fraction(&self, candidate: Candidate) -> f64 {
+        if self.outranks(candidate) {
             1.0
-        } else if rank.is_starved || behind().next().is_some() {
+        } else if candidate.rank.is_starved || self.leads_another(candidate) {
             0.5
         } else {
             0.0
-        };
-        let borrowed = self.outranked.filter(|(priority, _)| rank.priority >= *priority || rank.is_starved);
-        let extra_ms = |meter| {
-            let unpaid_ms =
-                borrowed.map_or(0.0, |(_, at)| full_ms(meter) - REPAYMENT * real(self.now.since(at)));
-            unpaid_ms.max(part * full_ms(meter))
-        };
-        let has_extra = extra_ms(Meter::Tokens) > 0.0;
-        let goes_first = |other: &Rank| other.leads(&rank) || other.is_starved && is_backlog;
-        let is_overdrawn = |debt_ms: f64| debt_ms > self.debt_ms().max(ordinary_ms + OVERDRAWN_MS);
-        let yields = self.peers.reports().any(|report| {
-            !rank.is_starved && report.first.as_ref().is_some_and(|(first, _)| goes_first(first))
-                || !has_extra && is_overdrawn(report.debt_ms)
-        });
-        let is_above_debtor = self.debtor.is_some_and(|debtor| debtor.priority < rank.priority);
-        let is_short = |meter: &Meter| {
-            let balance = &self.balances[*meter as usize];
-            balance.ms + if is_above_debtor { balance.large_ms } else { 0.0 }
-                < -(ordinary_ms + extra_ms(*meter))
-        };
-        let reserved =
-            self.peers.reports().map(|report| report.reserved_tokens).sum::<f64>() + self.reserved_tokens;
-        let may_reserve = if has_extra { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
-        if self.provider.pause_ms > 0 {
-            Some(Obstacle::Throttled)
-        } else if let Some(meter) = Meter::ALL.into_iter().find(is_short) {
-            Some(Obstacle::Rate(meter))
-        } else if self.cost_ms(Meter::Tokens, reserved) > may_reserve * real(MINUTE_MS) {
-            Some(Obstacle::Rate(Meter::Tokens))
-        } else if supply.headroom == Some(0) {
-            Some(Obstacle::Saturation)
-        } else if yields {
-            Some(Obstacle::OtherNodes)
-        } else {
-            let has_slot = if self.is_unreachable || self.now < self.stranded_until {
-                self.has_unused_slot()
-            } else {
-                supply.slots > 0 && self.settings.concurrency > Some(self.running)
-            };
-            (self.settings.concurrency.is_some() && !has_slot).then_some(Obstacle::Concurrency)
         }
     }
 
-    fn ranks(&self) -> impl Iterator<Item = (Rank, &std::collections::BTreeSet<Ticket>)> {
+    /// The overdraft that a request gets on top of the ordinary one: `fraction` of the full overdraft, or what its
+    /// priority has not yet had to repay of an earlier one.
+    fn extra_overdraft_ms(&self, meter: Meter, rank: Rank, fraction: f64) -> f64 {
+        let burst_ms = real(self.settings.burst_ms(meter));
+        let full_ms =
+            if meter == Meter::Requests { burst_ms } else { PRIORITY_OVERDRAFT_MS.max(burst_ms / 2.0) };
+        let unpaid_ms = match self.outranking {
+            Some(earlier) if rank.priority >= earlier.priority || rank.is_starved => {
+                full_ms - REPAYMENT * real(self.now.since(earlier.at))
+            }
+            Some(_) | None => 0.0,
+        };
+        unpaid_ms.max(fraction * full_ms)
+    }
+
+    /// A meter's balance for a request with this rank, which does not wait for the large requests of lower priorities.
+    fn balance_ms(&self, meter: Meter, rank: Rank) -> f64 {
+        let balance = &self.balances[meter as usize];
+        let is_above_debtor = self.debtor.is_some_and(|debtor| debtor.priority < rank.priority);
+        if is_above_debtor { balance.ms + balance.large_ms } else { balance.ms }
+    }
+
+    /// The cost of the tokens that the provider has set aside for the running requests of all nodes.
+    fn reserved_ms(&self) -> f64 {
+        let elsewhere: f64 = self.peers.reports().map(|report| report.reserved_tokens).sum();
+        self.cost_ms(Meter::Tokens, elsewhere + self.reserved_tokens)
+    }
+
+    /// Whether a request on another node goes first. A request of a starved class never waits for one.
+    fn is_behind_peer(&self, Candidate { rank, is_backlog, .. }: Candidate) -> bool {
+        if rank.is_starved {
+            return false;
+        }
+        self.peer_firsts().any(|other| other.leads(&rank) || (other.is_starved && is_backlog))
+    }
+
+    /// Whether another node has a larger debt than this one, and far more than the ordinary overdraft.
+    fn is_peer_overdrawn(&self, ordinary_ms: f64) -> bool {
+        let threshold_ms = self.debt_ms().max(ordinary_ms + OVERDRAWN_MS);
+        self.peers.reports().any(|report| report.debt_ms > threshold_ms)
+    }
+
+    /// Whether the concurrency limit allows one more request.
+    fn has_slot(&self, supply: Supply) -> bool {
+        let Some(max_running) = self.settings.concurrency else { return true };
+        let needs_no_lease = self.is_unreachable || self.now < self.stranded_until;
+        if needs_no_lease { self.has_unused_slot() } else { supply.slots > 0 && self.running < max_running }
+    }
+
+    /// The rank and the tickets of each line on this node.
+    fn ranks(&self) -> impl Iterator<Item = (Rank, &BTreeSet<Ticket>)> {
         let lines = self.lines.iter();
         lines.map(|(priority, flow, line)| (self.service.rank(flow, priority, &self.settings), &line.tickets))
     }
 
-    /// The last request that has recently waited on each node.
-    fn lasts(&self) -> impl Iterator<Item = Rank> {
-        self.peers.reports().filter_map(|report| report.last).chain(self.own_lasts())
+    /// The rank of the request that is next on each other node.
+    fn peer_firsts(&self) -> impl Iterator<Item = Rank> {
+        self.peers.reports().filter_map(|report| report.first.as_ref()).map(|first| first.rank)
     }
 
-    /// A large request counts as waiting until it is repaid.
-    pub(super) fn own_lasts(&self) -> impl Iterator<Item = Rank> {
-        self.blocked.as_ref().map(|blocked| blocked.last).into_iter().chain(self.debtor)
+    /// The rank of the request that is last on each other node.
+    fn peer_lasts(&self) -> impl Iterator<Item = Rank> {
+        self.peers.reports().filter_map(|report| report.last)
     }
+
+    /// The ranks of the requests that were recently last, on any node.
+    fn lasts(&self) -> impl Iterator<Item = Rank> {
+        self.peer_lasts().chain(self.own_lasts())
+    }
+
+    /// The ranks of the requests that were recently last on this node. A large request counts as waiting until its debt
+    /// is repaid.
+    pub(super) fn own_lasts(&self) -> impl Iterator<Item = Rank> {
+        let last_waiting = self.blocked.as_ref().map(|blocked| blocked.last);
+        last_waiting.into_iter().chain(self.debtor)
+    }
+}
+
+/// The least service among the ranks with this priority.
+fn least_service(ranks: impl Iterator<Item = Rank>, priority: i32) -> Option<f64> {
+    ranks.filter(|rank| rank.priority == priority).map(|rank| rank.service).reduce(f64::min)
 }

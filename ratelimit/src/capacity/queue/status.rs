@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::super::peers::Backlog;
 use super::super::{Flow, Meter, real, whole};
 use super::{Obstacle, Queue};
 
@@ -12,7 +13,7 @@ pub struct Status {
     pub per_minute: [Option<u64>; Meter::ALL.len()],
     /// The requests with at least the given priority that wait on any node.
     pub ahead: usize,
-    /// The time in which they and the nodes' debts are served, if no more requests come.
+    /// The time in which those requests and the nodes' debts are served, if no more requests come.
     pub clears_in_ms: u64,
     /// What the first request on this node waits for.
     pub obstacle: Option<Obstacle>,
@@ -23,40 +24,81 @@ pub struct Status {
 impl Queue {
     /// What a new request with this priority would find. No request waits longer than `max_wait_ms`.
     pub fn status(&self, priority: i32, max_wait_ms: u64) -> Status {
+        let mut ahead = 0;
+        let mut backlog_ms = 0.0;
         let own = self.backlog();
-        let reports = || self.peers.reports();
-        let all = own.iter().chain(reports().flat_map(|report| &report.backlog));
-        let (ahead, backlog_ms) = all
-            .filter(|(other, ..)| *other >= priority)
-            .fold((0, 0.0), |(count, ms), (_, more, more_ms)| (count + more, ms + more_ms));
-        let debt_ms = self.debt_ms() + reports().map(|report| report.debt_ms).sum::<f64>();
-        let usable = Meter::ALL.map(|meter| self.provider.usable(meter)).into_iter().fold(1.0, f64::min);
-        let paused = (self.provider.pause_ms > 0).then_some(Obstacle::Throttled);
-        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle).or(paused);
-        // Until a request has ended, the longest run and wait are all that is known about durations.
-        let known_ms = reports().map(|report| report.duration_ms).fold(self.duration_ms, f64::max);
-        let oldest_ms = real(reports().map(|report| report.oldest_ms).fold(self.oldest_ms(), u64::max));
-        let waited_ms = real(self.lines.oldest().map_or(0, |oldest| self.now.since(oldest.since)));
-        let duration_ms = if known_ms > 0.0 { known_ms } else { waited_ms.max(2.0 * oldest_ms) };
-        let of_slots_ms =
-            self.settings.concurrency.map_or(0.0, |slots| real(ahead as u64) * duration_ms / real(slots));
-        let is_full = self.settings.concurrency.is_some() && !self.has_unused_slot()
-            || obstacle == Some(Obstacle::Concurrency);
-        let running_ms = if is_full { (duration_ms - oldest_ms).max(0.0) } else { 0.0 };
-        // Debts are repaid during a pause.
+        let others = self.peers.reports().flat_map(|report| &report.backlog);
+        for backlog in own.iter().chain(others) {
+            if backlog.priority >= priority {
+                ahead += backlog.requests;
+                backlog_ms += backlog.cost_ms;
+            }
+        }
+
+        let obstacle = match self.first_blocked() {
+            Some(blocked) => Some(blocked.obstacle),
+            None if self.provider.pause_ms > 0 => Some(Obstacle::Throttled),
+            None => None,
+        };
+
+        // The requests ahead need both rate and slots, so the scarcer of the two decides.
+        let usable = Meter::ALL.into_iter().map(|meter| self.provider.usable(meter)).fold(1.0, f64::min);
+        let duration_ms = self.expected_duration_ms();
+        let for_rate_ms = backlog_ms / usable;
+        let for_slots_ms = match self.settings.concurrency {
+            Some(slots) => real(ahead as u64) * duration_ms / real(slots),
+            None => 0.0,
+        };
+        let queued_ms = for_rate_ms.max(for_slots_ms).min(real(max_wait_ms));
+
+        // Debts are repaid during a pause, so the two overlap.
+        let debt_ms = self.debt_ms() + self.peers.reports().map(|report| report.debt_ms).sum::<f64>();
         let idle_ms = (debt_ms / usable).max(real(self.provider.pause_ms));
-        let wait_ms = (backlog_ms / usable).max(of_slots_ms).min(real(max_wait_ms)) + idle_ms + running_ms;
-        let firsts = reports().filter_map(|report| report.first.as_ref().map(|(rank, flow)| (rank, flow)));
-        let firsts = firsts.chain(self.first_blocked().map(|blocked| (&blocked.first, &blocked.flow)));
-        let first =
-            firsts.filter(|(rank, _)| rank.priority > priority).min_by(|one, other| one.0.order(other.0));
+
+        // If all slots are taken, the oldest running request has to end first.
+        let has_no_slot = self.settings.concurrency.is_some() && !self.has_unused_slot();
+        let running_ms = if has_no_slot || obstacle == Some(Obstacle::Concurrency) {
+            (duration_ms - self.oldest_in_cluster_ms()).max(0.0)
+        } else {
+            0.0
+        };
+
         Status {
             per_minute: Meter::ALL.map(|meter| self.provider.limit(meter, &self.settings).map(whole)),
             ahead,
-            clears_in_ms: whole(wait_ms),
+            clears_in_ms: whole(queued_ms + idle_ms + running_ms),
             obstacle,
-            behind: first.map(|(_, flow)| flow).or_else(|| self.service.heaviest()).cloned(),
+            behind: self.first_flow_above(priority).or_else(|| self.service.heaviest()).cloned(),
         }
+    }
+
+    /// How long a request is expected to run.
+    fn expected_duration_ms(&self) -> f64 {
+        let measured_ms =
+            self.peers.reports().map(|report| report.duration_ms).fold(self.duration_ms, f64::max);
+        if measured_ms > 0.0 {
+            return measured_ms;
+        }
+
+        // Until a request has ended, the longest run and wait are all that is known about durations.
+        let waited_ms = self.lines.oldest().map_or(0, |oldest| self.now.since(oldest.since));
+        real(waited_ms).max(2.0 * self.oldest_in_cluster_ms())
+    }
+
+    /// How long the oldest running request of any node has run.
+    fn oldest_in_cluster_ms(&self) -> f64 {
+        real(self.peers.reports().map(|report| report.oldest_ms).fold(self.oldest_ms(), u64::max))
+    }
+
+    /// The flow that is next in the cluster, among those that wait with a higher priority than `priority`.
+    fn first_flow_above(&self, priority: i32) -> Option<&Flow> {
+        let others = self.peers.reports().filter_map(|report| report.first.as_ref());
+        let own = self.first_blocked().map(|blocked| &blocked.first);
+        let first = others
+            .chain(own)
+            .filter(|waiter| waiter.rank.priority > priority)
+            .min_by(|one, other| one.rank.order(&other.rank))?;
+        Some(&first.flow)
     }
 
     /// The time for which the provider has asked for a pause.
@@ -72,13 +114,15 @@ impl Queue {
         Meter::ALL.into_iter().any(is_learned)
     }
 
-    pub(super) fn backlog(&self) -> Vec<(i32, usize, f64)> {
-        let mut by_priority: BTreeMap<i32, (usize, f64)> = BTreeMap::new();
+    /// The requests that wait on this node, in ascending order of priority.
+    pub(super) fn backlog(&self) -> Vec<Backlog> {
+        let mut by_priority = BTreeMap::new();
         for (priority, _, line) in self.lines.iter() {
-            let (count, cost_ms) = by_priority.entry(priority).or_default();
-            *count += line.tickets.len();
-            *cost_ms += line.cost_ms;
+            let backlog =
+                by_priority.entry(priority).or_insert(Backlog { priority, requests: 0, cost_ms: 0.0 });
+            backlog.requests += line.tickets.len();
+            backlog.cost_ms += line.cost_ms;
         }
-        by_priority.into_iter().map(|(priority, (count, cost_ms))| (priority, count, cost_ms)).collect()
+        by_priority.into_values().collect()
     }
 }

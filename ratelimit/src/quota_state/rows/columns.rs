@@ -159,24 +159,18 @@ impl Column {
 impl RowKey {
     /// Builds a key with all columns. Only valid for [archived](Rows::archive) tables.
     pub fn detailed(texts: &ColumnValues<'_>, hour: u32) -> Self {
-        let joined = |columns: &[Column]| {
-            let mut all = String::with_capacity(96);
-            for column in columns {
-                let max = if *column == Column::Tags { MAX_TAGS_BYTES } else { MAX_VALUE_BYTES };
-                let text = texts[*column as usize];
-                all.push_str(if text.len() > max || text.contains(SEPARATOR) { Rows::OTHER } else { text });
-                all.push(SEPARATOR);
-            }
-            all.pop();
-            all
-        };
         let model = Column::Model as usize;
-        let billing = Column::Account as usize;
-        let mut backend = joined(&Column::ALL[model + 1..]);
-        if backend.len() > MAX_DETAILED_BYTES || texts[billing..].iter().all(|text| text.is_empty()) {
-            backend = joined(&Column::ALL[model + 1..billing]);
+        let account = Column::Account as usize;
+
+        // The billing columns come last. They are left out if they are empty or do not fit.
+        let mut backend = join(texts, &Column::ALL[model + 1..]);
+        let has_billing = texts[account..].iter().any(|text| !text.is_empty());
+        if !has_billing || backend.len() > MAX_DETAILED_BYTES {
+            backend = join(texts, &Column::ALL[model + 1..account]);
         }
-        Self { consumer: joined(&Column::ALL[..model]), model: texts[model].to_owned(), backend, hour }
+
+        let consumer = join(texts, &Column::ALL[..model]);
+        Self { consumer, model: texts[model].to_owned(), backend, hour }
     }
 
     /// The same key with another billed model and price source, and with another account if there is one. A key without
@@ -189,7 +183,9 @@ impl RowKey {
         let mut texts = split([&self.consumer, &self.model, &self.backend]);
         let tags = with_provisional_tag(texts[Column::Tags as usize], source == PriceSource::Fallback);
         texts[Column::Tags as usize] = &tags;
-        texts[Column::Account as usize] = account.unwrap_or(texts[Column::Account as usize]);
+        if let Some(account) = account {
+            texts[Column::Account as usize] = account;
+        }
         texts[Column::BilledModel as usize] = model;
         texts[Column::PriceSource as usize] = source.name();
         Self::detailed(&texts, self.hour)
@@ -201,26 +197,48 @@ impl RowKey {
     }
 }
 
-/// Adds or removes the tag, which is always the last one.
+/// Adds [`PROVISIONAL_TAG`] to a JSON object of tags, or removes it. It is always the last member of the object.
 fn with_provisional_tag(tags: &str, is_provisional: bool) -> String {
-    let tag = format!(r#""{}":"{}""#, PROVISIONAL_TAG.0, PROVISIONAL_TAG.1);
-    let others = tags.strip_prefix('{').and_then(|tags| tags.strip_suffix('}')).unwrap_or_default();
-    match (others.strip_suffix(&tag).map(|others| others.trim_end_matches(',')), is_provisional) {
-        (Some(_), true) | (None, false) => tags.to_owned(),
-        (Some(""), false) => String::new(),
-        (Some(others), false) => format!("{{{others}}}"),
-        (None, true) if others.is_empty() => format!("{{{tag}}}"),
-        (None, true) => format!("{{{others},{tag}}}"),
+    let (name, value) = PROVISIONAL_TAG;
+    let tag = format!(r#""{name}":"{value}""#);
+    let members = tags.strip_prefix('{').and_then(|tags| tags.strip_suffix('}')).unwrap_or_default();
+
+    match members.strip_suffix(&tag) {
+        Some(others) if !is_provisional => {
+            let others = others.trim_end_matches(',');
+            if others.is_empty() { String::new() } else { format!("{{{others}}}") }
+        }
+        None if is_provisional => {
+            let comma = if members.is_empty() { "" } else { "," };
+            format!("{{{members}{comma}{tag}}}")
+        }
+        Some(_) | None => tags.to_owned(),
     }
+}
+
+/// Joins the values of `columns` into one string. A value that cannot be stored becomes [`Rows::OTHER`].
+fn join(texts: &ColumnValues<'_>, columns: &[Column]) -> String {
+    let mut joined = String::with_capacity(96);
+    for column in columns {
+        let max_bytes = if *column == Column::Tags { MAX_TAGS_BYTES } else { MAX_VALUE_BYTES };
+        let text = texts[*column as usize];
+        let is_storable = text.len() <= max_bytes && !text.contains(SEPARATOR);
+        joined.push_str(if is_storable { text } else { Rows::OTHER });
+        joined.push(SEPARATOR);
+    }
+    joined.pop();
+    joined
 }
 
 /// Splits a row's three strings into columns.
 pub(super) fn split([consumer, model, backend]: [&str; 3]) -> ColumnValues<'_> {
     let mut texts = ColumnValues::default();
-    let (caller, rest) = texts.split_at_mut(Column::Model as usize);
-    rest[0] = model;
-    let upstream = rest[1..].iter_mut().zip(backend.split(SEPARATOR));
-    for (text, part) in caller.iter_mut().zip(consumer.split(SEPARATOR)).chain(upstream) {
+    let model_index = Column::Model as usize;
+    for (text, part) in texts[..model_index].iter_mut().zip(consumer.split(SEPARATOR)) {
+        *text = part;
+    }
+    texts[model_index] = model;
+    for (text, part) in texts[model_index + 1..].iter_mut().zip(backend.split(SEPARATOR)) {
         *text = part;
     }
     texts

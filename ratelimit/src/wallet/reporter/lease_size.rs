@@ -3,8 +3,9 @@
 //! A lease is what a lost machine costs. If the bucket refills within a minute, that loss passes quickly, and the lease
 //! follows what requests *reserve*. If it refills slowly, the loss stays. The unreserved part of the lease then follows
 //! what requests *spend*, which is often a thousandth of what they reserve.
-
-use std::mem;
+//!
+//! A lease request has a *need*, without which a waiting request cannot start, and a *want*, which also covers the
+//! requests that are expected. The leader recalls other nodes' leases only for a need.
 
 use super::local_bucket_state::{LeaseRequest, LocalBucketState, MINOR_DIVISOR};
 use crate::time::NodeTime;
@@ -27,8 +28,8 @@ const SHRINK_ROUND_TRIPS: u64 = 20;
 const KEPT_TARGETS: u64 = 2;
 /// A lease that shrinks keeps the cost of this many requests, for occasional callers.
 const KEPT_REQUESTS: u64 = 4;
-/// It also keeps one reservation of at most the limit divided by this, so that such a caller is served without a
-/// quorum.
+/// A lease that shrinks also keeps one reservation of at most the limit divided by this, so that such a caller is
+/// served without a quorum.
 const KEPT_RESERVATION_DIVISOR: u64 = 1_250;
 
 /// The periodic check for a part of the lease that no request needs.
@@ -46,6 +47,7 @@ impl LocalBucketState {
         if terms.allowance() == MAX_AMOUNT {
             return None; // A shadow budget needs no grants.
         }
+
         let tracked = self.current();
         let mut sizing = self.sizing(round_trip_ms);
         if now >= tracked.handle.balance.until() {
@@ -54,6 +56,7 @@ impl LocalBucketState {
         let amount = self.first_waiting();
         let need = amount.saturating_sub(sizing.avail);
         let is_need_due = need > 0 && now >= self.retry_at;
+
         if terms.refill == Refill::Paced {
             return is_need_due.then_some(LeaseRequest { want: need, need, amount });
         }
@@ -61,7 +64,10 @@ impl LocalBucketState {
             // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
             let may_ask =
                 !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
-            return (need > 0 && may_ask).then_some(LeaseRequest { want: self.backlog, need: 0, amount });
+            if need == 0 || !may_ask {
+                return None;
+            }
+            return Some(LeaseRequest { want: self.backlog, need: 0, amount });
         }
         if is_need_due {
             let want = if tracked.recalled { need } else { self.want(sizing, now).max(need) };
@@ -76,15 +82,18 @@ impl LocalBucketState {
         if tracked.recalled || now < self.quiet_until || self.local_bucket.has_denials(now) {
             return None;
         }
+
         let amount = sizing.typical.max(1);
         let want = self.want(sizing, now);
         if self.local_bucket.is_short_for_streams(now) {
             return Some(LeaseRequest { want: want.max(1), need: 0, amount });
         }
         if tracked.id().is_none() {
+            // There is no lease yet. Ask for one as soon as the bucket is in use.
             let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
             return has_spend.then_some(LeaseRequest { want: want.max(1), need: 0, amount });
         }
+
         let lacking = self.distant_floor(now).saturating_sub(sizing.avail);
         let want = want.max(lacking);
         // Spending may have risen since the last grant. After a partial grant, asking sooner would not help.
@@ -102,8 +111,10 @@ impl LocalBucketState {
         if is_contended {
             return for_requests;
         }
+
         let level = self.local_bucket.wanted_for_streams().saturating_add(sizing.backlog);
-        for_requests.max(level.min(MAX_AMOUNT).saturating_sub(sizing.avail))
+        let for_streams = level.min(MAX_AMOUNT).saturating_sub(sizing.avail);
+        for_requests.max(for_streams)
     }
 
     /// The amount to add for the requests that are waiting or expected.
@@ -115,6 +126,8 @@ impl LocalBucketState {
         if self.current().id().is_some() {
             return self.demand.want(sizing);
         }
+
+        // The first lease has no measured rate to go by.
         let need = if sizing.backlog > 0 { sizing.backlog } else { self.demand.want(sizing) };
         let in_advance = need.max(sizing.typical).saturating_mul(REQUESTS_IN_ADVANCE);
         in_advance.min(self.local_bucket.limit() / PRECAUTION_DIVISOR).max(need)
@@ -150,7 +163,8 @@ impl LocalBucketState {
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
-    /// Where the leader is in another region, even a rare caller's next request should find a lease.
+    /// The balance to keep if the leader is in another region, where even a rare caller's next request should find a
+    /// lease.
     fn distant_floor(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
         let is_distant = handle.shared.cluster_time(now).is_some();
@@ -191,7 +205,8 @@ impl LocalBucketState {
         if !self.local_bucket.refill().is_slow() || unspent <= self.min_kept(now) {
             return None;
         }
-        Some(self.shrinking.checked_at.plus(SHRINK_AFTER_MS + SHRINK_ROUND_TRIPS * round_trip_ms))
+        let period_ms = SHRINK_AFTER_MS + SHRINK_ROUND_TRIPS * round_trip_ms;
+        Some(self.shrinking.checked_at.plus(period_ms))
     }
 
     /// Looks for an unneeded amount if it is time to. Returns whether there is one to report.
@@ -210,9 +225,11 @@ impl LocalBucketState {
     /// Withdraws the unneeded amount. This waits for a batch that can report it, so that a node whose batch is stuck
     /// keeps its lease.
     pub(super) fn shrink(&mut self, now: NodeTime, round_trip_ms: u64) {
-        if !mem::take(&mut self.shrinking.is_due) {
+        if !self.shrinking.is_due {
             return;
         }
+        self.shrinking.is_due = false;
+
         let handle = &self.current().handle;
         handle.balance.lease.withdraw(self.unneeded(now, round_trip_ms));
         let avail = handle.balance.lease.avail();

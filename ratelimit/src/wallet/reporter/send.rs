@@ -12,7 +12,8 @@ use crate::quota_state::limits;
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
 
-/// A batch is full at this many items, although the last local bucket may add a few more. Half of the leader's limit.
+/// A batch is full at this many items, although the last local bucket may add a few more. It is half of the quota
+/// state's limit.
 pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
 /// Max rows per batch.
 const MAX_ROWS: usize = limits::MAX_BATCH_ROWS;

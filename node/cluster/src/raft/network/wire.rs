@@ -38,8 +38,9 @@ impl From<VoteRequest<Types>> for WireVoteRequest {
 }
 
 impl WireVoteRequest {
-    /// `own` is the receiver's vote. openraft lifts a leader's lease only if the request names that leader's vote. A
-    /// term has one leader and a transfer starts the next term, so the term identifies the vote.
+    /// Converts to openraft's request. `own` is the receiver's vote. openraft lifts a leader's lease only if the
+    /// request names that leader's vote. A term has one leader and a transfer starts the next term, so the term
+    /// identifies the vote.
     pub(super) fn into_request(self, own: VoteOf<Types>) -> VoteRequest<Types> {
         let Self { vote, last_log_id, is_transfer } = self;
         let is_next_term = own.leader_id().term.checked_add(1) == Some(vote.leader_id().term);
@@ -62,7 +63,8 @@ impl From<AppendResult<Types>> for WireAppendResponse {
 }
 
 impl WireAppendResponse {
-    /// `previous` and `last` are the log ids before and at the end of the request's entries.
+    /// Converts to openraft's result. `previous` and `last` are the log ids before and at the end of the request's
+    /// entries.
     pub(super) fn into_result(
         self,
         previous: Option<LogPosition>,

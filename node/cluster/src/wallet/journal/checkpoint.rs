@@ -40,10 +40,11 @@ impl Journal {
         });
     }
 
-    /// Writes a file from the state that `start` returns.
+    /// Writes a new file from the state that `start` returns. No flush runs meanwhile.
     pub(super) fn checkpoint(&self, start: impl FnOnce() -> JournalState) {
         let _alone = self.flushing.write().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = self.while_flushing(Flush::Periodic, || self.replace_file(&start())) {
+        let replaced = self.while_flushing(Flush::Periodic, || self.replace_file(&start()));
+        if let Err(error) = replaced {
             self.set_failure(&error);
             let mut log = self.lock();
             log.since_checkpoint = None;
@@ -52,37 +53,45 @@ impl Journal {
         self.wake_waiters();
     }
 
+    /// Writes `state` to the next file, switches to that file, and removes the old one.
     fn replace_file(&self, state: &JournalState) -> io::Result<()> {
-        let old = self.number.load(Ordering::Relaxed);
+        // Write the state. This is the slow part, so records still go to the old file.
+        let old_number = self.number.load(Ordering::Relaxed);
+        let new_number = old_number + 1;
         let mut frames = Vec::new();
-        let mut writer = Writer::begin(old + 1, &mut frames);
+        let mut writer = Writer::begin(new_number, &mut frames);
         writer.checkpoint(state, &mut frames).map_err(io::Error::other)?;
-        let draft = Draft::create(&self.directory, old + 1, &frames)?;
+        let draft = Draft::create(&self.directory, new_number, &frames)?;
 
+        // Add the records that arrived meanwhile, and switch to the new file.
         let mut file = lock(&self.file);
         let appended = self.lock().switch_writer(writer, &mut frames)?;
-        // The log's checksums now continue those of the new file.
+        // The log's checksums now continue those of the new file, so the old one is unusable even if publishing fails.
         let _old_file = file.take();
-        let new = file.insert(draft.publish(&frames)?);
-        self.number.store(old + 1, Ordering::Relaxed);
-        self.record_written(appended, new);
+        let new_file = file.insert(draft.publish(&frames)?);
+        self.number.store(new_number, Ordering::Relaxed);
+        self.record_written(appended, new_file);
+
         let log = self.lock();
         // An invalid record since the switch must leave the journal broken.
         if log.since_checkpoint.is_some() {
             self.clear_failure();
         }
-        drop((log, file));
+        drop(log);
+        drop(file);
+
         self.lock().since_checkpoint = None;
         self.write();
 
         file::sync_directory(&self.directory)?;
         // If the removal fails, replay uses the file with the higher number.
-        file::remove_or_warn(&file::path(&self.directory, old));
+        file::remove_or_warn(&file::path(&self.directory, old_number));
         Ok(())
     }
 }
 
 impl Log {
+    /// Returns a copy of the state, and starts to collect the frames that the copy lacks.
     pub(super) fn start_checkpoint(&mut self) -> JournalState {
         self.since_checkpoint = Some(Vec::new());
         self.state.clone()
@@ -93,7 +102,9 @@ impl Log {
     fn switch_writer(&mut self, mut writer: Writer, frames: &mut Vec<u8>) -> io::Result<u64> {
         let invalid = || io::Error::other("internal error: an invalid record interrupted a checkpoint");
         frames.clear();
-        writer.append_frames(self.since_checkpoint.as_ref().ok_or_else(invalid)?, frames);
+        let missing = self.since_checkpoint.as_ref().ok_or_else(invalid)?;
+        writer.append_frames(missing, frames);
+
         self.writer = writer;
         self.unwritten.clear();
         Ok(self.appended)

@@ -11,11 +11,13 @@ use super::Flush;
 /// The file to which records are written.
 #[derive(Debug)]
 pub(super) struct JournalFile {
-    /// One for each kind of flush, because the kernel reports a disk error once per descriptor.
+    /// One descriptor for each kind of [`Flush`], because the kernel reports a disk error once per descriptor.
     descriptors: [Arc<File>; 2],
     /// The frames of the next write.
     pub(super) buffer: Vec<u8>,
+    /// The size of the file.
     pub(super) bytes: u64,
+    /// The size that the file had when it was created.
     pub(super) initial_bytes: u64,
 }
 
@@ -27,12 +29,14 @@ pub(super) struct Draft {
 }
 
 impl Draft {
+    /// Writes and flushes `content` under a temporary name.
     pub(super) fn create(directory: &Path, number: u64, content: &[u8]) -> io::Result<Self> {
         let path = path(directory, number);
         let draft = path.with_extension("new");
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
         file.write_all(content)?;
         file.sync_all()?;
+
         let open = || OpenOptions::new().append(true).open(&draft).map(Arc::new);
         let descriptors = [open()?, open()?];
         let bytes = content.len() as u64;
@@ -60,21 +64,26 @@ impl JournalFile {
         match written {
             Ok(()) => self.bytes += self.buffer.len() as u64,
             // Remove a partially written record. Nothing more is written until a checkpoint replaces the file.
-            Err(_) => drop(file.set_len(self.bytes)),
+            Err(_) => {
+                let _best_effort = file.set_len(self.bytes);
+            }
         }
         self.buffer.clear();
         written
     }
 
+    /// The descriptor to use for this kind of flush.
     pub(super) fn descriptor(&self, kind: Flush) -> Arc<File> {
         Arc::clone(&self.descriptors[kind as usize])
     }
 }
 
+/// Makes the creation and renaming of files durable.
 pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
+/// The path of the journal file with this number.
 pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{number:016}"))
 }

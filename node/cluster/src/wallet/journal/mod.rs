@@ -51,15 +51,20 @@ pub(super) struct Journal {
     log: Mutex<Log>,
     /// The number of the newest file.
     number: AtomicU64,
-    /// How many of the appended records are written, and how many are flushed.
+    /// How many of the appended records are written.
     written: AtomicU64,
+    /// How many of the appended records are flushed.
     flushed: AtomicU64,
+    /// The size of the file, readable without its lock.
     bytes: AtomicU64,
+    /// Set after an error, until a checkpoint succeeds.
     is_broken: AtomicBool,
     /// Set if a flush failed for a reason other than a full disk. Written records may then be lost without the next run
     /// noticing.
     pub(super) may_have_lost_records: AtomicBool,
+    /// The message of the error that broke the journal.
     failure: Mutex<Option<String>>,
+    /// The number of successful flushes.
     pub(super) flushes: AtomicU64,
 }
 
@@ -76,9 +81,11 @@ pub(super) struct Log {
     since_checkpoint: Option<Vec<u8>>,
     /// When each kind of flush started, if it is running.
     flush_started: [Option<Instant>; 2],
+    /// Whether the last flush took longer than [`SLOW_FLUSH`].
     was_slow: bool,
     /// The tasks that wait for a write in the background.
     waiters: Vec<Waker>,
+    /// Whether a background write is waiting to start.
     is_write_scheduled: bool,
 }
 
@@ -99,6 +106,7 @@ impl Journal {
         state.apply(Record::Opened(opened)).map_err(order_error)?;
         let file = Draft::create(directory, number, &bytes)?.publish(&[])?;
         file::sync_directory(directory)?;
+
         let log = Log {
             writer,
             state,
@@ -190,28 +198,35 @@ impl Journal {
     pub(super) fn flush(&self, kind: Flush) -> Result<(), JournalFailed> {
         let _shared = self.flushing.read().unwrap_or_else(PoisonError::into_inner);
         self.write();
+
         let (records, descriptor) = {
             let file = lock(&self.file);
-            let file = file.as_ref().filter(|_| !self.is_broken()).ok_or(JournalFailed)?;
+            let file = file.as_ref().ok_or(JournalFailed)?;
+            if self.is_broken() {
+                return Err(JournalFailed);
+            }
             (self.written.load(Ordering::Acquire), file.descriptor(kind))
         };
         if self.flushed.load(Ordering::Acquire) >= records {
             return Ok(());
         }
+
         let started = Instant::now();
-        self.while_flushing(kind, || descriptor.sync_data()).map_err(|error| {
-            self.may_have_lost_records
-                .fetch_or(error.kind() != io::ErrorKind::StorageFull, Ordering::Relaxed);
+        if let Err(error) = self.while_flushing(kind, || descriptor.sync_data()) {
+            if error.kind() != io::ErrorKind::StorageFull {
+                self.may_have_lost_records.store(true, Ordering::Relaxed);
+            }
             self.set_failure(&error);
-            JournalFailed
-        })?;
+            return Err(JournalFailed);
+        }
+
         histogram!(metric_names::FLUSH).record(started.elapsed());
         self.flushes.fetch_add(1, Ordering::Relaxed);
         self.flushed.fetch_max(records, Ordering::Release);
         Ok(())
     }
 
-    /// Runs `work`, during which workers do not write.
+    /// Runs and times `work`, which flushes. Meanwhile, workers leave their writes to a background thread.
     fn while_flushing<T>(&self, kind: Flush, work: impl FnOnce() -> T) -> T {
         let started = Instant::now();
         self.lock().flush_started[kind as usize] = Some(started);

@@ -24,13 +24,14 @@ pub struct JournalFailed;
 #[derive(Debug)]
 pub struct PendingWrite {
     journal: Arc<Journal>,
-    /// The record is written once this many are.
+    /// The record's position: it is written once the journal has written this many records.
     records: u64,
+    /// Whether enough other requests are running for a shared write to be likely.
     has_other_requests: bool,
 }
 
 impl PendingWrite {
-    /// Stands for all records in `log`, and unlocks it.
+    /// Creates the pending write for all records that are in `log` now, and unlocks the log.
     #[expect(clippy::needless_pass_by_value, reason = "a drop with the log locked would deadlock")]
     pub(in crate::wallet) fn new(journal: &Arc<Journal>, log: MutexGuard<'_, Log>) -> Self {
         let has_other_requests = log.state.open_reservations() >= MIN_REQUESTS_TO_GROUP;
@@ -40,7 +41,8 @@ impl PendingWrite {
     /// Waits until the record is written. The worker's other ready requests run first, so that they share one write.
     pub async fn grouped(mut self) -> Result<(), JournalFailed> {
         poll_fn(|cx| {
-            if std::mem::take(&mut self.has_other_requests) {
+            if self.has_other_requests {
+                self.has_other_requests = false;
                 // Unlike `yield_now`, this does not make the runtime poll its sockets first.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
@@ -57,8 +59,10 @@ impl PendingWrite {
                 return Poll::Ready(outcome);
             }
             let mut log = self.journal.lock();
-            if log.was_slow || log.flush_started.iter().any(Option::is_some) {
-                // A write that ends after this check takes the waiters after it, because it needs the log.
+            let may_block = log.was_slow || log.flush_started.iter().any(Option::is_some);
+            if may_block {
+                // Check again with the log locked. A write that ends later needs that lock to take the waiters, so it
+                // cannot miss this one.
                 if let Some(outcome) = self.outcome() {
                     return Poll::Ready(outcome);
                 }
@@ -71,16 +75,25 @@ impl PendingWrite {
         }
     }
 
+    /// The result of the write, or `None` if it is still pending.
     fn outcome(&self) -> Option<Result<(), JournalFailed>> {
-        let is_written = self.journal.written.load(Ordering::Acquire) >= self.records;
-        is_written.then_some(Ok(())).or_else(|| self.journal.is_broken().then_some(Err(JournalFailed)))
+        if self.journal.written.load(Ordering::Acquire) >= self.records {
+            Some(Ok(()))
+        } else if self.journal.is_broken() {
+            Some(Err(JournalFailed))
+        } else {
+            None
+        }
     }
 
+    /// Schedules a write on a blocking thread, unless one is already scheduled.
     fn write_in_background(&self, mut log: MutexGuard<'_, Log>) {
-        if std::mem::replace(&mut log.is_write_scheduled, true) {
+        if log.is_write_scheduled {
             return;
         }
+        log.is_write_scheduled = true;
         drop(log);
+
         let journal = Arc::clone(&self.journal);
         self.journal.runtime.spawn_blocking(move || {
             // Waits for a write that is blocked, so that no further threads queue behind it.
@@ -98,7 +111,8 @@ impl Drop for PendingWrite {
         }
         let log = self.journal.lock();
         if log.was_slow || log.flushing_for().is_some_and(|elapsed| elapsed > SLOW_FLUSH) {
-            return self.write_in_background(log);
+            self.write_in_background(log);
+            return;
         }
         drop(log);
         self.journal.write();

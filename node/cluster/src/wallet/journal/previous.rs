@@ -30,18 +30,9 @@ impl PreviousJournals {
     /// leases are forfeited.
     pub(in crate::wallet) fn read(directory: &Path, boot: BootId) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+
         let mut found = Self { sessions: BTreeMap::new(), next_number: 1 };
-        let mut numbered = BTreeMap::new();
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if let Ok(number) = name.parse::<u64>() {
-                numbered.insert(number, entry.path());
-            } else if entry.path().extension().is_some_and(|extension| extension == "new") {
-                fs::remove_file(entry.path())?; // An incomplete checkpoint.
-            }
-        }
-        for (number, path) in numbered {
+        for (number, path) in list_and_remove_drafts(directory)? {
             found.next_number = number + 1;
             // Flush before reporting anything from the file, so that the next run would read the same content.
             File::open(&path)?.sync_all()?;
@@ -73,7 +64,9 @@ impl PreviousJournals {
                 known.replayed = replayed; // Files are read in ascending order, and the later one wins.
                 known.paths.push(path);
             }
-            None => _ = self.sessions.insert(session, PreviousJournal { replayed, paths: vec![path] }),
+            None => {
+                self.sessions.insert(session, PreviousJournal { replayed, paths: vec![path] });
+            }
         }
     }
 
@@ -89,7 +82,8 @@ impl PreviousJournals {
 
     /// Removes a session's files once the quota state has all its records.
     pub(in crate::wallet) fn remove(&mut self, session: SessionId) {
-        for path in self.sessions.remove(&session).into_iter().flat_map(|journal| journal.paths) {
+        let Some(journal) = self.sessions.remove(&session) else { return };
+        for path in journal.paths {
             remove_or_warn(&path);
         }
     }
@@ -98,4 +92,19 @@ impl PreviousJournals {
     pub(in crate::wallet) fn sessions(&self) -> Vec<SessionId> {
         self.sessions.keys().copied().collect()
     }
+}
+
+/// Returns the journal files by number, and removes the drafts of incomplete checkpoints.
+fn list_and_remove_drafts(directory: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let mut numbered = BTreeMap::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let path = entry.path();
+        if let Ok(number) = entry.file_name().to_string_lossy().parse::<u64>() {
+            numbered.insert(number, path);
+        } else if path.extension().is_some_and(|extension| extension == "new") {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(numbered)
 }
