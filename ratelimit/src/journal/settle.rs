@@ -69,27 +69,27 @@ pub fn settle_previous_session(
     if got != session {
         return Err(WrongSession { expected: session, got });
     }
+
     let next_sequence = unfinished.last_sequence.saturating_add(1);
     let mut contents = batch_contents(replayed, next_sequence);
     if replayed.truncation.is_some() && unfinished.last_sequence > replayed.state.sent {
         // The quota state applied batches whose records were cut off. They carried the rows that the journal lists as
         // unsent.
-        for (rows, _) in &mut contents {
-            rows.clear();
+        for content in &mut contents {
+            content.rows.clear();
         }
     }
+
     let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
     // The journal's end is missing if the quota state has applied more batches than the journal and an earlier recovery
     // can account for.
     let complete = replayed.complete && unfinished.last_sequence <= last;
     let (items, forfeited) = lease_items(unfinished, replayed, complete);
-    let left = (replayed.state.sent..).zip(contents).filter(|(sequence, _)| *sequence >= next_sequence);
-    let batches = build_batches(
-        session,
-        next_sequence.max(replayed.state.sent.saturating_add(FIXED_BATCHES)),
-        left.collect(),
-        items,
-    );
+
+    let numbered = (replayed.state.sent..).zip(contents);
+    let unapplied = numbered.filter(|(sequence, _)| *sequence >= next_sequence).collect();
+    let first_with_leases = next_sequence.max(replayed.state.sent.saturating_add(FIXED_BATCHES));
+    let batches = build_batches(session, first_with_leases, unapplied, items);
     Ok((batches, PendingClose { session, forfeited }))
 }
 
@@ -99,22 +99,32 @@ pub fn settle_previous_session(
 pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
     let opened = replayed.opened();
     let sent = replayed.state.sent;
-    let last_sequence = last_applied.filter(|last| last.saturating_add(1) >= sent).unwrap_or(sent);
+    let last_sequence = match last_applied {
+        Some(last) if last.saturating_add(1) >= sent => last,
+        Some(_) | None => sent,
+    };
     let unfinished = UnfinishedSession {
         session: opened.session,
         incarnation: opened.incarnation,
         last_sequence,
         leases: Vec::new(),
     };
-    let batches = settle_previous_session(&unfinished, Some(replayed)).map(|(batches, _)| batches);
-    batches.into_iter().flatten().map(|batch| batch.rows).filter(|rows| !rows.is_empty()).collect()
+    let Ok((batches, _close)) = settle_previous_session(&unfinished, Some(replayed)) else {
+        return Vec::new();
+    };
+    batches.into_iter().map(|batch| batch.rows).filter(|rows| !rows.is_empty()).collect()
 }
 
 /// The number of batches that never carry lease items: n and n + 1.
 const FIXED_BATCHES: u64 = 2;
 
-/// Rows and spend without a lease: the part of a batch that is identical on every attempt.
-type BatchContent = (Vec<(RowKey, Row)>, Vec<Item>);
+/// The part of a batch that is identical on every attempt.
+#[derive(Default)]
+struct BatchContent {
+    rows: Vec<(RowKey, Row)>,
+    /// The items for spend without a lease.
+    unleased: Vec<Item>,
+}
 
 /// The contents of batches n and later, without lease items.
 fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> {
@@ -123,7 +133,8 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
         rows.into_iter().map(|(key, row)| ((**key).clone(), *row)).collect::<Vec<_>>()
     };
     let in_flight = to_owned(sorted(&state.in_flight));
-    let mut contents = vec![(in_flight, Vec::new()), BatchContent::default()];
+    let mut contents = vec![BatchContent { rows: in_flight, unleased: Vec::new() }, BatchContent::default()];
+
     let mut rows = state.rows.clone();
     if next_sequence > state.sent && fault::planted(PlantedFault::RowsSentTwice) {
         merge(&mut rows, &state.in_flight);
@@ -131,15 +142,18 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
     for open in state.open.values() {
         merge(&mut rows, [(&open.intent.key, &open.intent.as_unknown())]);
     }
+
     let mut spent = spent_by_source(replayed).into_iter().filter_map(|(source, spent)| match source {
         FundingSource::Bucket(bucket) => Some(without_lease(bucket, spent)),
         FundingSource::Lease(_) => None,
     });
     let mut rows = to_owned(sorted(&rows)).into_iter();
     loop {
-        let content: BatchContent =
-            (rows.by_ref().take(MAX_BATCH_SIZE).collect(), spent.by_ref().take(MAX_BATCH_SIZE).collect());
-        if content.0.is_empty() && content.1.is_empty() {
+        let content = BatchContent {
+            rows: rows.by_ref().take(MAX_BATCH_SIZE).collect(),
+            unleased: spent.by_ref().take(MAX_BATCH_SIZE).collect(),
+        };
+        if content.rows.is_empty() && content.unleased.is_empty() {
             return contents;
         }
         contents.push(content);
@@ -150,15 +164,15 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
 fn build_batches(
     session: SessionId,
     first: u64,
-    left: Vec<(u64, BatchContent)>,
+    unapplied: Vec<(u64, BatchContent)>,
     leases: Vec<Item>,
 ) -> Vec<Batch> {
     let mut leases = leases.into_iter().peekable();
     let mut batches: Vec<Batch> = Vec::new();
-    for (sequence, (rows, named)) in left {
+    for (sequence, BatchContent { rows, unleased }) in unapplied {
         // Lease items come first, so that an item that names a bucket gets a lease of its own.
         let max = if sequence < first { 0 } else { MAX_BATCH_SIZE };
-        let items = leases.by_ref().take(max).chain(named).collect();
+        let items = leases.by_ref().take(max).chain(unleased).collect();
         batches.push(Batch { session, sequence, items, rows });
     }
     let mut sequence = batches.last().map_or(first, |batch| batch.sequence.saturating_add(1));

@@ -28,15 +28,22 @@ const NEED_TTL_MS: u64 = 3_000;
 /// The state of all shares.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shares {
-    /// By lease.
+    /// The leases that are shares.
     holders: BTreeMap<u32, Holder>,
-    /// By lease on a bucket that shares or groups compete for, what its requests for an ordinary lease are waiting for,
-    /// and since when.
-    needs: BTreeMap<u32, (Amount, Timestamp)>,
+    /// The waiting requests of each ordinary lease, in buckets that shares or groups compete for.
+    needs: BTreeMap<u32, Need>,
     /// In a regional quota state, by bucket, the group's share of the global bucket.
     borrowed: BTreeMap<u32, Share>,
 }
 
+/// The amount that requests for an ordinary lease are waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Need {
+    amount: Amount,
+    since: Timestamp,
+}
+
+/// The holder of a share: a node or a regional group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Holder {
     demand: ShareDemand,
@@ -101,15 +108,19 @@ impl QuotaState {
         holder.demand = ShareDemand { wanted, nodes, ..demand };
         holder.is_notified = false;
         self.shares.needs.remove(&lease);
+
         let lease = &mut self.leases[lease];
-        self.buckets[lease.bucket].denied -= u32::from(std::mem::take(&mut lease.denied_need) > 0);
+        if lease.denied_need > 0 {
+            lease.denied_need = 0;
+            self.buckets[lease.bucket].denied -= 1;
+        }
     }
 
     /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
     pub(super) fn set_need(&mut self, lease: u32, need: Amount) {
         let has_groups = self.rules.is_some() && !self.groups().is_empty();
         if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
-            self.shares.needs.insert(lease, (need, self.now));
+            self.shares.needs.insert(lease, Need { amount: need, since: self.now });
         } else {
             self.shares.needs.remove(&lease);
         }
@@ -118,7 +129,10 @@ impl QuotaState {
     /// Adds to a lease what its holder has refilled by itself.
     pub(super) fn add_refilled(&mut self, lease: u32, amount: Amount) {
         let slot = self.leases[lease].bucket;
-        let Some(minted) = self.buckets[slot].minted.as_mut().filter(|_| amount > 0) else { return };
+        if amount == 0 {
+            return;
+        }
+        let Some(minted) = &mut self.buckets[slot].minted else { return };
         minted.total = minted.total.saturating_add(amount);
         self.add_grant(lease, amount);
         self.report_refilled(slot, amount);
@@ -127,22 +141,32 @@ impl QuotaState {
     /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
     pub(super) fn refilled_elsewhere(&self, slot: u32) -> (Amount, Amount) {
         let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
-        (if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded }, self.delegated(slot))
+        let rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
+        (rate, self.delegated(slot))
     }
 
     /// The part of a rolling bucket's capacity that its holders refill: the shares and, in a fast bucket, everything
     /// that regional groups hold.
     fn delegated(&self, slot: u32) -> Amount {
         let bucket = &self.buckets[slot];
-        if bucket.minted.is_none() || self.shares.holders.is_empty() && self.groups().is_empty() {
+        let has_no_holders = self.shares.holders.is_empty() && self.groups().is_empty();
+        if bucket.minted.is_none() || has_no_holders {
             return 0;
         }
+
         let groups_refill = self.rules.is_some() && self.refill_of(slot).is_fast_rolling();
-        let leased = self.bucket_leases(bucket).filter(|(lease, state)| {
-            self.shares.is_share(*lease) || groups_refill && self.regions.is_group(state.session)
-        });
-        let advanced = self.unclaimed(slot).filter(|_| groups_refill).map(|(_, amount)| amount);
-        leased.map(|(_, lease)| lease.outstanding()).chain(advanced).fold(0, Amount::saturating_add)
+        let mut delegated: Amount = 0;
+        for (lease, state) in self.bucket_leases(bucket) {
+            if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(state.session)) {
+                delegated = delegated.saturating_add(state.outstanding());
+            }
+        }
+        if groups_refill {
+            for (_, advance) in self.unclaimed(slot) {
+                delegated = delegated.saturating_add(advance);
+            }
+        }
+        delegated
     }
 
     /// Grants a share what it lacks, as far as that is free, and starts to collect the rest.
@@ -155,10 +179,12 @@ impl QuotaState {
         if self.group_state().is_some() {
             self.mark_used(slot);
         }
+
         let all = self.allocate(slot);
         let share = all.iter().find(|(holder, _)| *holder == lease).map(|(_, share)| *share);
         let share = share.unwrap_or_default();
         self.fill_share(lease, share);
+
         let is_short = self.lacks(lease, share);
         if is_short {
             self.recall(slot, Some(session), notifications);
@@ -218,15 +244,18 @@ impl QuotaState {
 
     /// Whether a holder has less than it both wants and may have.
     fn lacks(&self, lease: u32, share: Share) -> bool {
-        self.leases[lease].outstanding()
-            < share.size.min(self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease)))
+        let wanted = self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease));
+        self.leases[lease].outstanding() < share.size.min(wanted)
     }
 
+    /// Grants a holder what is free of its share, and records that the share was announced.
     fn fill_share(&mut self, lease: u32, share: Share) {
         self.mint(self.leases[lease].bucket);
         let granted = share.size.saturating_sub(self.leases[lease].outstanding()).min(self.lendable(lease));
         let holder = self.shares.holders.entry(lease).or_default();
-        let is_changed = std::mem::replace(&mut holder.announced, share) != share;
+        let is_changed = holder.announced != share;
+        holder.announced = share;
+
         if !self.regions.is_group(self.leases[lease].session) {
             self.add_grant(lease, granted);
         } else if is_changed || granted > 0 {
@@ -262,9 +291,12 @@ impl QuotaState {
         all
     }
 
+    /// What a lease's requests have recently been waiting for, or 0.
     pub(super) fn need_of(&self, lease: u32) -> Amount {
-        let recent = self.shares.needs.get(&lease).filter(|(_, at)| self.now.since(*at) < NEED_TTL_MS);
-        recent.map_or(0, |(need, _)| *need)
+        match self.shares.needs.get(&lease) {
+            Some(need) if self.now.since(need.since) < NEED_TTL_MS => need.amount,
+            Some(_) | None => 0,
+        }
     }
 
     /// What all requests for ordinary leases on a bucket are waiting for.
@@ -278,28 +310,37 @@ impl QuotaState {
     fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
         let claimants = self.claimants(slot);
         let need = self.total_need(slot);
-        let Some(any) = claimants.iter().find_map(|(_, lease)| *lease) else { return Vec::new() };
-        let pool = self.pool(slot, any);
+        let Some(any_lease) = claimants.iter().find_map(|(_, lease)| *lease) else { return Vec::new() };
+        let pool = self.pool(slot, any_lease);
         let count = claimants.len() as u64;
+
+        // Max-min fairness: the smallest demand comes first, and leaves what it does not want to the others.
         let mut left = pool.saturating_sub(need);
+        let mut nodes_left: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
         let mut lacking = need;
         let mut held = 0;
         let mut shares = Vec::with_capacity(claimants.len());
-        let mut remaining: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
         for (ShareDemand { wanted, min, nodes }, lease) in claimants {
-            let fair = Amount::try_from(u128::from(left) * u128::from(nodes) / remaining).unwrap_or(left);
-            remaining -= u128::from(nodes);
-            let size = Some(fair.max(min).min(wanted)).filter(|size| *size <= left).unwrap_or(0);
-            let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
+            let fair = Amount::try_from(u128::from(left) * u128::from(nodes) / nodes_left).unwrap_or(left);
+            let useful = fair.max(min).min(wanted);
+            let size = if useful <= left { useful } else { 0 };
             left -= size;
+            nodes_left -= u128::from(nodes);
+
+            let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
             lacking = lacking.saturating_add(size.saturating_sub(outstanding));
             held += outstanding;
-            shares.extend(lease.map(|lease| (lease, Share { size, is_limited: size < wanted })));
+            if let Some(lease) = lease {
+                shares.push((lease, Share { size, is_limited: size < wanted }));
+            }
         }
-        let is_contended = held > pool || lacking > self.grantable(slot, self.leases[any].session);
+
+        // Half of what nobody wants is spread evenly.
+        let extra = left / (2 * count);
+        let is_contended = held > pool || lacking > self.grantable(slot, self.leases[any_lease].session);
         for (lease, share) in &mut shares {
             let kept = if is_contended { 0 } else { self.leases[*lease].outstanding() };
-            share.size = (share.size + left / (2 * count) + self.need_of(*lease).min(pool)).max(kept);
+            share.size = (share.size + extra + self.need_of(*lease).min(pool)).max(kept);
         }
         shares
     }
@@ -307,16 +348,21 @@ impl QuotaState {
     /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
     fn pool(&self, slot: u32, holder: u32) -> Amount {
         let bucket = &self.buckets[slot];
-        let entry = &self.budgets[&bucket.budget];
+        let is_deleted = self.budgets[&bucket.budget].deleted;
+        if is_deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() {
+            return 0;
+        }
+
         let free = self.free(slot);
         let leases = self.bucket_leases(bucket).filter(|(_, lease)| self.is_active(lease.session));
         let active: i128 = leases.map(|(_, lease)| i128::from(lease.outstanding())).sum();
         let withheld = self.withheld(slot, self.leases[holder].session);
         let pool = match self.group_state() {
-            _ if entry.deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() => 0,
+            // A partitioned group has only what it holds and can refill.
             Some(group_state) if group_state.is_partitioned(self.now) => {
                 free + active + i128::from(self.unrefilled(slot))
             }
+            // A connected group has its share of the global bucket, and can get more unless that is limited.
             Some(_) => match self.shares.borrowed(slot).unwrap_or_default() {
                 Share { size, is_limited: true } => i128::from(size),
                 Share { size, is_limited: false } => {

@@ -113,7 +113,7 @@ impl QuotaState {
 
     /// The open buckets in a range of slots, refilled up to `at`, and the next slot to read, if any.
     pub fn buckets_at(&self, at: Timestamp, slots: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
-        let next = Some(slots.end).filter(|next| self.buckets.has_slot(*next));
+        let next = if self.buckets.has_slot(slots.end) { Some(slots.end) } else { None };
         let slots = slots.take_while(|slot| self.buckets.has_slot(*slot));
         let occupied = slots.filter(|slot| self.buckets.get(*slot).is_some());
         (occupied.map(|slot| self.view_at(slot, at)).collect(), next)
@@ -181,9 +181,10 @@ impl QuotaState {
 
     /// A budget's closed windows: the merged total of the oldest ones, and the recent ones individually.
     pub fn closed(&self, budget: BudgetId) -> (ClosedWindow, Vec<ClosedWindow>) {
-        self.budgets.get(&budget).map_or((ClosedWindow::EMPTY, Vec::new()), |entry| {
-            (entry.earlier, entry.closed.values().copied().collect())
-        })
+        match self.budgets.get(&budget) {
+            Some(entry) => (entry.earlier, entry.closed.values().copied().collect()),
+            None => (ClosedWindow::EMPTY, Vec::new()),
+        }
     }
 
     /// The usage table.

@@ -25,8 +25,15 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_LATENCY_MS: u64 = 300;
 /// The nodes asked in addition to the voters, from this node's region if possible.
 const NEIGHBORS: usize = 2;
-/// The interval between comparisons starts at the first value and doubles up to the second.
-const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+/// The first interval between comparisons. It doubles while the clock is in doubt.
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A peer's clocks, and the time on this node at which the peer read them.
+struct PeerReading {
+    at: NodeTime,
+    reading: Reading,
+}
 
 /// This node's response to [`QUERY`].
 pub(crate) fn response() -> Bytes {
@@ -39,7 +46,8 @@ pub(super) async fn before_start(peers: &Peers, members: &Membership<u64, Member
     let targets = targets(peers, members);
     let mut responses = pin!(ask(peers, &targets));
     let mut all = Vec::new();
-    while let Some(response @ (_, Reading { is_verified, .. })) = responses.next().await {
+    while let Some(response) = responses.next().await {
+        let is_verified = response.reading.is_verified;
         all.push(response);
         if is_verified {
             break;
@@ -52,26 +60,33 @@ pub(super) async fn before_start(peers: &Peers, members: &Membership<u64, Member
 
 /// Runs for as long as the node does.
 pub(crate) async fn run(peers: Peers, replica: Replica) {
-    let mut interval = INTERVALS.0;
+    let mut interval = MIN_INTERVAL;
     loop {
         sleep(interval).await;
-        let members = replica.position().1;
+        let (_applied, members) = replica.position();
         if !clock::is_in_doubt() || members.get_node(&peers.local_id()).is_none() {
-            interval = INTERVALS.0;
+            interval = MIN_INTERVAL;
             continue;
         }
+
         let targets = targets(&peers, members.membership());
-        decide(&ask(&peers, &targets).collect::<Vec<_>>().await, targets.len());
-        interval = (2 * interval).min(INTERVALS.1);
+        let responses: Vec<_> = ask(&peers, &targets).collect().await;
+        decide(&responses, targets.len());
+        interval = (2 * interval).min(MAX_INTERVAL);
     }
 }
 
+/// The peers to ask: all other voters, and a few learners.
 fn targets(peers: &Peers, members: &Membership<u64, Member>) -> Vec<Target> {
     let region = members.get_node(&peers.local_id()).map(|own| &own.region);
     let mut others: Vec<_> = members.nodes().filter(|(node, _)| **node != peers.local_id()).collect();
     let is_voter = |node: u64| members.voter_ids().any(|voter| voter == node);
+
+    // Voters come first, then the nodes of this region.
     others.sort_by_key(|(node, member)| (!is_voter(**node), Some(&member.region) != region));
-    others.truncate(others.iter().filter(|(node, _)| is_voter(**node)).count() + NEIGHBORS);
+    let voters = others.iter().filter(|(node, _)| is_voter(**node)).count();
+    others.truncate(voters + NEIGHBORS);
+
     let target = |(node, member): (&u64, &Member)| Target {
         node: *node,
         address: member.address.clone(),
@@ -80,29 +95,36 @@ fn targets(peers: &Peers, members: &Membership<u64, Member>) -> Vec<Target> {
     others.into_iter().map(target).collect()
 }
 
-/// The readings of the peers that respond, each with the time on this node at which it was taken.
-fn ask(peers: &Peers, targets: &[Target]) -> impl Stream<Item = (NodeTime, Reading)> {
+/// The readings of the peers that respond.
+fn ask(peers: &Peers, targets: &[Target]) -> impl Stream<Item = PeerReading> {
     let calls: FuturesUnordered<_> = targets.iter().map(|target| ask_one(peers, target)).collect();
     calls.filter_map(future::ready)
 }
 
-async fn ask_one(peers: &Peers, target: &Target) -> Option<(NodeTime, Reading)> {
+async fn ask_one(peers: &Peers, target: &Target) -> Option<PeerReading> {
     let started = Instant::now();
     let response = peers.call(target, Method::QueryPeer, Bytes::from_static(QUERY), TIMEOUT).await.ok()?;
     let (wall, cluster, is_verified): (Timestamp, Timestamp, bool) = postcard::from_bytes(&response).ok()?;
+
     let latency_ms = u64::try_from(started.elapsed().as_millis() / 2).unwrap_or(u64::MAX).min(MAX_LATENCY_MS);
-    Some((NodeTime(clock::now().0.saturating_sub(latency_ms)), Reading { wall, cluster, is_verified }))
+    let at = NodeTime(clock::now().0.saturating_sub(latency_ms));
+    Some(PeerReading { at, reading: Reading { wall, cluster, is_verified } })
 }
 
-fn decide(responses: &[(NodeTime, Reading)], asked: usize) {
+/// Adopts the time that the responses of `asked` peers support, and logs when a correction begins or ends.
+fn decide(responses: &[PeerReading], asked: usize) {
     let own = clock::reading();
     let now = clock::now();
     let was_corrected = clock::correction_ms() != 0;
-    let current = responses.iter().map(|(at, reading)| {
+
+    // Advance each reading to the present.
+    let current = responses.iter().map(|PeerReading { at, reading }| {
         let age_ms = now.since(*at);
         Reading { wall: reading.wall.plus(age_ms), cluster: reading.cluster.plus(age_ms), ..*reading }
     });
-    clock::adopt(compare(own, &current.collect::<Vec<_>>(), asked), now);
+    let current: Vec<Reading> = current.collect();
+    clock::adopt(compare(own, &current, asked), now);
+
     match clock::correction_ms() {
         0 if was_corrected => tracing::info!("this node's clock agrees with its peers' clocks again"),
         correction_ms if correction_ms != 0 && !was_corrected => tracing::error!(

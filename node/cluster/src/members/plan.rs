@@ -21,13 +21,20 @@ pub struct PlanInput<'a> {
     pub preferred: &'a [NodeId],
 }
 
+/// A spare that takes the place of a voter.
+struct Swap {
+    incoming: NodeId,
+    outgoing: NodeId,
+}
+
 /// Returns the next change, if one is needed and safe.
 pub fn plan(input: PlanInput<'_>) -> Option<Change> {
     let membership = input.membership;
-    if membership.phase == Phase::Proposed || !membership.voters.iter().all(|voters| input.has_quorum(voters))
-    {
+    let has_quorum = membership.voters.iter().all(|voters| input.has_quorum(voters));
+    if membership.phase == Phase::Proposed || !has_quorum {
         return None;
     }
+
     let step = match membership.voters.as_slice() {
         [] => None,
         [voters] => input.step_towards(input.target_voters(voters), voters).or_else(|| input.removal()),
@@ -44,6 +51,7 @@ impl PlanInput<'_> {
         responsive > voters.len() / 2
     }
 
+    /// Completes a change to the voters `next`. A leader that is not among them hands over first.
     fn complete_joint(&self, next: &BTreeSet<NodeId>) -> Option<Step> {
         if next.contains(&self.leader) {
             return Some(Step::SetVoters(next.clone()));
@@ -51,6 +59,7 @@ impl PlanInput<'_> {
         self.first_ready(next).map(Step::TransferLeader)
     }
 
+    /// The next step from `voters` to `target`, if one is needed and safe.
     fn step_towards(&self, mut target: BTreeSet<NodeId>, voters: &BTreeSet<NodeId>) -> Option<Step> {
         if !target.contains(&self.leader) {
             let successors = target.intersection(voters).copied().collect();
@@ -60,7 +69,10 @@ impl PlanInput<'_> {
             // No successor is ready, so the leader stays a voter until one is.
             target.insert(self.leader);
         }
-        (target != *voters && self.has_quorum(&target)).then_some(Step::SetVoters(target))
+        if target == *voters || !self.has_quorum(&target) {
+            return None;
+        }
+        Some(Step::SetVoters(target))
     }
 
     fn first_ready(&self, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
@@ -74,18 +86,24 @@ impl PlanInput<'_> {
         let mut spare: BTreeSet<NodeId> = self.membership.nodes.keys().filter(stays).copied().collect();
         spare.retain(|node| !voters.contains(node) && self.health(*node) == Health::Ready);
 
+        // Replace lost voters, as far as there are spares.
         let lost: Vec<NodeId> =
             target.iter().filter(|node| self.health(**node) == Health::Lost).copied().collect();
         for node in lost.into_iter().take(spare.len()) {
             target.remove(&node);
             self.add_best(&mut target, &mut spare);
         }
+
+        // Reach the desired number of voters.
         for _ in 0..self.voters_to_add(target.len(), spare.len()) {
             self.add_best(&mut target, &mut spare);
         }
-        while let Some(worst) = self.worst(&target).filter(|_| target.len() > self.target_count()) {
+        while target.len() > self.target_count()
+            && let Some(worst) = self.worst(&target)
+        {
             target.remove(&worst);
         }
+
         self.swap_in_preferred(&mut target, &mut spare);
         self.spread(&mut target, &mut spare);
         target
@@ -94,10 +112,10 @@ impl PlanInput<'_> {
     /// Swaps in the nodes that an operator prefers.
     fn swap_in_preferred(&self, target: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
         for incoming in self.preferred {
-            let others = target.iter().copied().filter(|node| !self.is_preferred(*node)).collect();
             if !spare.contains(incoming) {
                 continue;
             }
+            let others = target.iter().copied().filter(|node| !self.is_preferred(*node)).collect();
             let Some(outgoing) = self.worst(&others) else { return };
             spare.remove(incoming);
             target.remove(&outgoing);
@@ -109,6 +127,7 @@ impl PlanInput<'_> {
         self.preferred.contains(&node)
     }
 
+    /// The desired number of voters, rounded down to an odd number.
     fn target_count(&self) -> usize {
         self.voter_count.saturating_sub(1) / 2 * 2 + 1
     }
@@ -116,7 +135,7 @@ impl PlanInput<'_> {
     /// The number of voters to add to reach the largest possible odd count, up to the desired count.
     fn voters_to_add(&self, voters: usize, spare: usize) -> usize {
         let possible = (voters + spare).min(self.target_count());
-        let odd = possible.saturating_sub(usize::from(possible.is_multiple_of(2)));
+        let odd = if possible.is_multiple_of(2) { possible.saturating_sub(1) } else { possible };
         odd.saturating_sub(voters)
     }
 
@@ -144,32 +163,33 @@ impl PlanInput<'_> {
 
     /// Swaps voters for spares while that improves the spread. Each swap lowers the concentration, so the loop ends.
     fn spread(&self, target: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
-        loop {
-            let current = Concentration::of(target, self.statuses);
-            let mut best = None;
-            for outgoing in
-                target.iter().copied().filter(|node| *node != self.leader && !self.is_preferred(*node))
-            {
-                for incoming in spare.iter().copied() {
-                    let mut candidate = target.clone();
-                    candidate.remove(&outgoing);
-                    candidate.insert(incoming);
-                    let rank = (
-                        Concentration::of(&candidate, self.statuses),
-                        Reverse(self.health(outgoing)),
-                        incoming,
-                        Reverse(outgoing),
-                    );
-                    if rank.0 < current && best.is_none_or(|best| rank < best) {
-                        best = Some(rank);
-                    }
-                }
-            }
-            let Some((_, _, incoming, Reverse(outgoing))) = best else { return };
+        while let Some(Swap { incoming, outgoing }) = self.best_swap(target, spare) {
             target.remove(&outgoing);
             target.insert(incoming);
             spare.remove(&incoming);
         }
+    }
+
+    /// The swap that lowers the concentration most, if any does. Among equal swaps, the least healthy voter leaves,
+    /// then the oldest spare joins, then the newest voter leaves.
+    fn best_swap(&self, target: &BTreeSet<NodeId>, spare: &BTreeSet<NodeId>) -> Option<Swap> {
+        let concentration_after = |swap: &Swap| {
+            let mut voters = target.clone();
+            voters.remove(&swap.outgoing);
+            voters.insert(swap.incoming);
+            Concentration::of(&voters, self.statuses)
+        };
+
+        let replaceable = target.iter().filter(|node| **node != self.leader && !self.is_preferred(**node));
+        let swaps =
+            replaceable.flat_map(|&outgoing| spare.iter().map(move |&incoming| Swap { incoming, outgoing }));
+        let best = swaps.min_by_key(|swap| {
+            let health = self.health(swap.outgoing);
+            (concentration_after(swap), Reverse(health), swap.incoming, Reverse(swap.outgoing))
+        })?;
+
+        let is_improvement = concentration_after(&best) < Concentration::of(target, self.statuses);
+        is_improvement.then_some(best)
     }
 
     /// Removes a leaving node that is no longer a voter.

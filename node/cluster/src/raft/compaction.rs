@@ -21,40 +21,45 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const ENTRY_OVERHEAD_BYTES: u64 = 128;
 /// The minimum log growth that triggers a snapshot on a busy node.
 const BUSY_THRESHOLD_BYTES: u64 = 4 << 20;
-/// The minimum log growth and snapshot age that trigger a snapshot on a quiet node, so that its memory and disk usage
-/// stabilize within minutes.
-const QUIET_THRESHOLD: (u64, Duration) = (64 << 10, Duration::from_mins(1));
+/// The minimum log growth that triggers a snapshot on a quiet node, so that its memory and disk usage stabilize within
+/// minutes.
+const QUIET_THRESHOLD_BYTES: u64 = 64 << 10;
+/// A node counts as quiet once its last snapshot is this old.
+const QUIET_AFTER: Duration = Duration::from_mins(1);
 
 /// Runs until Raft stops.
 pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: SnapshotStore) {
-    let mut newest = None;
+    // The newest snapshot: its log index, its size, when it was noticed, and the log's appended bytes at that time.
+    let mut known_index = None;
     let mut size = 0;
     let mut snapshot_at = Instant::now();
-    let mut appended = 0;
+    let mut appended_before = 0;
     loop {
         sleep(POLL_INTERVAL).await;
-        let [snapshot, applied] = {
+        let (snapshot_index, applied_index) = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
-            [metrics.snapshot, metrics.last_applied].map(|at| at.map(|at| at.index))
+            (metrics.snapshot.map(|at| at.index), metrics.last_applied.map(|at| at.index))
         };
-        if snapshot != newest {
-            newest = snapshot;
+
+        if snapshot_index != known_index {
+            known_index = snapshot_index;
             snapshot_at = Instant::now();
-            appended = log.appended_bytes();
+            appended_before = log.appended_bytes();
             let stored = snapshots.list().unwrap_or_default();
             size = stored.first().and_then(|at| snapshots.snapshot(*at).ok()).map_or(0, |file| file.length());
             if let Some(previous) = stored.get(1) {
                 _ = raft.trigger().purge_log(previous.index).await;
             }
         }
-        let entries = applied.unwrap_or(0).saturating_sub(snapshot.unwrap_or(0));
-        let grown_bytes = log.appended_bytes() - appended + entries * ENTRY_OVERHEAD_BYTES;
-        if entries > 0
-            && is_due(grown_bytes, size, snapshot_at.elapsed())
-            && raft.trigger().snapshot().await.is_err()
-        {
-            return;
+
+        let entries = applied_index.unwrap_or(0).saturating_sub(snapshot_index.unwrap_or(0));
+        let grown_bytes = log.appended_bytes() - appended_before + entries * ENTRY_OVERHEAD_BYTES;
+        if entries > 0 && is_due(grown_bytes, size, snapshot_at.elapsed()) {
+            let has_raft_stopped = raft.trigger().snapshot().await.is_err();
+            if has_raft_stopped {
+                return;
+            }
         }
     }
 }
@@ -62,7 +67,8 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: Sn
 /// Whether a snapshot is due. `grown_bytes` is the log growth since the last snapshot, which has the given `size` and
 /// `age`.
 fn is_due(grown_bytes: u64, size: u64, age: Duration) -> bool {
-    grown_bytes >= size.max(if age >= QUIET_THRESHOLD.1 { QUIET_THRESHOLD.0 } else { BUSY_THRESHOLD_BYTES })
+    let threshold = if age >= QUIET_AFTER { QUIET_THRESHOLD_BYTES } else { BUSY_THRESHOLD_BYTES };
+    grown_bytes >= size.max(threshold)
 }
 
 #[cfg(test)]

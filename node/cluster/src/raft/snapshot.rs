@@ -84,7 +84,8 @@ impl Install {
         let applied = read(&mut file, self.seed).map_err(|error| restore_error(snapshot_position, &error))?;
         let cluster = applied.state.cluster_id();
         if self.cluster != [0; 16] && self.cluster != cluster {
-            let [ours, theirs] = [self.cluster, cluster].map(u128::from_be_bytes);
+            let ours = u128::from_be_bytes(self.cluster);
+            let theirs = u128::from_be_bytes(cluster);
             let text =
                 format!("expected a snapshot of cluster {ours:032x}, got one of cluster {theirs:032x}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));

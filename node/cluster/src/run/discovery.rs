@@ -1,6 +1,7 @@
 //! Rediscovers nodes that gossip does not see. After all pods restart, DNS names resolve to old addresses for a while,
 //! and chitchat resolves them only once a minute. After a long partition, chitchat has forgotten the other side.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,18 +29,23 @@ pub(super) async fn run(gossip: Arc<Gossip>, replica: Replica, seeds: Vec<String
             let missing = state.nodes().all().filter(|(id, _)| !view.borrow().contains_key(id));
             missing.map(|(_, node)| node.member.address.clone()).collect()
         });
-        let is_due = visible == 1
-            || missing.len() >= visible
-            || !missing.is_empty() && rand::random_range(0..visible) == 0;
+
+        let sees_at_most_half = visible == 1 || missing.len() >= visible;
+        let is_due = sees_at_most_half || (!missing.is_empty() && rand::random_range(0..visible) == 0);
         let mut addresses = Vec::new();
-        for names in [&seeds, &missing] {
-            let name = names.iter().choose(&mut rand::rng()).filter(|_| is_due);
-            if let Some(name) = name
-                && let Ok(Ok(found)) = timeout(DNS_TIMEOUT, lookup_host(name)).await
-            {
-                addresses.extend(found.sample(&mut rand::rng(), MAX_ADDRESSES_PER_NAME));
-            }
+        if is_due {
+            addresses.extend(resolve_any(&seeds).await);
+            addresses.extend(resolve_any(&missing).await);
         }
         gossip.contact(addresses);
+    }
+}
+
+/// Returns a few addresses of a random one of `names`, or none if it cannot be resolved.
+async fn resolve_any(names: &[String]) -> Vec<SocketAddr> {
+    let Some(name) = names.iter().choose(&mut rand::rng()) else { return Vec::new() };
+    match timeout(DNS_TIMEOUT, lookup_host(name)).await {
+        Ok(Ok(found)) => found.sample(&mut rand::rng(), MAX_ADDRESSES_PER_NAME),
+        Ok(Err(_)) | Err(_) => Vec::new(),
     }
 }

@@ -9,9 +9,9 @@ use tollgate_ratelimit::time::NodeTime;
 const WINDOW_MS: u64 = 3_000;
 /// Refusals are considerable if they are at least one in this many requests.
 const ONE_IN: u64 = 10;
-/// They count as considerable for this long afterwards, so that a load balancer's probes notice it.
+/// Refusals count as considerable for this long afterwards, so that a load balancer's probes notice it.
 const HOLD_MS: u64 = 10_000;
-/// They count as current for this long. An election affects all nodes at once, so this is about one probe interval.
+/// Refusals count as current for this long. An election affects all nodes at once, so this is about one probe interval.
 const CURRENT_MS: u64 = 2_000;
 
 /// Whether a considerable part of the requests is refused.
@@ -30,26 +30,44 @@ pub enum Refusing {
 pub(super) struct RecentRefusals {
     /// Identifies the wallet.
     wallet: u64,
-    /// Totals of admitted and refused requests, oldest first.
-    samples: VecDeque<(NodeTime, (u64, u64))>,
+    /// The totals within the window, oldest first.
+    samples: VecDeque<Sample>,
+    /// When refusals were last considerable.
     considerable_at: Option<NodeTime>,
+    /// When the leader was last silent.
     silent_at: Option<NodeTime>,
 }
 
+/// How many requests a wallet has admitted so far, and how many were refused.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RequestTotals {
+    pub(super) admitted: u64,
+    pub(super) refused: u64,
+}
+
+#[derive(Debug)]
+struct Sample {
+    at: NodeTime,
+    totals: RequestTotals,
+}
+
 impl RecentRefusals {
-    /// Records a wallet's totals of admitted and refused requests.
-    pub(super) fn record(&mut self, (admitted, refused): (u64, u64), wallet: u64, now: NodeTime) {
-        if std::mem::replace(&mut self.wallet, wallet) != wallet {
+    /// Records a wallet's totals. The samples of another wallet are dropped.
+    pub(super) fn record(&mut self, totals: RequestTotals, wallet: u64, now: NodeTime) {
+        if self.wallet != wallet {
+            self.wallet = wallet;
             self.samples.clear();
         }
-        let has_new_refusal = self.samples.back().is_some_and(|(_, last)| last.1 < refused);
-        self.samples.push_back((now, (admitted, refused)));
-        while self.samples.get(1).is_some_and(|(at, _)| now.since(*at) >= WINDOW_MS) {
+
+        let has_new_refusal = self.samples.back().is_some_and(|last| last.totals.refused < totals.refused);
+        self.samples.push_back(Sample { at: now, totals });
+        while self.samples.get(1).is_some_and(|sample| now.since(sample.at) >= WINDOW_MS) {
             self.samples.pop_front();
         }
-        let (_, before) = self.samples[0];
-        let admitted = admitted.saturating_sub(before.0);
-        let refused = refused - before.1;
+
+        let before = self.samples[0].totals;
+        let admitted = totals.admitted.saturating_sub(before.admitted);
+        let refused = totals.refused - before.refused;
         if has_new_refusal && refused * ONE_IN >= admitted + refused {
             self.considerable_at = Some(now);
         }
@@ -91,7 +109,7 @@ mod tests {
             (19_000,      3,   50,      1,      false), // another wallet's past
         ];
         for (at, admitted, refused, wallet, expected) in rows {
-            recent.record((admitted, refused), wallet, NodeTime(at));
+            recent.record(RequestTotals { admitted, refused }, wallet, NodeTime(at));
             let expected = if expected { Refusing::Recently } else { Refusing::No };
             assert_eq!(recent.status(NodeTime(at)), expected, "at {at}");
         }
@@ -100,12 +118,12 @@ mod tests {
     #[test]
     fn refusals_are_current_only_briefly_and_after_the_leader_was_silent() {
         let mut recent = RecentRefusals::default();
-        recent.record((0, 0), 0, NodeTime(0));
+        recent.record(RequestTotals { admitted: 0, refused: 0 }, 0, NodeTime(0));
         recent.record_silence(NodeTime(500));
-        recent.record((5, 1), 0, NodeTime(1_000));
+        recent.record(RequestTotals { admitted: 5, refused: 1 }, 0, NodeTime(1_000));
         assert_eq!(recent.status(NodeTime(2_999)), Refusing::Now);
         assert_eq!(recent.status(NodeTime(3_000)), Refusing::Recently);
-        recent.record((5, 9), 0, NodeTime(10_500));
+        recent.record(RequestTotals { admitted: 5, refused: 9 }, 0, NodeTime(10_500));
         assert_eq!(recent.status(NodeTime(10_500)), Refusing::Recently, "one caller's burst, with a leader");
     }
 }

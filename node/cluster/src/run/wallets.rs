@@ -16,7 +16,7 @@ use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
 
 use super::Node;
-use super::refusals::{RecentRefusals, Refusing};
+use super::refusals::{RecentRefusals, Refusing, RequestTotals};
 use crate::clock;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
@@ -24,10 +24,11 @@ use crate::sync::lock;
 use crate::wallet::{NodeWallet, NodeWalletStats};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a regional group may be unresponsive before the global wallet starts its heartbeats to prepare for a
-/// failover (first value), and before the global wallet takes over (second value). An election in the group takes less
-/// time.
-const FAILOVER_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
+/// Once a regional group has been unresponsive for this long, the global wallet starts its heartbeats to prepare for a
+/// failover.
+const PREPARE_FAILOVER_AFTER: Duration = Duration::from_millis(500);
+/// A wallet whose leader has been silent for this long is replaced by the other one. An election takes less time.
+const FAILOVER_AFTER: Duration = Duration::from_secs(2);
 /// A wallet that is no longer needed is drained after it has been unused for this long.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
 /// A regional group writes to the global log every second, so a pause of this length means that the leader is
@@ -51,8 +52,13 @@ pub struct Wallets {
     /// The number of requests that were refused because no leader could be reached.
     unreachable: AtomicU64,
     refusals: Mutex<RecentRefusals>,
-    /// The last global log entry that this node applied, and when that was first seen.
-    global_progress: Mutex<(Option<LogPosition>, Instant)>,
+    global_progress: Mutex<LogProgress>,
+}
+
+/// The last global log entry that this node applied, and when that was first seen.
+struct LogProgress {
+    applied: Option<LogPosition>,
+    seen_at: Instant,
 }
 
 impl Wallets {
@@ -68,14 +74,10 @@ impl Wallets {
         let open = node.global.open_wallet(Arc::clone(&node.identity), data);
         let opened = Arc::clone(&global);
         let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
+
         let started = Instant::now();
         let first = loop {
             let is_finished = timeout(POLL_INTERVAL, &mut opening).await.is_ok();
-            let usable = groups
-                .local_groups()
-                .into_iter()
-                .filter(|group| group.is_wanted() && group.has_grant_permit());
-            let mut regional = usable.filter_map(|group| group.wallet.get().cloned());
             match global.get() {
                 Some(Ok(wallet)) => break wallet.clone(),
                 Some(Err(error)) => return Err(io::Error::new(error.kind(), error.to_string())),
@@ -84,7 +86,7 @@ impl Wallets {
                 }
                 None if started.elapsed() < GLOBAL_START_WAIT => {}
                 None => {
-                    if let Some(wallet) = regional.find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1)) {
+                    if let Some(wallet) = usable_regional_wallet(&groups) {
                         tracing::warn!(
                             "the cluster's leader does not respond: serving from the regional group"
                         );
@@ -93,6 +95,7 @@ impl Wallets {
                 }
             }
         };
+
         let wallets = Arc::new(Self {
             global,
             opening: opening.abort_handle(),
@@ -102,7 +105,7 @@ impl Wallets {
             latency_ms: AtomicU64::new(0),
             unreachable: AtomicU64::new(0),
             refusals: Mutex::default(),
-            global_progress: Mutex::new((None, Instant::now())),
+            global_progress: Mutex::new(LogProgress { applied: None, seen_at: Instant::now() }),
         });
         tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
@@ -131,7 +134,7 @@ impl Wallets {
     /// Whether the current wallet is regional and its group is responsive.
     pub fn is_regional(&self) -> bool {
         let current = self.current();
-        !self.is_global(&current) && is_responsive(&current, FAILOVER_DELAYS.1)
+        !self.is_global(&current) && is_responsive(&current, FAILOVER_AFTER)
     }
 
     /// Whether `wallet` leases from the global quota state.
@@ -142,8 +145,8 @@ impl Wallets {
     /// Returns the global wallet if the global leader responds. An idle wallet sends nothing, so the global log is
     /// checked too.
     pub fn responsive_global(&self) -> Option<NodeWallet> {
-        let is_advancing = lock(&self.global_progress).1.elapsed() < GLOBAL_LOG_TIMEOUT;
-        self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_DELAYS.1).cloned()
+        let is_advancing = lock(&self.global_progress).seen_at.elapsed() < GLOBAL_LOG_TIMEOUT;
+        self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_AFTER).cloned()
     }
 
     /// Whether the global leader has responded since this node started.
@@ -155,7 +158,7 @@ impl Wallets {
     /// nodes also count the time since the last global entry.
     pub fn leader_silence(&self) -> Duration {
         let global =
-            if self.is_regional() { lock(&self.global_progress).1.elapsed() } else { Duration::ZERO };
+            if self.is_regional() { lock(&self.global_progress).seen_at.elapsed() } else { Duration::ZERO };
         self.current().pending_for().max(global)
     }
 
@@ -208,10 +211,10 @@ impl Wallets {
     }
 
     fn record_global_progress(&self) {
-        let applied = self.groups.setup.global.position().0;
+        let (applied, _members) = self.groups.setup.global.position();
         let mut progress = lock(&self.global_progress);
-        if progress.0 != applied {
-            *progress = (applied, Instant::now());
+        if progress.applied != applied {
+            *progress = LogProgress { applied, seen_at: Instant::now() };
         }
     }
 
@@ -220,8 +223,9 @@ impl Wallets {
         let mut refusals = lock(&self.refusals);
         let changes = self.changes();
         let (admitted, _) = self.current().leases().reservations();
-        refusals.record((admitted, self.unreachable.load(Ordering::Relaxed)), changes, clock::now());
-        if silence >= FAILOVER_DELAYS.1 {
+        let refused = self.unreachable.load(Ordering::Relaxed);
+        refusals.record(RequestTotals { admitted, refused }, changes, clock::now());
+        if silence >= FAILOVER_AFTER {
             refusals.record_silence(clock::now());
         }
     }
@@ -246,12 +250,18 @@ impl Wallets {
         let local_groups = self.groups.local_groups();
         let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());
         let regional = wanted.find_map(|local_group| local_group.wallet.get());
-        let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, FAILOVER_DELAYS.0));
-        let heartbeats = if is_global_idle { Heartbeats::WithLeases } else { Heartbeats::Always };
-        self.global().inspect(|global| global.leases().set_heartbeats(heartbeats));
+
+        let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, PREPARE_FAILOVER_AFTER));
+        if let Some(global) = self.global() {
+            let heartbeats = if is_global_idle { Heartbeats::WithLeases } else { Heartbeats::Always };
+            global.leases().set_heartbeats(heartbeats);
+        }
+
         let mut candidates = regional.into_iter().chain(self.global());
-        let best = candidates.find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1));
-        if let Some(best) = best.filter(|best| !best.ptr_eq(&self.current())) {
+        let best = candidates.find(|wallet| is_responsive(wallet, FAILOVER_AFTER));
+        if let Some(best) = best
+            && !best.ptr_eq(&self.current())
+        {
             let source = if self.is_global(best) { "cluster's leader" } else { "regional group" };
             tracing::info!("leases come from the {source}");
             *lock(&self.current) = best.clone();
@@ -260,6 +270,8 @@ impl Wallets {
     }
 }
 
+/// Keeps the selection and the statistics current, and drains the wallets of groups that are no longer wanted. Runs
+/// until the wallets are dropped.
 async fn run(wallets: Weak<Wallets>) {
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
@@ -269,9 +281,11 @@ async fn run(wallets: Weak<Wallets>) {
         wallets.update_sharing();
         wallets.record_global_progress();
         wallets.record_refusals();
+
         let local_groups = wallets.groups.local_groups().into_iter();
         let unwanted: Vec<_> = local_groups
-            .filter_map(|local_group| local_group.wallet.get().filter(|_| !local_group.is_wanted()).cloned())
+            .filter(|local_group| !local_group.is_wanted())
+            .filter_map(|local_group| local_group.wallet.get().cloned())
             .collect();
         let is_in_use =
             |wallet: &NodeWallet| wallet.ptr_eq(&wallets.current()) || wallet.leases().is_in_use();
@@ -291,6 +305,17 @@ async fn run(wallets: Weak<Wallets>) {
     }
 }
 
+/// The wallet of a regional group that may grant leases and responds.
+fn usable_regional_wallet(groups: &Groups) -> Option<NodeWallet> {
+    groups
+        .local_groups()
+        .into_iter()
+        .filter(|group| group.is_wanted() && group.has_grant_permit())
+        .filter_map(|group| group.wallet.get().cloned())
+        .find(|wallet| is_responsive(wallet, FAILOVER_AFTER))
+}
+
+/// Whether a wallet's leases are valid, and no batch of it has been waiting for `within` or longer.
 fn is_responsive(wallet: &NodeWallet, within: Duration) -> bool {
     wallet.leases().is_valid(clock::now()) && wallet.pending_for() < within
 }

@@ -184,7 +184,8 @@ fn random_histories_expire_only_old_segments_and_keep_the_numbering() {
             let before = state.history.archive.clone();
             match random.random_range(0..8_u8) {
                 0 => {
-                    let days = Some(random.random_range(5..40_u32)).filter(|days| *days < 35);
+                    let drawn = random.random_range(5..40_u32);
+                    let days = if drawn < 35 { Some(drawn) } else { None };
                     apply(&mut state, 3, &retain(days));
                 }
                 // Late rows put segments out of order.

@@ -52,32 +52,50 @@ pub struct Warnings {
     pub spending: BTreeMap<BucketWindow, SpendHistory>,
     /// Undelivered warnings, oldest first.
     pub pending: VecDeque<Warning>,
-    /// For each bucket, the highest threshold that triggered a warning, and the limit at that time.
-    pub(super) crossed: BTreeMap<BucketWindow, (u8, Amount)>,
+    /// The last crossing of each bucket that has triggered a warning.
+    pub(super) crossed: BTreeMap<BucketWindow, Crossed>,
+}
+
+/// The highest percentage of a bucket that triggered a warning, and the bucket's limit at that time.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Crossed {
+    percent: u8,
+    allowed: Amount,
+}
+
+impl Level {
+    const fn crossed(&self) -> Crossed {
+        Crossed { percent: self.percent, allowed: self.allowed }
+    }
 }
 
 impl Warnings {
     /// Whether proposing `level` would change the state. A bucket whose limit was raised can cross a threshold again.
     pub fn is_change(&self, level: &Level) -> bool {
-        self.pending.len() < MAX_PENDING
-            && match self.crossed.get(&level.bucket) {
-                Some((percent, allowed)) => level.percent > *percent || level.allowed != *allowed,
-                None => level.percent > 0 && self.crossed.len() < MAX_CROSSED,
-            }
+        if self.pending.len() >= MAX_PENDING {
+            return false;
+        }
+        match self.crossed.get(&level.bucket) {
+            Some(crossed) => level.percent > crossed.percent || level.allowed != crossed.allowed,
+            None => level.percent > 0 && self.crossed.len() < MAX_CROSSED,
+        }
     }
 
+    /// Creates a warning for each threshold that `levels` newly cross. `index` is the index of the log entry.
     pub(super) fn record_levels(&mut self, index: u64, at: Timestamp, levels: &[Level]) {
         self.expire(at);
         let mut sequence = 0;
         for level in levels {
-            if level.bucket.0 <= at || !self.is_change(level) {
+            let (window_end, _) = &level.bucket;
+            if *window_end <= at || !self.is_change(level) {
                 continue;
             }
-            let before = self.crossed.insert(level.bucket.clone(), (level.percent, level.allowed));
-            let before = before.map_or(0, |(percent, _)| percent);
-            for percent in
-                THRESHOLDS.into_iter().filter(|threshold| before < *threshold && *threshold <= level.percent)
-            {
+
+            let before = self.crossed.insert(level.bucket.clone(), level.crossed());
+            let percent_before = before.map_or(0, |crossed| crossed.percent);
+            let is_newly_crossed =
+                |threshold: &u8| percent_before < *threshold && *threshold <= level.percent;
+            for percent in THRESHOLDS.into_iter().filter(is_newly_crossed) {
                 let level = Level { percent, ..level.clone() };
                 self.pending.push_back(Warning { id: (index, sequence), at, level });
                 sequence += 1;
@@ -88,9 +106,12 @@ impl Warnings {
     /// Whether proposing the exhaustion of a bucket at `level` would change the state. The bucket's lower thresholds
     /// must be recorded first.
     pub fn is_new_exhaustion(&self, level: &Level) -> bool {
-        let crossed = self.crossed.get(&level.bucket).filter(|(_, allowed)| *allowed == level.allowed);
+        let Some(crossed) = self.crossed.get(&level.bucket) else { return false };
+        let [_, last_before_exhaustion, _] = THRESHOLDS;
         self.pending.len() < MAX_PENDING
-            && crossed.is_some_and(|(percent, _)| (THRESHOLDS[1]..level.percent).contains(percent))
+            && crossed.allowed == level.allowed
+            && crossed.percent >= last_before_exhaustion
+            && crossed.percent < level.percent
     }
 
     /// Warns of 100 %, but remembers the percentage that was really spent. If the bucket goes on to pay for smaller
@@ -99,13 +120,14 @@ impl Warnings {
         self.expire(at);
         for (sequence, level) in (0..).zip(levels) {
             if self.is_new_exhaustion(level) {
-                self.crossed.insert(level.bucket.clone(), (level.percent, level.allowed));
+                self.crossed.insert(level.bucket.clone(), level.crossed());
                 let level = Level { percent: 100, ..level.clone() };
                 self.pending.push_back(Warning { id: (index, sequence), at, level });
             }
         }
     }
 
+    /// Adds each bucket's spend to its history.
     pub(super) fn sample(&mut self, at: Timestamp, samples: &[(BucketWindow, Amount)]) {
         self.expire(at);
         for (bucket, spent) in samples.iter().take(MAX_SAMPLED_BUCKETS) {
@@ -119,10 +141,13 @@ impl Warnings {
         }
     }
 
+    /// Forgets the buckets whose windows have ended.
     fn expire(&mut self, now: Timestamp) {
         self.spending.retain(|(end, _), _| *end > now);
-        while let Some(expired) = self.crossed.first_entry().filter(|first| first.key().0 <= now) {
-            expired.remove();
+        while let Some(((end, _), _)) = self.crossed.first_key_value()
+            && *end <= now
+        {
+            self.crossed.pop_first();
         }
     }
 }

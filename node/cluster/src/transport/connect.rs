@@ -33,9 +33,10 @@ use crate::sync::lock;
 /// another member is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(300);
 
-/// Backoff for a node that gossip does not see, as (threshold, interval). After connections have failed for the
-/// threshold, the node is dialed only once per interval.
-const MISSING_BACKOFF: (Duration, Duration) = (Duration::from_mins(1), Duration::from_secs(30));
+/// Connections to a node that gossip does not see back off after they have failed for this long.
+const BACK_OFF_AFTER: Duration = Duration::from_mins(1);
+/// The interval at which such a node is then dialed.
+const BACKOFF_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The nodes that gossip does not see.
 pub(super) type MissingNodes = Arc<Mutex<BTreeSet<u64>>>;
@@ -48,12 +49,12 @@ impl Attempts {
     /// Returns whether an attempt is allowed now, and records it if so.
     fn try_start(&mut self, now: Instant, is_missing: impl FnOnce() -> bool) -> bool {
         let (first, last) = self.0.get_or_insert((now, now));
-        let is_backing_off =
-            *last - *first >= MISSING_BACKOFF.0 && now - *last < MISSING_BACKOFF.1 && is_missing();
-        if !is_backing_off {
-            *last = now;
+        let has_failed_for_long = *last - *first >= BACK_OFF_AFTER;
+        if has_failed_for_long && now - *last < BACKOFF_INTERVAL && is_missing() {
+            return false;
         }
-        !is_backing_off
+        *last = now;
+        true
     }
 }
 

@@ -352,7 +352,7 @@ impl Driver {
             Link::Open(open) => leader.as_ref().is_some_and(|leader| leader.node != open.leader),
             Link::Opening(_) => false,
         };
-        if let (true, Some(leader)) = (is_due, leader) {
+        if is_due && let Some(leader) = leader {
             self.link = Link::Opening(tokio::spawn(self.cluster.clone().connect(leader)));
         }
     }

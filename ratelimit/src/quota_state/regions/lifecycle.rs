@@ -33,11 +33,11 @@ pub struct NodeFacts<'a> {
 /// A node's ability to vote in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// It can vote now.
+    /// The node can vote now.
     Ready,
-    /// It is stopped, stopping or unreachable, and may return.
+    /// The node is stopped, stopping or unreachable, and may return.
     Away,
-    /// It is leaving, or never votes.
+    /// The node is leaving, or never votes.
     Ineligible,
 }
 
@@ -54,6 +54,8 @@ impl QuotaState {
         let allows_group = |own: &[&NodeFacts<'_>], min_nodes: usize| {
             own.iter().all(|node| !node.wants_no_group) && (is_multi_region || own.len() >= min_nodes)
         };
+
+        // End the groups that have lost their quorum or are no longer wanted.
         for (&group, known) in self.groups().iter().filter(|(_, group)| group.phase != Phase::Lost) {
             let own = regions.remove(&*known.region).unwrap_or_default();
             let eligible = own.iter().filter(|node| node.state != NodeState::Ineligible).count();
@@ -66,7 +68,12 @@ impl QuotaState {
                 commands.push(RegionCommand::Close { group });
             }
         }
-        for (region, own) in regions.into_iter().filter(|_| self.groups().len() < MAX_REGIONS) {
+
+        // Create groups in the regions that are left.
+        if self.groups().len() >= MAX_REGIONS {
+            return commands;
+        }
+        for (region, own) in regions {
             let ready: Vec<_> = own.iter().filter(|node| node.state == NodeState::Ready).collect();
             if ready.len() >= VOTERS && allows_group(&own, SINGLE_REGION_MIN_NODES) {
                 commands
@@ -82,7 +89,7 @@ impl QuotaState {
         let is_closing =
             self.rules.is_some() && self.group_state().is_some_and(|group_state| group_state.is_closing);
         let nodes = self.sessions().map(|(_, node, ..)| node);
-        nodes.filter(|node| is_forgotten(*node) || is_closing && !self.has_active_session(*node)).collect()
+        nodes.filter(|node| is_forgotten(*node) || (is_closing && !self.has_active_session(*node))).collect()
     }
 
     /// In a regional quota state, whether a majority of `voters` is reachable and has not begun to stop. A voter that

@@ -86,19 +86,22 @@ impl LocalBucketState {
         }
     }
 
+    /// Records that the leader has applied the totals of `item`.
     pub(super) fn mark_reported(&mut self, id: LeaseId, item: &Item, sent_at: NodeTime) {
-        if let Some(tracked) = self.find(id) {
-            let Item { settled, overrun, returned, .. } = *item;
-            let reported = &mut self.leases[tracked].reported;
-            if (settled, overrun) != (reported.settled, reported.overrun) {
-                self.reported_at = Some(sent_at);
-            }
-            *reported = Totals { settled, overrun, returned };
-            let share = &mut self.leases[tracked].share;
-            if let Some(share) = share {
-                share.refilled -= item.target.refilled();
-            }
-            share.take_if(|_| item.target.wanted() == 0);
+        let Some(index) = self.find(id) else { return };
+        let tracked = &mut self.leases[index];
+
+        let Item { settled, overrun, returned, .. } = *item;
+        if settled != tracked.reported.settled || overrun != tracked.reported.overrun {
+            self.reported_at = Some(sent_at);
+        }
+        tracked.reported = Totals { settled, overrun, returned };
+
+        if let Some(share) = &mut tracked.share {
+            share.refilled -= item.target.refilled();
+        }
+        if item.target.wanted() == 0 {
+            tracked.share = None;
         }
     }
 
@@ -110,10 +113,11 @@ impl LocalBucketState {
         let is_left = |tracked: &TrackedLease| {
             tracked.handle.balance.lease.avail() > 0 || tracked.handle.balance.is_final()
         };
-        context.target == ItemTarget::Current && current.totals() != current.reported
-            || self.leases.iter().any(|tracked| tracked.role == Role::Ended && is_left(tracked))
+        let has_earlier_spend = context.target == ItemTarget::Current && current.totals() != current.reported;
+        has_earlier_spend || self.leases.iter().any(|tracked| tracked.role == Role::Ended && is_left(tracked))
     }
 
+    /// Installs the leader's totals for a lease, and sets the period in which the lease may be spent.
     pub(super) fn install(
         &mut self,
         (item, context): (&Item, ItemContext),
@@ -125,17 +129,20 @@ impl LocalBucketState {
             (Some(known), _) => known,
             (None, ItemTarget::Current) => self.install_current(lease, window),
             (None, ItemTarget::Next) => {
-                self.install_next(lease, window, (item.target.wanted(), clocks.sent_at))
+                self.install_next(lease, window, item.target.wanted(), clocks.sent_at)
             }
             (None, ItemTarget::Lease(_)) => return, // The lease was dropped in the meantime.
         };
-        let own_time = self.current().handle.shared.cluster_time(clocks.now).filter(|_| self.is_sharing());
+
+        let own_time =
+            if self.is_sharing() { self.current().handle.shared.cluster_time(clocks.now) } else { None };
         let tracked = &mut self.leases[index];
         tracked.window = Some(window);
         let more = tracked.install(granted, covered);
         let balance = &tracked.handle.balance;
         // No request waits for a shadow budget, so it is never scarce.
         balance.set_scarce(scarce && self.local_bucket.terms().allowance() != MAX_AMOUNT);
+
         let (from, mut until) = match own_time {
             _ if window.end == Timestamp::NEVER => (clocks.latest(window.start), NodeTime(u64::MAX)),
             Some(own) => (clocks.likeliest(window.start, own), clocks.likeliest(window.end, own)),
@@ -180,19 +187,25 @@ impl LocalBucketState {
         self.find(lease).expect("the lease ID was just set")
     }
 
-    /// Installs a later window's lease. `asked` is the size of the share that was asked for, or 0, and when.
-    fn install_next(&mut self, lease: LeaseId, window: Span, asked: (Amount, NodeTime)) -> usize {
+    /// Installs a later window's lease. `asked` is the size of the share that was asked for, or 0 for an ordinary
+    /// lease.
+    fn install_next(&mut self, lease: LeaseId, window: Span, asked: Amount, asked_at: NodeTime) -> usize {
         let shared = Arc::clone(&self.current().handle.shared);
         let fresh = self.local_bucket.new_handle(0, &shared);
         fresh.id.set(lease).expect("a fresh balance has no lease");
         // The lease is not needed if the local bucket has since returned its lease or is already in that window.
         let current = self.current();
-        let is_wanted = current.id().is_some() && current.window != Some(window);
-        let is_wanted = is_wanted && (asked.0 > 0) == self.is_sharing();
+        let is_share = asked > 0;
+        let is_wanted =
+            current.id().is_some() && current.window != Some(window) && is_share == self.is_sharing();
+
         let mut tracked = TrackedLease::new(fresh, if is_wanted { Role::Next } else { Role::Ended });
-        if is_wanted && asked.0 > 0 {
-            tracked.start_share(asked.0);
-            tracked.share.iter_mut().for_each(|share| share.asked = asked);
+        if is_wanted && is_share {
+            tracked.start_share(asked);
+            if let Some(share) = &mut tracked.share {
+                share.asked = asked;
+                share.asked_at = asked_at;
+            }
         }
         self.leases.push(tracked);
         self.leases.len() - 1
@@ -217,14 +230,19 @@ impl LocalBucketState {
 
     /// Caches a denial, at most until the end of the window that it applies to.
     fn deny(&mut self, context: ItemContext, reason: Denied, expires_at: NodeTime, now: NodeTime) {
-        let ends = self.current().window.map(|_| self.current().handle.balance.until());
-        let expires_at = ends.map_or(expires_at, |ends| expires_at.min(ends));
+        let current = self.current();
+        let expires_at = if current.window.is_some() {
+            expires_at.min(current.handle.balance.until())
+        } else {
+            expires_at
+        };
         if let Some(request) = context.request.filter(|request| request.need > 0) {
             let query = DenialQuery { amount: request.amount, need: request.need };
             self.local_bucket.deny(query, reason, expires_at, now);
         }
     }
 
+    /// Stops using a lease that the leader no longer has.
     pub(super) fn drop_lease(&mut self, target: ItemTarget, shared: &Arc<SharedState>) {
         let ItemTarget::Lease(id) = target else { return };
         let Some(tracked) = self.find(id) else { return };
@@ -237,6 +255,7 @@ impl LocalBucketState {
         self.leases.retain(|tracked| tracked.id() != Some(id));
     }
 
+    /// Acts on an item that the leader has rejected.
     pub(super) fn reject(
         &mut self,
         context: ItemContext,

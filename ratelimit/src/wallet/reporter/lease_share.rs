@@ -13,16 +13,19 @@ use crate::window::{Minted, Rolling};
 pub(super) struct LeaseShare {
     /// The size to ask for. 0 once the share has ended.
     pub(super) wanted: Amount,
-    /// The size in the last item, and when that item was built.
-    pub(super) asked: (Amount, NodeTime),
+    /// The size that the last item asked for.
+    pub(super) asked: Amount,
+    /// When that item was built.
+    pub(super) asked_at: NodeTime,
     /// The most that the leader lets this node keep. `None` until it has responded.
     pub(super) size: Option<Amount>,
-    /// Refilled and not yet reported.
+    /// The amount that was refilled and is not yet reported.
     pub(super) refilled: Amount,
     /// The spend that was refilled or is left to the leader.
     reportable: Amount,
     /// The spend that was waiting to be refilled at the time in `minted`.
     deficit: Amount,
+    /// How far the refill has been computed.
     minted: Minted,
 }
 
@@ -66,6 +69,7 @@ impl TrackedLease {
         let capacity = self.capacity();
         let lease = &self.handle.balance.lease;
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
+
         let excess = capacity.saturating_sub(share.size.unwrap_or(capacity));
         let unrefilled = excess.min(lease.spent() - share.reportable);
         share.reportable += unrefilled;
@@ -78,10 +82,12 @@ impl TrackedLease {
         let capacity = self.capacity();
         let lease = &self.handle.balance.lease;
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
+
         let rolling = Rolling { period_ms: fill_ms, burst: capacity };
         // Only spend that was known at the last call counts, because a full bucket gains nothing.
         let rate = capacity.min(share.size.unwrap_or(0));
         let fresh = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
+
         lease.grant(lease.parts().granted + fresh);
         share.refilled += fresh;
         share.reportable += fresh;
@@ -92,12 +98,8 @@ impl TrackedLease {
     pub(super) fn next_refill(&self, fill_ms: u64, now: NodeTime) -> Option<NodeTime> {
         let share = self.share.as_ref().filter(|share| share.wanted > 0 && share.deficit > 0)?;
         let rate = self.capacity().min(share.size?);
-        let at = Rolling { period_ms: fill_ms, burst: rate }.available_at(
-            rate,
-            &share.minted,
-            Timestamp(now.0),
-            1,
-        );
+        let rolling = Rolling { period_ms: fill_ms, burst: rate };
+        let at = rolling.available_at(rate, &share.minted, Timestamp(now.0), 1);
         Some(NodeTime(at.0))
     }
 }

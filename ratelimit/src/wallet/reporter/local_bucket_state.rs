@@ -30,9 +30,9 @@ const PREFETCH_DIVISOR: u64 = 10;
 const PREFETCH_RETRY_DIVISOR: u64 = 4;
 /// Min delay before a prefetch is retried.
 const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
-/// An idle lease that cannot be returned is checked again after half its idle time, clamped to this range. The backoff
+/// An idle lease that cannot be returned is checked again after half its idle time, but at most this late. The backoff
 /// matters because there may be a million such leases.
-const IDLE_RECHECK_MS: (u64, u64) = (RECALL_COOLDOWN_MS, 60_000);
+const MAX_IDLE_RECHECK_MS: u64 = 60_000;
 /// A horizon is the time that a lease is sized to last. A lease that is unused for this many horizons is returned,
 /// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the leader recalls it if
 /// other nodes need it.
@@ -189,7 +189,8 @@ impl LocalBucketState {
         let old = self.current_mut();
         old.role = Role::Ended;
         old.handle.balance.allowance.withdraw(Amount::MAX);
-        if let (Some(window), used) = (old.window, old.allowance_size()) {
+        if let Some(window) = old.window {
+            let used = old.allowance_size();
             self.used_allowance.add(window, used);
         }
     }
@@ -222,17 +223,17 @@ impl LocalBucketState {
             .leases
             .iter()
             .position(|tracked| tracked.role == Role::Next && tracked.handle.balance.from() <= now);
-        match next {
-            Some(next) if current_is_over => {
-                let tracked = self.leases.remove(next);
-                self.last_grant = tracked.handle.balance.lease.avail();
-                self.local_bucket.clear_denials();
-                self.retire_current();
-                self.make_current(tracked);
-                true
-            }
-            Some(_) | None => false,
+        let Some(next) = next else { return false };
+        if !current_is_over {
+            return false;
         }
+
+        let tracked = self.leases.remove(next);
+        self.last_grant = tracked.handle.balance.lease.avail();
+        self.local_bucket.clear_denials();
+        self.retire_current();
+        self.make_current(tracked);
+        true
     }
 
     /// Replaces the current balance with one that has no lease.
@@ -367,8 +368,11 @@ impl LocalBucketState {
             let lease = &self.current().handle.balance.lease;
             lease.withdraw(lease.avail().saturating_sub(self.amount_to_keep()));
         }
-        let of_next = |tracked: &&mut TrackedLease| tracked.recalled && tracked.role == Role::Next;
-        self.leases.iter_mut().filter(of_next).for_each(|tracked| tracked.role = Role::Ended);
+        for tracked in &mut self.leases {
+            if tracked.recalled && tracked.role == Role::Next {
+                tracked.role = Role::Ended;
+            }
+        }
     }
 
     /// Whether the lease has a surplus that other nodes need.
@@ -415,8 +419,7 @@ impl LocalBucketState {
     pub(super) fn can_release(&self) -> bool {
         let tracked = self.current();
         let balance = &tracked.handle.balance;
-        let is_free =
-            [&balance.lease, &balance.allowance].iter().all(|account| account.parts().held() == Some(0));
+        let is_free = balance.lease.parts().held() == Some(0) && balance.allowance.parts().held() == Some(0);
         let is_needed = self.is_sharing() || !self.waiting.is_empty();
         tracked.id().is_some() && !is_needed && is_free && !tracked.has_uncovered_overrun()
     }
@@ -430,7 +433,9 @@ impl LocalBucketState {
             (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
         self.reported_at.is_some_and(|reported_at| now.since(reported_at) < minor_ms)
             && unreported < self.local_bucket.limit() / MINOR_DIVISOR
-            && (self.leases.len(), tracked.recalled, self.waiting.len()) == (1, false, 0)
+            && self.leases.len() == 1
+            && !tracked.recalled
+            && self.waiting.is_empty()
             && now >= self.recalled_until
             && tracked.handle.balance.is_open_at(now)
     }
@@ -451,7 +456,10 @@ impl LocalBucketState {
     /// When to request the next window's lease, if at all.
     pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
         let NextLease::NotBefore(not_before) = self.next else { return None };
-        let window = self.current().window.filter(|_| !self.is_sharing())?;
+        if self.is_sharing() {
+            return None;
+        }
+        let window = self.current().window?;
         let until = self.current().handle.balance.until();
         let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
         let at = NodeTime(until.0.saturating_sub(early_ms)).max(not_before);
@@ -467,27 +475,22 @@ impl LocalBucketState {
     /// The time of the entry's next timer event.
     pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
         let tracked = self.current();
-        let next = self
-            .leases
-            .iter()
-            .find(|tracked| tracked.role == Role::Next)
-            .map(|tracked| tracked.handle.balance.from());
-        let rollover = next.map(|from| from.max(tracked.handle.balance.until()));
-        let recheck_ms = (now.since(self.used_at) / 2).clamp(IDLE_RECHECK_MS.0, IDLE_RECHECK_MS.1);
-        let idle = tracked
-            .id()
-            .map(|_| self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms)));
-        let retry =
-            (!self.waiting.is_empty() && !self.is_sharing()).then_some(self.retry_at.max(now.plus(1)));
-        let prefetch = self.prefetch_at();
-        let owed = self.owed_at.filter(|_| self.has_unleased_spend());
-        let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
+        let until = tracked.handle.balance.until();
+
+        let next = self.leases.iter().find(|tracked| tracked.role == Role::Next);
+        let rollover = next.map(|next| next.handle.balance.from().max(until));
+        let window_end = (tracked.window.is_some() && until > now).then_some(until);
+        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
+        let idle_at = || self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms));
+        let idle = tracked.id().is_some().then(idle_at);
+        let needs_retry = !self.waiting.is_empty() && !self.is_sharing();
+        let retry = needs_retry.then_some(self.retry_at.max(now.plus(1)));
+        let owed = if self.has_unleased_spend() { self.owed_at } else { None };
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
         let shrink = self.shrink_check_at(now, round_trip_ms);
-        [rollover, idle, retry, prefetch, owed, ends, surplus, shrink, self.shares_due_at(now)]
-            .into_iter()
-            .flatten()
-            .min()
+
+        let events = [rollover, window_end, idle, retry, owed, surplus, shrink];
+        events.into_iter().chain([self.prefetch_at(), self.shares_due_at(now)]).flatten().min()
     }
 }
 

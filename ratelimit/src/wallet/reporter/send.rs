@@ -64,18 +64,21 @@ struct Draft {
 }
 
 impl Reporter {
+    /// The batch to send now: a new one, or the in-flight one if it is time to resend it.
     pub(in crate::wallet) fn poll(&mut self, now: NodeTime) -> Option<Batch> {
         if self.is_lost {
             return None;
         }
+        let resend_ms = self.settings.resend_ms.max(RESEND_ROUND_TRIPS * self.round_trip_ms);
         if let Some(flight) = &mut self.in_flight {
             if now < flight.resend_at {
                 return None;
             }
-            flight.resend_at = now.plus(self.settings.resend_ms.max(RESEND_ROUND_TRIPS * self.round_trip_ms));
+            flight.resend_at = now.plus(resend_ms);
             flight.copies = flight.copies.saturating_add(1);
             return Some(flight.batch.clone());
         }
+
         self.shared.clear_urgent();
         self.collect_changes(now);
         let draft = self.draft(now);
@@ -88,6 +91,7 @@ impl Reporter {
         if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || is_standby) {
             return None;
         }
+
         self.sequence += 1;
         self.changed.clear();
         let batch = Batch { session: self.session, sequence: self.sequence, items: draft.items, rows };
@@ -95,7 +99,7 @@ impl Reporter {
             batch: batch.clone(),
             contexts: draft.contexts,
             sent_at: now,
-            resend_at: now.plus(self.settings.resend_ms.max(RESEND_ROUND_TRIPS * self.round_trip_ms)),
+            resend_at: now.plus(resend_ms),
             copies: 1,
         });
         Some(batch)
@@ -104,7 +108,11 @@ impl Reporter {
     /// See `Wallet::amend`. The added items report nothing, so the journal needs no record of them.
     pub(in crate::wallet) fn amend(&mut self, now: NodeTime) -> Option<Batch> {
         self.collect_low();
-        let flight = self.in_flight.as_mut().filter(|_| !self.urgent.is_empty())?;
+        if self.urgent.is_empty() {
+            return None;
+        }
+
+        let flight = self.in_flight.as_mut()?;
         let mut draft =
             Draft { items: mem::take(&mut flight.batch.items), contexts: mem::take(&mut flight.contexts) };
         let before = draft.items.len();
@@ -179,7 +187,8 @@ impl Reporter {
             entry.clear_dirty();
             if draining || !entry.can_defer_report(now, minor_ms) {
                 self.report_later(index);
-            } else if !mem::replace(&mut entry.in_minor, true) {
+            } else if !entry.in_minor {
+                entry.in_minor = true;
                 self.minor.push(index);
             }
         }
@@ -194,6 +203,7 @@ impl Reporter {
         rows
     }
 
+    /// Drafts the items of a new batch. Urgent local buckets come first.
     fn draft(&mut self, now: NodeTime) -> Draft {
         let mut draft = Draft::default();
         self.drafts += 1;
@@ -246,6 +256,7 @@ impl LocalBucketState {
         }
     }
 
+    /// Brings the local bucket up to date, and adds its items to the draft.
     fn add_items(&mut self, draft: &mut Draft, now: NodeTime, round_trip_ms: u64) {
         let index = self.local_bucket.index;
         self.local_bucket.streams.clear_reported();
@@ -254,30 +265,41 @@ impl LocalBucketState {
         self.maintain_shares(now);
         self.give_back_recalled(now);
         self.shrink(now, round_trip_ms);
+
         let draining = self.current().handle.shared.is_draining();
         let request = if draining { None } else { self.lease_request(now, round_trip_ms) };
         let request_size = self.request_size();
         let current_is_open = now < self.current().handle.balance.until();
+
+        // Update the leases that this node has.
         for tracked in &mut self.leases {
-            let request = request.filter(|_| tracked.role == Role::Current && current_is_open);
+            let pays_now = tracked.role == Role::Current && current_is_open;
+            let request = if pays_now { request } else { None };
             let closes = tracked.role == Role::Ended || draining;
-            if let (Some(id), Some(item)) = (tracked.id(), update_item(tracked, request, closes, now)) {
-                let item = if item.target.wanted() > 0 { Item { need: request_size, ..item } } else { item };
-                draft.push(item, ItemContext { index, target: ItemTarget::Lease(id), request });
+            let Some(id) = tracked.id() else { continue };
+            let Some(mut item) = update_item(tracked, request, closes, now) else { continue };
+            if item.target.wanted() > 0 {
+                item.need = request_size;
             }
+            draft.push(item, ItemContext { index, target: ItemTarget::Lease(id), request });
         }
+
+        // Ask for the shares of upcoming windows.
         for (start, wanted) in self.windows_to_request(now) {
-            let item =
-                request_item(Target::Ahead { bucket: self.local_bucket.name().clone(), start, wanted }, None);
-            let item = Item { need: request_size, ..item };
+            let target = Target::Ahead { bucket: self.local_bucket.name().clone(), start, wanted };
+            let item = Item { need: request_size, ..request_item(target, None) };
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: None });
         }
-        let unknown = self.current().id().is_none();
-        if request.is_some() && (unknown || !current_is_open) || unknown && self.has_unleased_spend() {
+
+        // Ask for a lease in the current window.
+        let has_usable_lease = self.current().id().is_some() && current_is_open;
+        if (request.is_some() && !has_usable_lease) || self.has_unleased_spend() {
             let item = request_item(Target::Current(self.local_bucket.name().clone()), request);
             self.owed_at = Some(now.plus(UNLEASED_RETRY_MS));
             draft.push(item, ItemContext { index, target: ItemTarget::Current, request });
         }
+
+        // Prefetch the lease of the next window.
         if self.next == NextLease::Due && !draining {
             self.next = NextLease::Done;
             let want = self.want_next(round_trip_ms);
@@ -285,7 +307,10 @@ impl LocalBucketState {
             let item = request_item(Target::Next(self.local_bucket.name().clone()), Some(request));
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: Some(request) });
         }
-        self.leases.iter_mut().for_each(|tracked| tracked.recalled = false);
+
+        for tracked in &mut self.leases {
+            tracked.recalled = false;
+        }
     }
 }
 
@@ -305,13 +330,19 @@ fn update_item(
     let is_final = closes && tracked.handle.balance.is_final();
     let totals = tracked.totals();
     let has_news = totals != tracked.reported || lease_request.is_some() || is_final || tracked.recalled;
-    if !(if tracked.share.is_some() { is_item_due(tracked, now) } else { has_news }) {
+    let is_due = if tracked.share.is_some() { is_item_due(tracked, now) } else { has_news };
+    if !is_due {
         return None;
     }
-    let target = tracked.share.as_mut().map_or(Target::Lease(id), |share| {
-        share.asked = (share.wanted, now);
-        Target::Share { lease: id, wanted: share.wanted, refilled: share.refilled }
-    });
+
+    let target = match &mut tracked.share {
+        Some(share) => {
+            share.asked = share.wanted;
+            share.asked_at = now;
+            Target::Share { lease: id, wanted: share.wanted, refilled: share.refilled }
+        }
+        None => Target::Lease(id),
+    };
     let (want, need) = lease_request.map_or((0, 0), |request| (request.want, request.need));
     Some(Item {
         target,

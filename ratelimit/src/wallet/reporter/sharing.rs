@@ -29,9 +29,11 @@ const SHRINK_AFTER_MS: u64 = 2_000;
 const MAX_QUEUE_MS: u64 = 3_000;
 /// The time that shares need to reach their sizes. Until then, a small share does not indicate overload.
 const WARM_UP_MS: u64 = 5_000;
-/// If the share cannot pay for a request for this long, ordinary leases are used for `PAUSE_MS`. The first time applies
-/// if the leader has promised enough and is still collecting it.
-const GIVE_UP_MS: (u64, u64) = (5_000, 1_000);
+/// Sharing pauses if the leader has promised too small a share for one request for this long.
+const GIVE_UP_ON_SMALL_SHARE_MS: u64 = 1_000;
+/// Sharing pauses if the leader has promised enough, but has been collecting it for this long.
+const GIVE_UP_ON_PROMISE_MS: u64 = 5_000;
+/// How long ordinary leases are used when sharing pauses.
 const PAUSE_MS: u64 = 10_000;
 /// Shares of one-second windows are requested this long ahead, which leaves time to move them between regions.
 const LEAD_MS: u64 = 4_000;
@@ -43,12 +45,16 @@ const MIN_REFILL_MS: u64 = 10;
 /// Whether a local bucket uses shares.
 #[derive(Debug)]
 pub(super) enum Sharing {
-    /// It starts at the next chance before `start_before`, but not before `paused_until`.
+    /// The local bucket uses ordinary leases.
     Off {
+        /// When a request last began to wait.
         waited_at: Option<NodeTime>,
+        /// Sharing starts at the next chance before this time.
         start_before: NodeTime,
+        /// Sharing does not start before this time.
         paused_until: NodeTime,
     },
+    /// The local bucket uses shares.
     On(Box<DemandHistory>),
 }
 
@@ -56,17 +62,42 @@ pub(super) enum Sharing {
 #[derive(Debug)]
 pub(super) struct DemandHistory {
     refill: Refill,
+    /// The time in which the bucket refills completely.
     fill_ms: u64,
     /// The amounts that earlier leases paid for and that were refused for overload.
     earlier: Amount,
     /// Past totals of all amounts that requests asked for, oldest first.
     history: VecDeque<(NodeTime, Amount)>,
-    /// The size to ask for, and when demand last justified it.
-    wanted: (Amount, NodeTime),
-    /// The size of the share that pays for requests now, and what was asked for.
-    last_share: Option<(Amount, Amount)>,
+    /// The size to ask for.
+    wanted: Amount,
+    /// When demand last justified `wanted`.
+    justified_at: NodeTime,
+    /// The share that pays for requests now.
+    last_share: Option<GrantedShare>,
     /// Since when no share has been large enough for a request.
     too_small_since: Option<NodeTime>,
+}
+
+/// The size of a share, and the size that was asked for.
+#[derive(Clone, Copy, Debug)]
+struct GrantedShare {
+    size: Amount,
+    asked: Amount,
+}
+
+/// What requests have asked for in the last `elapsed_ms`.
+#[derive(Clone, Copy)]
+struct RecentDemand {
+    asked: Amount,
+    elapsed_ms: u64,
+}
+
+/// What the recent demand calls for.
+enum ShareDecision {
+    /// Ask for a share of this size.
+    Want(Amount),
+    /// Use ordinary leases, at least until this time.
+    StopUntil(NodeTime),
 }
 
 impl Sharing {
@@ -91,19 +122,21 @@ impl LocalBucketState {
 
     /// Records that a request has begun to wait.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
-        let fill_ms = self.local_bucket.terms().refill.fast_fill_ms().filter(|_| !self.is_divisible());
-        let busy_ms = fill_ms.map_or(BUSY_MS, |fill_ms| max_request_interval_ms(fill_ms).min(BUSY_MS));
-        if let Sharing::Off { waited_at, start_before, .. } = &mut self.sharing
-            && waited_at.replace(now).is_some_and(|before| now.since(before) < busy_ms)
-        {
+        let busy_ms = match self.local_bucket.terms().refill.fast_fill_ms() {
+            Some(fill_ms) if !self.is_divisible() => max_request_interval_ms(fill_ms).min(BUSY_MS),
+            Some(_) | None => BUSY_MS,
+        };
+        let Sharing::Off { waited_at, start_before, .. } = &mut self.sharing else { return };
+        if waited_at.is_some_and(|before| now.since(before) < busy_ms) {
             *start_before = now.plus(BUSY_MS);
         }
+        *waited_at = Some(now);
     }
 
     /// Records that others hold the rest of the bucket. Returns whether the local bucket will ask for a share instead.
     pub(super) fn note_contention(&mut self, now: NodeTime) -> bool {
-        if let (Sharing::Off { start_before, .. }, Refill::EverySecond) =
-            (&mut self.sharing, self.local_bucket.terms().refill)
+        if self.local_bucket.terms().refill == Refill::EverySecond
+            && let Sharing::Off { start_before, .. } = &mut self.sharing
         {
             *start_before = now.plus(BUSY_MS);
         }
@@ -144,13 +177,14 @@ impl LocalBucketState {
         let refill = self.local_bucket.terms().refill;
         let fill_ms = refill.fast_fill_ms().unwrap_or(1);
         let history = [(now, self.current().taken() + self.backlog)].into();
-        let wanted = (self.backlog.max(1), now);
+        let wanted = self.backlog.max(1);
         let demand = DemandHistory {
             refill,
             fill_ms,
             earlier: 0,
             history,
             wanted,
+            justified_at: now,
             last_share: None,
             too_small_since: None,
         };
@@ -158,7 +192,7 @@ impl LocalBucketState {
         self.local_bucket.clear_denials();
         self.next = NextLease::NotBefore(now);
         if refill != Refill::EverySecond {
-            self.current_mut().start_share(wanted.0);
+            self.current_mut().start_share(wanted);
             self.current().handle.balance.set_refilled(true);
         }
     }
@@ -194,8 +228,10 @@ impl LocalBucketState {
 
     /// Ends the share of a window that has begun, because its size is now final.
     pub(super) fn finalize_share(&mut self, tracked: &mut TrackedLease) {
-        if let (Sharing::On(demand), Some(share)) = (&mut self.sharing, &tracked.share) {
-            demand.last_share = Some((tracked.capacity(), share.asked.0));
+        if let Sharing::On(demand) = &mut self.sharing
+            && let Some(share) = &tracked.share
+        {
+            demand.last_share = Some(GrantedShare { size: tracked.capacity(), asked: share.asked });
         }
         tracked.end_share();
     }
@@ -207,15 +243,23 @@ impl LocalBucketState {
         if is_valid && self.is_refilling() {
             self.current_mut().refill_share(fill_ms, now);
         }
+
         let wanted = match self.measure_demand(now) {
-            Ok(wanted) if is_valid => wanted,
-            stopped => {
-                self.stop_sharing(stopped.err().unwrap_or(now));
+            ShareDecision::Want(wanted) if is_valid => wanted,
+            ShareDecision::Want(_) => {
+                self.stop_sharing(now);
+                return true;
+            }
+            ShareDecision::StopUntil(until) => {
+                self.stop_sharing(until);
                 return true;
             }
         };
+
         for tracked in &mut self.leases {
-            if let Some(share) = tracked.share.as_mut().filter(|share| share.wanted > 0) {
+            if let Some(share) = &mut tracked.share
+                && share.wanted > 0
+            {
                 share.wanted = wanted;
             }
             tracked.trim_share();
@@ -229,56 +273,67 @@ impl LocalBucketState {
         self.first_waiting().max(self.current().handle.balance.typical()).max(1)
     }
 
-    /// Returns the size to ask for or, if sharing should stop, the time until which it should pause.
-    fn measure_demand(&mut self, now: NodeTime) -> Result<Amount, NodeTime> {
+    /// Samples the demand, and decides whether to go on sharing and with what size.
+    fn measure_demand(&mut self, now: NodeTime) -> ShareDecision {
         let current = self.current();
-        let first = self.first_waiting();
+        let has_waiter = self.first_waiting() > 0;
         let backlog = self.backlog;
-        let used_at = self.used_at;
+        let unused_ms = now.since(self.used_at);
         let taken = current.taken();
         let held = current.handle.balance.lease.parts().held().unwrap_or(0);
         let request = self.request_size();
         let is_divisible = self.is_divisible();
-        let shares = || self.leases.iter().filter(|tracked| tracked.is_share());
-        let is_too_small = !shares().any(|tracked| tracked.capacity() >= request);
-        let sizes = shares().filter_map(|tracked| tracked.share.as_ref()?.size);
-        let timeout_ms =
-            if sizes.max().is_some_and(|size| size < request) { GIVE_UP_MS.1 } else { GIVE_UP_MS.0 };
-        let Sharing::On(demand) = &mut self.sharing else { return Err(now) };
-        demand.too_small_since = is_too_small.then(|| demand.too_small_since.unwrap_or(now));
-        // Ordinary leases have priority in a rolling bucket, but come too late for a window that is shared ahead.
-        let may_give_up = first > 0 && demand.refill != Refill::EverySecond;
-        if may_give_up && demand.too_small_since.is_some_and(|since| now.since(since) > timeout_ms) {
-            return Err(now.plus(PAUSE_MS));
+        let is_too_small = !self.shares().any(|tracked| tracked.capacity() >= request);
+        let give_up_ms = self.give_up_ms(request);
+        let Sharing::On(demand) = &mut self.sharing else { return ShareDecision::StopUntil(now) };
+
+        // Give up if no share can pay for a waiting request. Ordinary leases have priority in a rolling bucket, but
+        // come too late for a window that is shared ahead.
+        if is_too_small {
+            let since = *demand.too_small_since.get_or_insert(now);
+            if has_waiter && demand.refill != Refill::EverySecond && now.since(since) > give_up_ms {
+                return ShareDecision::StopUntil(now.plus(PAUSE_MS));
+            }
+        } else {
+            demand.too_small_since = None;
         }
-        let (asked, elapsed_ms) = demand.record(taken.saturating_add(backlog), now);
-        let steady_requests = (elapsed_ms / max_request_interval_ms(demand.fill_ms)).max(MIN_STEADY_REQUESTS);
-        let is_wasteful = !is_divisible && asked / request < steady_requests;
-        if backlog == 0 && held == 0 && (is_wasteful || now.since(used_at) >= BUSY_MS.max(demand.fill_ms)) {
-            return Err(now);
+
+        // Stop if the share is idle, or if its rare requests keep other nodes from having one.
+        let recent = demand.record(taken.saturating_add(backlog), now);
+        let steady_requests = recent.elapsed_ms / max_request_interval_ms(demand.fill_ms);
+        let is_wasteful = !is_divisible && recent.asked / request < steady_requests.max(MIN_STEADY_REQUESTS);
+        let is_idle = unused_ms >= BUSY_MS.max(demand.fill_ms);
+        if backlog == 0 && held == 0 && (is_wasteful || is_idle) {
+            return ShareDecision::StopUntil(now);
         }
-        // 10 % above the measured rate. The rounding keeps one request per refill at a size of 1.
-        let per_fill =
-            |amount: Amount, ms: u64| u128::from(amount) * u128::from(demand.fill_ms) * 100 / u128::from(ms);
-        let hundredths = per_fill(asked, elapsed_ms.max(1_000)) * 11 / 10 + per_fill(backlog, CATCH_UP_MS);
-        let size = Amount::try_from((hundredths + 85) / 100).unwrap_or(MAX_AMOUNT);
+
         // In-flight requests occupy a rolling share, but not the share of a later window.
         let occupied = if demand.refill == Refill::EverySecond { 0 } else { held };
-        let size = size.saturating_add(occupied).clamp(request.min(MAX_AMOUNT), MAX_AMOUNT);
-        let (wanted, at) = demand.wanted;
-        if size > wanted || now.since(at) >= SHRINK_AFTER_MS {
-            demand.wanted = (size, now);
-        } else if size > wanted - wanted.div_ceil(8) {
-            demand.wanted.1 = now;
+        let size = demand.size_for(recent, backlog).saturating_add(occupied);
+        demand.update_wanted(size.clamp(request.min(MAX_AMOUNT), MAX_AMOUNT), now);
+        ShareDecision::Want(demand.wanted)
+    }
+
+    fn shares(&self) -> impl Iterator<Item = &TrackedLease> {
+        self.leases.iter().filter(|tracked| tracked.is_share())
+    }
+
+    /// How long to wait for a share that can pay for a request of this size.
+    fn give_up_ms(&self, request: Amount) -> u64 {
+        let largest_promised = self.shares().filter_map(|tracked| tracked.share.as_ref()?.size).max();
+        match largest_promised {
+            Some(size) if size < request => GIVE_UP_ON_SMALL_SHARE_MS,
+            Some(_) | None => GIVE_UP_ON_PROMISE_MS,
         }
-        Ok(demand.wanted.0)
     }
 
     /// Records the leader's response for a share.
     pub(super) fn set_share_size(&mut self, lease: usize, size: Amount, asked: Amount) {
         let tracked = &mut self.leases[lease];
-        if let (Sharing::On(demand), Role::Current) = (&mut self.sharing, tracked.role) {
-            demand.last_share = Some((size, asked));
+        if tracked.role == Role::Current
+            && let Sharing::On(demand) = &mut self.sharing
+        {
+            demand.last_share = Some(GrantedShare { size, asked });
         }
         if let Some(share) = &mut tracked.share {
             share.size = Some(size);
@@ -291,12 +346,16 @@ impl LocalBucketState {
         let taken = self.current().taken();
         let backlog = self.backlog;
         let Sharing::On(demand) = &mut self.sharing else { return None };
-        let (size, _) = demand.last_share.filter(|(size, asked)| 0 < *size && size < asked)?;
-        let (asked, elapsed_ms) = demand.record(taken.saturating_add(backlog), now);
-        let time_for = |amount: Amount| amount.saturating_mul(demand.fill_ms) / size;
+        let share = demand.last_share?;
+        if share.size == 0 || share.size >= share.asked {
+            return None; // Only a share that is smaller than the node wants shows that the bucket is short.
+        }
+
+        let RecentDemand { asked, elapsed_ms } = demand.record(taken.saturating_add(backlog), now);
+        let time_for = |amount: Amount| amount.saturating_mul(demand.fill_ms) / share.size;
         // A queue absorbs a burst, but under sustained overload it would only delay every request.
         let excess_ms = time_for(asked).saturating_sub(elapsed_ms);
-        let is_overloaded = excess_ms > MAX_QUEUE_MS || excess_ms > 0 && time_for(backlog) > MAX_QUEUE_MS;
+        let is_overloaded = excess_ms > MAX_QUEUE_MS || (excess_ms > 0 && time_for(backlog) > MAX_QUEUE_MS);
         let wait_ms = time_for(backlog.saturating_add(amount));
         if backlog == 0 || !is_overloaded || elapsed_ms < WARM_UP_MS {
             return None;
@@ -307,14 +366,20 @@ impl LocalBucketState {
 
     /// The start of each upcoming one-second window that has no share yet, and the size to ask for.
     pub(super) fn windows_to_request(&self, now: NodeTime) -> Vec<(Timestamp, Amount)> {
-        let demand = self.share_demand().filter(|demand| demand.refill == Refill::EverySecond);
-        let Some((demand, at)) = demand.zip(self.current().handle.shared.cluster_time(now)) else {
+        let Some(demand) = self.share_demand() else { return Vec::new() };
+        if demand.refill != Refill::EverySecond {
+            return Vec::new();
+        }
+        let Some(Timestamp(now_ms)) = self.current().handle.shared.cluster_time(now) else {
             return Vec::new();
         };
+
         let leases = self.leases.iter().filter(|tracked| tracked.role != Role::Ended);
-        let covered = leases.filter_map(|tracked| Some(tracked.window?.end.0)).max().unwrap_or(0);
-        let starts = (covered.max((at.0 + 1).next_multiple_of(1_000))..=at.0 + LEAD_MS).step_by(1_000);
-        starts.map(|start| (Timestamp(start), demand.wanted.0)).collect()
+        let covered_until_ms = leases.filter_map(|tracked| tracked.window).map(|window| window.end.0).max();
+        let next_window_ms = (now_ms + 1).next_multiple_of(1_000);
+        let first_ms = covered_until_ms.unwrap_or(0).max(next_window_ms);
+        let starts = (first_ms..=now_ms + LEAD_MS).step_by(1_000);
+        starts.map(|start| (Timestamp(start), demand.wanted)).collect()
     }
 
     /// When the shares next need attention.
@@ -326,8 +391,8 @@ impl LocalBucketState {
 }
 
 impl DemandHistory {
-    /// Records the amount that the current lease has paid for or is owed. Returns the recent demand and its duration.
-    fn record(&mut self, current: Amount, now: NodeTime) -> (Amount, u64) {
+    /// Records the amount that the current lease has paid for or is owed.
+    fn record(&mut self, current: Amount, now: NodeTime) -> RecentDemand {
         let total = self.earlier.saturating_add(current);
         if self.history.back().is_none_or(|(at, _)| now.since(*at) >= SAMPLE_MS) {
             self.history.push_back((now, total));
@@ -336,7 +401,28 @@ impl DemandHistory {
             self.history.pop_front();
         }
         let (since, before) = self.history[0];
-        (total.saturating_sub(before), now.since(since))
+        RecentDemand { asked: total.saturating_sub(before), elapsed_ms: now.since(since) }
+    }
+
+    /// The share that serves 10 % more than the recent demand, and the backlog within `CATCH_UP_MS`.
+    fn size_for(&self, recent: RecentDemand, backlog: Amount) -> Amount {
+        let hundredths_per_fill =
+            |amount: Amount, ms: u64| u128::from(amount) * u128::from(self.fill_ms) * 100 / u128::from(ms);
+        let for_rate = hundredths_per_fill(recent.asked, recent.elapsed_ms.max(1_000)) * 11 / 10;
+        let for_backlog = hundredths_per_fill(backlog, CATCH_UP_MS);
+
+        // The rounding keeps one request per refill at a size of 1.
+        Amount::try_from((for_rate + for_backlog + 85) / 100).unwrap_or(MAX_AMOUNT)
+    }
+
+    /// Raises the wanted size at once, but lowers it only after demand has been an eighth lower for `SHRINK_AFTER_MS`.
+    fn update_wanted(&mut self, size: Amount, now: NodeTime) {
+        if size > self.wanted || now.since(self.justified_at) >= SHRINK_AFTER_MS {
+            self.wanted = size;
+            self.justified_at = now;
+        } else if size > self.wanted - self.wanted.div_ceil(8) {
+            self.justified_at = now;
+        }
     }
 }
 
@@ -348,14 +434,20 @@ const fn max_request_interval_ms(fill_ms: u64) -> u64 {
 /// Whether a share has news for the leader, or has to remind it of what it lacks.
 pub(super) fn is_item_due(tracked: &TrackedLease, now: NodeTime) -> bool {
     let Some(share) = &tracked.share else { return false };
-    let (asked, asked_at) = share.asked;
-    let lacks = tracked.capacity() < share.wanted;
-    let has_news = share.refilled > 0 || lacks || share.wanted != asked;
-    share.wanted == 0
-        || asked == 0
-        || tracked.recalled
-        || lacks && share.wanted > asked + asked / 8
-        || tracked.totals().returned != tracked.reported.returned
-        || tracked.totals().settled != tracked.reported.settled + share.refilled
-        || has_news && now.since(asked_at) >= REPORT_MS
+    let is_ending_or_new = share.wanted == 0 || share.asked == 0;
+    let is_short = tracked.capacity() < share.wanted;
+    let wants_much_more = is_short && share.wanted > share.asked + share.asked / 8;
+    if is_ending_or_new || tracked.recalled || wants_much_more {
+        return true;
+    }
+
+    let totals = tracked.totals();
+    let has_given_up_some = totals.returned != tracked.reported.returned
+        || totals.settled != tracked.reported.settled + share.refilled;
+    if has_given_up_some {
+        return true;
+    }
+
+    let has_minor_news = share.refilled > 0 || is_short || share.wanted != share.asked;
+    has_minor_news && now.since(share.asked_at) >= REPORT_MS
 }

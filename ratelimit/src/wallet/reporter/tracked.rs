@@ -6,6 +6,7 @@ use super::lease_share::LeaseShare;
 use crate::quota_state::command::LeaseId;
 use crate::time::Span;
 use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::balance::Parts;
 use crate::wallet::local_bucket::LeaseHandle;
 
 /// The role of a lease in its local bucket.
@@ -32,10 +33,13 @@ pub(super) struct Totals {
 pub(super) struct TrackedLease {
     pub(super) handle: Arc<LeaseHandle>,
     pub(super) role: Role,
+    /// The lease's window. `None` until the leader has granted the lease.
     pub(super) window: Option<Span>,
+    /// The totals that the leader has applied.
     pub(super) reported: Totals,
-    /// The overrun that the leader has covered. `restored` is the part of it added back to the allowance.
+    /// The overrun that the leader has covered.
     pub(super) covered: Amount,
+    /// The part of `covered` that was added back to the allowance.
     pub(super) restored: Amount,
     /// The leader has recalled the lease, and the node has not replied yet.
     pub(super) recalled: bool,
@@ -86,12 +90,10 @@ impl TrackedLease {
 
     /// The total taken from the lease and the allowance.
     pub(super) fn taken(&self) -> Amount {
-        let [lease, allowance] =
-            [&self.handle.balance.lease, &self.handle.balance.allowance].map(|account| {
-                let parts = account.parts();
-                parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail)
-            });
-        lease.saturating_add(allowance)
+        let taken_from =
+            |parts: Parts| parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail);
+        let balance = &self.handle.balance;
+        taken_from(balance.lease.parts()).saturating_add(taken_from(balance.allowance.parts()))
     }
 
     /// The total spent, within the lease and beyond it.

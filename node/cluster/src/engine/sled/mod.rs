@@ -190,7 +190,9 @@ impl Drop for SledEngine {
 impl SledEngine {
     /// If the log has lost its newest entries, returns the last index that it had.
     pub fn lost_up_to(&self) -> Option<u64> {
-        Some(self.tip.index()).filter(|tip| *tip > self.summary.progress().index.unwrap_or(0))
+        let tip = self.tip.index();
+        let stored = self.summary.progress().index.unwrap_or(0);
+        if tip > stored { Some(tip) } else { None }
     }
 
     fn insert(&mut self, entries: &[Record]) -> io::Result<()> {

@@ -49,8 +49,9 @@ pub struct GroupState {
     is_behind: bool,
     /// One entry per open bucket.
     buckets: BTreeMap<u32, Borrowed>,
-    /// Buckets with changes that a request is waiting for. `changed` has those with other changes.
+    /// Buckets with changes that a request is waiting for.
     urgent: BTreeSet<u32>,
+    /// Buckets with any changes to report.
     changed: BTreeSet<u32>,
     /// Rows not yet reported.
     rows: BTreeMap<RowKey, Row>,
@@ -123,9 +124,16 @@ impl GroupState {
     pub fn unreported_rows(&self, reports: u64) -> Option<Vec<(RowKey, Row)>> {
         let pending = self.report.as_ref();
         let drafted = pending.map_or(self.confirmed_reports, |report| report.sequence);
-        let unapplied = pending.filter(|report| report.sequence > reports).map(|report| report.rows.clone());
-        let queued = self.rows.iter().map(|(key, row)| (key.clone(), *row));
-        (drafted >= reports).then(|| unapplied.into_iter().flatten().chain(queued).collect())
+        if drafted < reports {
+            return None;
+        }
+
+        let mut rows = match pending {
+            Some(report) if report.sequence > reports => report.rows.clone(),
+            Some(_) | None => Vec::new(),
+        };
+        rows.extend(self.rows.iter().map(|(key, row)| (key.clone(), *row)));
+        Some(rows)
     }
 
     /// Whether the group has drafted its final report.
@@ -159,9 +167,12 @@ impl QuotaState {
     /// The group's advance on a bucket. A bucket with a reduced limit has none.
     fn advance_of(&self, slot: u32) -> Advance {
         let bucket = &self.buckets[slot];
-        let group_state =
-            self.group_state().filter(|_| !self.budgets[&bucket.budget].is_reduced(&bucket.key));
-        group_state.map(|group_state| group_state.advance(bucket.budget)).unwrap_or_default()
+        match self.group_state() {
+            Some(group_state) if !self.budgets[&bucket.budget].is_reduced(&bucket.key) => {
+                group_state.advance(bucket.budget)
+            }
+            Some(_) | None => Advance::default(),
+        }
     }
 
     /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's
@@ -174,8 +185,8 @@ impl QuotaState {
         if own >= default {
             return advance;
         }
-        Amount::try_from((u128::from(advance) * u128::from(own)).div_ceil(u128::from(default)))
-            .unwrap_or(advance)
+        let reduced = (u128::from(advance) * u128::from(own)).div_ceil(u128::from(default));
+        Amount::try_from(reduced).unwrap_or(advance)
     }
 
     /// Queues a row for the next report.
@@ -187,25 +198,30 @@ impl QuotaState {
     /// still counts that amount as leased, so the two together never exceed the burst.
     pub(in crate::quota_state) fn refill(&mut self, slot: u32) {
         if self.refills_itself(slot) {
-            return self.refill_fast(slot);
-        }
-        let rate = self.advance_of(slot).rate;
-        let (Some(group_state), bucket) = (&mut self.regions.group_state, &mut self.buckets[slot]) else {
+            self.refill_fast(slot);
             return;
-        };
+        }
+
+        let rate = self.advance_of(slot).rate;
+        let Some(group_state) = &mut self.regions.group_state else { return };
+        let bucket = &mut self.buckets[slot];
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
-        let from = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
-        if from < self.now
-            && !group_state.is_grant_permit_expired(self.now)
-            && let (Some(minted), Some(own)) = (&mut bucket.minted, group_state.buckets.get_mut(&slot))
-        {
-            minted.state.upto = minted.state.upto.max(from);
-            let fresh =
-                rolling.mint(rate, &mut minted.state, self.now, bucket.spent - own.spent - own.refilled);
-            minted.total += fresh;
-            own.refilled += fresh;
-            // What a partitioned group refills is for its own nodes.
-            own.recalled.take_if(|recalled| fresh > 0 && recalled.until == Timestamp::NEVER);
+        let disconnected_at = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
+        if self.now <= disconnected_at || group_state.is_grant_permit_expired(self.now) {
+            return;
+        }
+        let Some(minted) = &mut bucket.minted else { return };
+        let Some(own) = group_state.buckets.get_mut(&slot) else { return };
+
+        minted.state.upto = minted.state.upto.max(disconnected_at);
+        let unrefilled = bucket.spent - own.spent - own.refilled;
+        let fresh = rolling.mint(rate, &mut minted.state, self.now, unrefilled);
+        minted.total += fresh;
+        own.refilled += fresh;
+
+        // What a partitioned group refills is for its own nodes, so an open-ended recall no longer applies.
+        if fresh > 0 && own.recalled.is_some_and(|recalled| recalled.until == Timestamp::NEVER) {
+            own.recalled = None;
         }
     }
 
@@ -219,7 +235,9 @@ impl QuotaState {
         let capacity = headroom.saturating_add(self.unlent(slot));
         let bucket = &mut self.buckets[slot];
         let rule = self.budgets[&bucket.budget].rule(&bucket.key);
-        let (Window::Rolling(rolling), Some(minted)) = (&rule.window, &mut bucket.minted) else { return };
+        let Window::Rolling(rolling) = &rule.window else { return };
+        let Some(minted) = &mut bucket.minted else { return };
+
         let fresh = rolling.mint_for((rule.limit, capacity), &mut minted.state, self.now, headroom);
         minted.total += fresh;
         self.report_refilled(slot, fresh);
@@ -227,11 +245,11 @@ impl QuotaState {
 
     /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
     pub(in crate::quota_state) fn unrefilled(&self, slot: u32) -> Amount {
-        let own = self
-            .group_state()
-            .and_then(|group_state| group_state.buckets.get(&slot))
-            .filter(|_| self.is_rolling(slot));
-        own.map_or(0, |own| self.buckets[slot].spent - own.spent - own.refilled)
+        let own = self.group_state().and_then(|group_state| group_state.buckets.get(&slot));
+        match own {
+            Some(own) if self.is_rolling(slot) => self.buckets[slot].spent - own.spent - own.refilled,
+            Some(_) | None => 0,
+        }
     }
 
     /// In a regional quota state, adds a refill by the group or by one of its nodes to the next report.
@@ -266,8 +284,13 @@ impl QuotaState {
     /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its
     /// leases.
     fn return_to_global(&mut self, slot: u32, max: Amount, keep: Amount) {
-        let amount = max.min((self.unlent(slot) + self.buckets[slot].outstanding).saturating_sub(keep));
-        let Some(minted) = self.buckets[slot].minted.as_mut().filter(|_| amount > 0) else { return };
+        let in_region = self.unlent(slot) + self.buckets[slot].outstanding;
+        let amount = max.min(in_region.saturating_sub(keep));
+        if amount == 0 {
+            return;
+        }
+
+        let Some(minted) = &mut self.buckets[slot].minted else { return };
         minted.total -= amount;
         let own = self.borrowed_mut(slot);
         own.returned += amount;

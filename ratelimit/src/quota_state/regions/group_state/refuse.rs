@@ -19,9 +19,13 @@ impl QuotaState {
         let own = self.borrowed_mut(slot);
         own.used_at = now;
         own.pause_ms = 0;
-        own.recalled.take_if(|recalled| recalled.urgency != Urgency::Owed);
+        // Local demand ends a recall, unless the amount is owed.
+        if own.recalled.is_some_and(|recalled| recalled.urgency != Urgency::Owed) {
+            own.recalled = None;
+        }
     }
 
+    /// Decides what to do about a request that the group cannot grant from what it holds.
     pub(in crate::quota_state) fn refuse_borrowed(
         &mut self,
         slot: u32,
@@ -32,6 +36,7 @@ impl QuotaState {
         let global = self.current_availability(slot);
         let own = self.borrowed_mut(slot);
         own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
+
         let lacking = request.need.saturating_sub(self.unlent(slot));
         let is_partitioned = self.group_state_mut().is_partitioned(now);
         let verdict = match global {
@@ -46,6 +51,7 @@ impl QuotaState {
             Some(global) if lacking > global.soon => Verdict::Held,
             Some(_) | None => Verdict::Wait,
         };
+
         if !matches!(verdict, Verdict::Wait | Verdict::Held) {
             return Decision::Deny(verdict);
         }
@@ -53,6 +59,7 @@ impl QuotaState {
         if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
     }
 
+    /// The denial of a request that neither the group nor the global quota state can pay for.
     fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
         let bucket = &self.buckets[slot];
         let missing = local.missing - global.at_best;
@@ -82,6 +89,10 @@ impl QuotaState {
     pub(super) fn current_availability(&self, slot: u32) -> Option<Availability> {
         let own = self.group_state()?.buckets.get(&slot)?;
         let (at, global) = own.availability?;
+        if self.now.since(at) >= AVAILABILITY_TTL_MS {
+            return None;
+        }
+
         let returned = own.returned_ever.saturating_sub(global.returned);
         let rule = self.rule_of(slot);
         let more = match &rule.window {
@@ -92,6 +103,6 @@ impl QuotaState {
         };
         let soon = global.soon.saturating_add(more);
         let at_best = global.at_best.saturating_add(more).saturating_add(returned);
-        (self.now.since(at) < AVAILABILITY_TTL_MS).then_some(Availability { soon, at_best, ..global })
+        Some(Availability { soon, at_best, ..global })
     }
 }

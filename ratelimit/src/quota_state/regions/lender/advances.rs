@@ -55,7 +55,7 @@ impl QuotaState {
             if is_active && group.reports > 0 {
                 self.update_terms(id, [budget].into());
             } else {
-                group.regions = 0;
+                self.invalidate_advances_of(id);
             }
         }
     }
@@ -63,17 +63,24 @@ impl QuotaState {
     /// Renews the grant permit and updates the advances of a group that has reported. Its demand has changed for
     /// `outgrown`.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
-        if let Some(rules) = self.rules
-            && self.demand.entry(id).or_default().announced_rules.replace(rules) != Some(rules)
-        {
-            self.group_mut(id).push_notice(NoticeKind::Rules(rules));
+        if let Some(rules) = self.rules {
+            let demand = self.demand.entry(id).or_default();
+            if demand.announced_rules != Some(rules) {
+                demand.announced_rules = Some(rules);
+                self.group_mut(id).push_notice(NoticeKind::Rules(rules));
+            }
         }
         self.renew_grant_permit(id);
         self.age_demand(id);
+
+        // All advances depend on the number of regions.
         let regions = self.region_count();
-        if std::mem::replace(&mut self.group_mut(id).regions, regions) != regions {
+        let group = self.group_mut(id);
+        if group.regions != regions {
+            group.regions = regions;
             let known = self.groups()[&id].advances.keys().copied();
-            self.update_terms(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
+            let all = self.budgets().map(|(budget, _)| budget).chain(known).collect();
+            self.update_terms(id, all);
         } else if !outgrown.is_empty() {
             self.update_terms(id, outgrown);
         }
@@ -143,6 +150,12 @@ impl QuotaState {
         self.regions.groups.values_mut().for_each(|group| group.regions = 0);
     }
 
+    /// Recomputes one group's advances at its next report. No cluster has 0 regions, so the count will differ then.
+    pub(super) fn invalidate_advances_of(&mut self, id: SessionId) {
+        self.group_mut(id).regions = 0;
+    }
+
+    /// Recomputes a group's advances on `budgets`, and sends the terms that have changed.
     fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
         let mut raised = BTreeSet::new();
         let mut terms = Vec::new();
@@ -152,11 +165,14 @@ impl QuotaState {
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
             let announced = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
             if has_buckets && announced.is_none() && advance.is_some() {
-                self.send_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
+                // This lets the group open buckets that cannot fit the advance.
+                self.send_terms(id, budget, Some(Advance::default()));
             }
-            if !self.group_mut(id).changed.remove(&budget) && announced == advance {
+            let has_budget_changed = self.group_mut(id).changed.remove(&budget);
+            if !has_budget_changed && announced == advance {
                 continue;
             }
+
             let has_exemption_ended = self.announce_exemptions(id, budget);
             let group = self.group_mut(id);
             terms.push((budget, advance));
@@ -166,13 +182,17 @@ impl QuotaState {
             };
             let AdvanceState { announced, withheld, .. } = group.advances.entry(budget).or_default();
             let is_raised = advance.amount > announced.amount || has_exemption_ended;
-            raised.extend((has_buckets && is_raised).then_some(budget));
+            if has_buckets && is_raised {
+                raised.insert(budget);
+            }
             *announced = advance;
             *withheld = Advance {
                 amount: withheld.amount.max(announced.amount),
                 rate: withheld.rate.max(announced.rate),
             };
         }
+
+        // The recalls that make room for a larger advance must arrive before it.
         if !raised.is_empty() {
             self.recall_for_advance(id, |bucket| raised.contains(&bucket.budget));
         }
@@ -184,8 +204,9 @@ impl QuotaState {
         }
     }
 
+    /// Sends a group a budget's definition and advance. Without an advance, the group deletes the budget.
     fn send_terms(&mut self, id: SessionId, budget_id: BudgetId, advance: Option<Advance>) {
-        let budget = advance.and(self.budget_by_id(budget_id)).cloned();
+        let budget = if advance.is_some() { self.budget_by_id(budget_id).cloned() } else { None };
         let overrides = self.overrides(budget_id);
         let advance = advance.unwrap_or_default();
         let group = self.group_mut(id);
@@ -224,18 +245,24 @@ impl QuotaState {
         if takes_none || group.phase == Phase::Closing {
             return Some(Advance::default());
         }
-        let reserved = self.reserved(budget);
-        let own = reserved.and_then(|all| all.get(&group.region)).copied().unwrap_or(0);
-        let all: Amount = reserved.into_iter().flat_map(BTreeMap::values).sum();
-        let others = self.groups().iter().filter(|(other, _)| **other != id);
-        let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
-        let part = |total: Amount, max: Amount, of: fn(Advance) -> Amount| {
-            let left = others.clone().map(of).fold(total, Amount::saturating_sub);
-            let rest = total.saturating_sub(all);
+
+        let reserves = self.reserved(budget);
+        let own_reserve = reserves.and_then(|all| all.get(&group.region)).copied().unwrap_or(0);
+        let all_reserves: Amount = reserves.into_iter().flat_map(BTreeMap::values).sum();
+        let other_groups = self.groups().iter().filter(|(other, _)| **other != id);
+        let other_advances =
+            other_groups.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
+
+        // The group's part of `total`, which is the capacity or the rate. `field` selects the same from an advance.
+        let part = |total: Amount, max: Amount, field: fn(Advance) -> Amount| {
+            let left_by_others = other_advances.clone().map(field).fold(total, Amount::saturating_sub);
+            let unreserved = total.saturating_sub(all_reserves);
             // If the limit is small, one unit for each region is better than none.
-            let min = Amount::from(self.rules.is_some() && rest >= regions as u64);
-            left.min(own + (rest / (ADVANCE_DIVISOR * regions as u64)).clamp(min, max))
+            let min = Amount::from(self.rules.is_some() && unreserved >= regions as u64);
+            let equal_share = unreserved / (ADVANCE_DIVISOR * regions as u64);
+            left_by_others.min(own_reserve + equal_share.clamp(min, max))
         };
+
         let refill = Refill::of(rule);
         let has_rate =
             matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
@@ -263,8 +290,10 @@ impl QuotaState {
         for group in self.regions.groups.values_mut() {
             let from = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
             let is_alone = from < now && now < group.until;
-            if std::mem::replace(&mut group.is_alone, is_alone) != is_alone {
-                since = Some(since.unwrap_or(now).min(if is_alone { from } else { now }));
+            if group.is_alone != is_alone {
+                group.is_alone = is_alone;
+                let changed_at = if is_alone { from } else { now };
+                since = Some(since.unwrap_or(now).min(changed_at));
             }
         }
         if let Some(since) = since {

@@ -38,16 +38,18 @@ impl QuotaState {
         if self.rules.is_none() || spent.max(need) == 0 {
             return None;
         }
+
         let before = self.demanded(id, budget);
         let demand = self.demand.entry(id).or_default();
         let total = demand.spent.entry(lease).or_default();
         *total = total.saturating_add(spent);
         let peak = demand.peaks.entry(budget).or_default();
         *peak = total.saturating_add(need).max(*peak);
+
         let has_changed = self.demanded(id, budget) != before;
         // Before data format 8, which allows more budgets, released versions update all advances.
         if has_changed && self.max_budgets() < MAX_BUDGETS {
-            self.group_mut(id).regions = 0;
+            self.invalidate_advances_of(id);
         }
         has_changed.then_some(budget)
     }
@@ -55,10 +57,12 @@ impl QuotaState {
     /// Starts a new period if the current one has ended.
     pub(super) fn age_demand(&mut self, id: SessionId) {
         let now = self.now;
-        let Some(demand) = self.demand.get_mut(&id).filter(|own| now.since(own.period_start) >= PERIOD_MS)
-        else {
+        let Some(demand) = self.demand.get_mut(&id) else { return };
+        if now.since(demand.period_start) < PERIOD_MS {
             return;
-        };
+        }
+
+        // The peaks of the period that has ended.
         let mut last: BTreeMap<BudgetId, Amount> = BTreeMap::new();
         for (lease, spent) in std::mem::take(&mut demand.spent) {
             let peak = last.entry(self.buckets[self.leases[lease].bucket].budget).or_default();
@@ -69,7 +73,7 @@ impl QuotaState {
             *peak > 0
         });
         demand.period_start = now;
-        self.group_mut(id).regions = 0;
+        self.invalidate_advances_of(id);
     }
 
     /// The advance that a group's recent spend justifies: what its busiest bucket would spend during a partition,

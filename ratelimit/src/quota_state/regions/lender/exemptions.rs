@@ -44,12 +44,15 @@ impl QuotaState {
 
     /// Call this before sending a budget's terms and raising its advance. Returns whether an exemption has ended.
     pub(super) fn announce_exemptions(&mut self, group: SessionId, budget: BudgetId) -> bool {
-        let entry = self.budgets.get(&budget).filter(|entry| !entry.deleted);
-        let reduced =
-            entry.into_iter().flat_map(|entry| entry.overridden.keys().filter(|key| entry.is_reduced(key)));
-        let announced: BTreeSet<Key> = reduced.cloned().collect();
+        let announced: BTreeSet<Key> = match self.budgets.get(&budget) {
+            Some(entry) if !entry.deleted => {
+                entry.overridden.keys().filter(|key| entry.is_reduced(key)).cloned().collect()
+            }
+            Some(_) | None => BTreeSet::new(),
+        };
         let old = self.exemptions.remove(&(group, budget)).unwrap_or_default();
         let has_ended = !old.announced.is_subset(&announced);
+
         let state = self.groups()[&group].advances.get(&budget);
         let has_advance = state.is_some_and(|state| state.withheld != Advance::default());
         let confirmed = if has_advance { &old.confirmed & &announced } else { announced.clone() };
@@ -62,14 +65,21 @@ impl QuotaState {
     /// Stops withholding the advances of exempt buckets, if the group has applied the terms and reported everything.
     pub(super) fn confirm_exemptions(&mut self, id: SessionId) {
         let group = &self.groups()[&id];
-        let due = self.exemptions.iter().filter(|((of, budget), one)| {
-            *of == id
-                && one.confirmed.len() < one.announced.len()
-                && group.advances.get(budget).is_some_and(|state| state.notice <= group.confirmed)
-        });
-        for key in due.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.mint_buckets_of(key.1);
-            self.exemptions.entry(key).and_modify(|one| one.confirmed.clone_from(&one.announced));
+        let mut due = Vec::new();
+        for (&(holder, budget), exemption) in &self.exemptions {
+            let is_unconfirmed = holder == id && exemption.confirmed.len() < exemption.announced.len();
+            if is_unconfirmed
+                && group.advances.get(&budget).is_some_and(|state| state.notice <= group.confirmed)
+            {
+                due.push(budget);
+            }
+        }
+
+        for budget in due {
+            self.mint_buckets_of(budget);
+            if let Some(exemption) = self.exemptions.get_mut(&(id, budget)) {
+                exemption.confirmed.clone_from(&exemption.announced);
+            }
         }
     }
 

@@ -27,13 +27,22 @@ pub(in crate::quota_state::regions) struct GroupLease {
     idle: Amount,
     /// Whether the group's nodes requested a grant recently.
     is_in_use: bool,
-    /// The shortfall of the group's waiting requests: the smallest one, and the total.
-    waits: Option<(Amount, Amount)>,
+    /// What the group's waiting requests lack.
+    waits: Option<WaitingNeed>,
     /// The part of the overrun that the group knows to be covered.
     covered: Amount,
 }
 
+/// The shortfall of a group's waiting requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct WaitingNeed {
+    /// The least amount that lets one of the requests start.
+    smallest: Amount,
+    total: Amount,
+}
+
 impl QuotaState {
+    /// Applies a group's next report. A report that was already applied is ignored.
     pub(in crate::quota_state::regions) fn apply_report(
         &mut self,
         id: SessionId,
@@ -52,11 +61,13 @@ impl QuotaState {
         {
             return self.abandon_group(id); // The global log lost entries that the group relied on.
         }
+
         let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
         session.status = SessionStatus::Active;
         let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
         let group = self.group_mut(id);
-        group.notices.drain(..usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0));
+        let newly_confirmed = usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0);
+        group.notices.drain(..newly_confirmed);
         group.reports = report.sequence;
         group.confirmed = report.notices_applied;
         group.confirmed_at = confirmed_at;
@@ -65,11 +76,13 @@ impl QuotaState {
             group.phase = Phase::Open;
         }
         group.push_notice(NoticeKind::ReportApplied { at: now });
+
         for (key, row) in &report.rows {
             self.record_row(key, row);
         }
         let outgrown =
             report.deltas.iter().filter_map(|delta| self.apply_delta(id, delta, notifications)).collect();
+
         if report.is_last {
             self.remove_group(id);
             return Ok(());
@@ -87,7 +100,8 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Returns the budget if its demand has changed.
+    /// Applies what a group reports about one bucket, and serves its request. Returns the budget if the group's demand
+    /// for it has changed.
     fn apply_delta(
         &mut self,
         id: SessionId,
@@ -100,13 +114,17 @@ impl QuotaState {
         let lent = self.group_mut(id).leases.entry(lease).or_default();
         lent.idle = delta.idle;
         lent.is_in_use = delta.is_in_use;
+
         let (demand, need) = match delta.request {
             BucketRequest::Share { demand, need } => (demand, need),
             BucketRequest::More { need, .. } => (ShareDemand::default(), need),
-            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Close => Default::default(),
+            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Close => {
+                (ShareDemand::default(), 0)
+            }
         };
         let outgrown = self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
         self.set_demand(lease, demand);
+
         let free = self.lendable(lease);
         // A group that only restocks must not take what was recalled for a request elsewhere.
         let unneeded = free.saturating_sub(self.total_need(slot).saturating_sub(self.need_of(lease)));
@@ -123,7 +141,7 @@ impl QuotaState {
                 let share = even.saturating_sub(delta.idle);
                 let granted =
                     if free < min_need { 0 } else { want.min(share).min(unneeded).max(need).min(free) };
-                let waits = (granted < min_need).then_some((min_need, need));
+                let waits = (granted < min_need).then_some(WaitingNeed { smallest: min_need, total: need });
                 self.group_mut(id).leases.entry(lease).or_default().waits = waits;
                 self.lend(lease, granted);
                 self.set_need(lease, need.saturating_sub(granted));
@@ -141,6 +159,7 @@ impl QuotaState {
                 }
             }
         }
+
         if self.rules.is_some() && delta.request != BucketRequest::Close {
             self.lend_reserve(lease, notifications);
         }
@@ -177,7 +196,7 @@ impl QuotaState {
         }
         if granted < missing {
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
-            waits.get_or_insert((1, missing - granted));
+            waits.get_or_insert(WaitingNeed { smallest: 1, total: missing - granted });
             self.recall(slot, Some(id), notifications);
         }
     }
@@ -207,6 +226,7 @@ impl QuotaState {
         self.open_lease(slot, id).ok()
     }
 
+    /// Books what a group has claimed, refilled, spent and returned on its lease.
     fn apply_delta_amounts(&mut self, lease: u32, delta: &BucketDelta) {
         let slot = self.leases[lease].bucket;
         self.mint(slot);
@@ -216,6 +236,7 @@ impl QuotaState {
         }
         let taken = bucket.grantable(i128::from(delta.claim.unwrap_or(0)) + i128::from(delta.refilled));
         self.add_grant(lease, taken.min(MAX_AMOUNT.saturating_sub(self.leases[lease].granted)));
+
         let settled = delta.settled.min(self.leases[lease].outstanding());
         self.spend(lease, settled);
         if delta.forfeited > 0 {
@@ -226,6 +247,7 @@ impl QuotaState {
             self.record_overrun(lease, delta.overrun);
         }
         self.cover_overrun(lease);
+
         if self.free(slot) < 0 {
             // Possible after a recovery that lost log entries. The snapshot must still pass the invariant checks.
             self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
@@ -237,6 +259,7 @@ impl QuotaState {
         }
     }
 
+    /// The most that can be added to a lease now.
     pub(in crate::quota_state) fn lendable(&self, lease: u32) -> Amount {
         let lease = &self.leases[lease];
         let bucket = &self.buckets[lease.bucket];
@@ -249,6 +272,7 @@ impl QuotaState {
         self.grantable(lease.bucket, lease.session).min(MAX_AMOUNT.saturating_sub(lease.granted))
     }
 
+    /// Adds `granted` to a group's lease, and tells the group. A grant of 0 only updates the group's availability.
     fn lend(&mut self, lease: u32, granted: Amount) {
         self.add_grant(lease, granted);
         let availability = self.availability_for(lease);
@@ -261,10 +285,12 @@ impl QuotaState {
         let group = self.group_mut(id);
         let lent = group.leases.entry(lease).or_default();
         lent.idle = lent.idle.saturating_add(granted);
-        let covered = all_covered - std::mem::replace(&mut lent.covered, all_covered);
+        let covered = all_covered - lent.covered;
+        lent.covered = all_covered;
         group.push_notice(NoticeKind::Lent { bucket, window, granted, covered, availability });
     }
 
+    /// How much more of its bucket the holder of the lease `requester` could get.
     fn availability_for(&self, requester: u32) -> Availability {
         let slot = self.leases[requester].bucket;
         let id = self.leases[requester].session;
@@ -288,9 +314,15 @@ impl QuotaState {
                 Some(_) | None => 0,
             });
         }
-        let [soon, at_best, silent] =
-            [soon.min(at_best), at_best, silent].map(|one| Amount::try_from(one).unwrap_or(0));
-        Availability { soon, at_best, silent, returned: self.leases[requester].returned, capacity }
+
+        let non_negative = |amount: i128| Amount::try_from(amount).unwrap_or(0);
+        Availability {
+            soon: non_negative(soon.min(at_best)),
+            at_best: non_negative(at_best),
+            silent: non_negative(silent),
+            returned: self.leases[requester].returned,
+            capacity,
+        }
     }
 
     /// Whether any group holds a part of the bucket that its nodes are not using.
@@ -330,8 +362,11 @@ impl QuotaState {
             let free = self.lendable(lease);
             let id = self.leases[lease].session;
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
-            if let Some((_, need)) = waits.take_if(|(min_need, _)| *min_need <= free) {
-                self.lend(lease, need.min(free));
+            if let Some(need) = *waits
+                && need.smallest <= free
+            {
+                *waits = None;
+                self.lend(lease, need.total.min(free));
             }
         }
     }
@@ -349,6 +384,7 @@ impl QuotaState {
         }
     }
 
+    /// Asks all active groups but `except` to return what they do not need of a bucket.
     pub(in crate::quota_state) fn recall_groups(
         &mut self,
         slot: u32,
