@@ -104,8 +104,10 @@ impl QuotaState {
     }
 
     fn is_scarce(&self, bucket: u32) -> bool {
+        // A group also counts what the global quota state could still lend it.
         let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
+
         let bucket = &self.buckets[bucket];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
         let unspent =
@@ -113,10 +115,12 @@ impl QuotaState {
         unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(entry.rule(&bucket.key)))
     }
 
+    /// Decides a request for the lease at `slot`. The decision replaces any earlier denial.
     fn decide(&mut self, slot: u32, request: GrantRequest) -> Decision {
         if request.want == 0 && request.need == 0 {
             return Decision::Grant(0); // Only a report: an earlier denial still stands.
         }
+
         let now = self.now;
         let lease = &mut self.leases[slot];
         let bucket_slot = lease.bucket;
@@ -125,7 +129,10 @@ impl QuotaState {
         let is_superseded = is_superseded(self.sessions.get(&lease.session));
         lease.denied_need = 0;
         let bucket = &mut self.buckets[bucket_slot];
-        bucket.denied -= u32::from(denied_before);
+        if denied_before {
+            bucket.denied -= 1;
+        }
+
         if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
             return Decision::Deny(Verdict::NotKept);
         }
@@ -137,6 +144,7 @@ impl QuotaState {
         if self.has_lost_grant_permit() {
             return Decision::Deny(Verdict::Unreachable);
         }
+
         self.mint(bucket_slot);
         if self.group_state().is_some() {
             self.mark_used(bucket_slot);
@@ -148,6 +156,7 @@ impl QuotaState {
         if granted > 0 || request.need == 0 {
             return Decision::Grant(granted);
         }
+
         let shortfall = self.shortfall(slot, request);
         if self.group_state().is_some() {
             self.refuse_borrowed(bucket_slot, request, shortfall)
@@ -165,18 +174,20 @@ impl QuotaState {
         if request.need.saturating_add(idle) > capacity {
             return Decision::Deny(Verdict::TooLarge { limit: capacity });
         }
-        match (missing, may_recall, is_held) {
-            (0, true, _) => Decision::Recall,
-            (0, false, true) => Decision::Deny(Verdict::Held),
-            _ => {
-                let until = bucket.available_at(rule, self.now, missing);
-                let may_return = silent > 0 && missing <= silent;
-                let until = if may_return { until.min(self.now.plus(SILENT_RETRY_MS)) } else { until };
-                Decision::Deny(Verdict::Exhausted { until })
-            }
+        if missing == 0 && may_recall {
+            return Decision::Recall;
         }
+        if missing == 0 && is_held {
+            return Decision::Deny(Verdict::Held);
+        }
+
+        let until = bucket.available_at(rule, self.now, missing);
+        let may_return = silent > 0 && missing <= silent;
+        let until = if may_return { until.min(self.now.plus(SILENT_RETRY_MS)) } else { until };
+        Decision::Deny(Verdict::Exhausted { until })
     }
 
+    /// Finds out who holds what the lease `requester` needs, and whether it can come back.
     fn shortfall(&self, requester: u32, request: GrantRequest) -> Shortfall {
         let own = &self.leases[requester];
         let idle = request.idle.min(own.outstanding());
@@ -219,7 +230,9 @@ impl QuotaState {
     fn remember_denied(&mut self, slot: u32, need: Amount) {
         let lease = &mut self.leases[slot];
         lease.denied_need = need;
-        self.buckets[lease.bucket].denied += u32::from(need > 0);
+        if need > 0 {
+            self.buckets[lease.bucket].denied += 1;
+        }
     }
 
     pub(super) fn add_grant(&mut self, slot: u32, amount: Amount) {
@@ -244,7 +257,9 @@ impl QuotaState {
         except: Option<SessionId>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        self.recall_groups(bucket, except, if except.is_some() { Urgency::Needed } else { Urgency::Owed });
+        let urgency = if except.is_some() { Urgency::Needed } else { Urgency::Owed };
+        self.recall_groups(bucket, except, urgency);
+
         let now = self.now;
         let mut at = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get_mut(at) {
@@ -304,6 +319,7 @@ impl QuotaState {
         self.notify_changed(bucket, notifications, |_, _| true);
     }
 
+    /// Tells each denied holder for which `helps` is true to ask again.
     fn notify_changed(
         &mut self,
         bucket: u32,
@@ -312,7 +328,8 @@ impl QuotaState {
     ) {
         let mut at = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get(at) {
-            let slot = std::mem::replace(&mut at, lease.next);
+            let slot = at;
+            at = lease.next;
             if lease.denied_need > 0 && helps(self, lease) {
                 notifications.push(LeaseNotification {
                     session: lease.session,

@@ -63,7 +63,7 @@ pub enum JobCommand {
 /// A job that is not settled yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// When it was reserved.
+    /// When the job was reserved.
     pub at: Timestamp,
     /// What is reserved.
     pub parts: Vec<JobPart>,
@@ -94,6 +94,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
+    /// Removes the receipts that have expired, and the ones that expire first if there are too many.
     pub(super) fn expire(&mut self, now: Timestamp) {
         while let Some(&(at, id)) = self.expiry.first()
             && (at <= now || self.expiry.len() > MAX_SETTLED_JOBS)
@@ -110,6 +111,7 @@ impl QuotaState {
         &self.jobs
     }
 
+    /// Applies a command to a job. A command for a settled job has no effect.
     pub(super) fn job_command(
         &mut self,
         command: &JobCommand,
@@ -120,11 +122,14 @@ impl QuotaState {
         | JobCommand::Settle { id, receipt: (text, _), .. }) = command;
         if self.group_state().is_some() {
             return Err(Rejected::invalid("command", "a command for a regional ledger"));
-        } else if text.len() > MAX_TASK_BYTES {
+        }
+        if text.len() > MAX_TASK_BYTES {
             return Err(Rejected::invalid("task", format!("at most {MAX_TASK_BYTES} bytes")));
-        } else if self.jobs.settled.contains_key(id) {
+        }
+        if self.jobs.settled.contains_key(id) {
             return Ok(());
         }
+
         match command {
             JobCommand::Reserve { .. } if self.jobs.open.contains_key(id) => {}
             JobCommand::Reserve { parts, task, .. } => {
@@ -138,7 +143,7 @@ impl QuotaState {
                 if let Some(job) = self.jobs.open.remove(id) {
                     for (index, part) in job.parts.iter().enumerate() {
                         let actual = actual.get(index).copied().unwrap_or(0);
-                        self.refund(part, (part.amount.saturating_sub(actual), job.at), notifications);
+                        self.refund(part, part.amount.saturating_sub(actual), job.at, notifications);
                         self.charge_excess(part, actual.saturating_sub(part.amount), notifications);
                     }
                     for (key, row) in rows {
@@ -153,6 +158,7 @@ impl QuotaState {
         Ok(())
     }
 
+    /// Counts each amount as spent in the current window of its bucket, or none of them.
     fn reserve_parts(
         &mut self,
         parts: &[(BucketName, Amount)],
@@ -161,13 +167,19 @@ impl QuotaState {
         let names: BTreeSet<_> = parts.iter().map(|(name, _)| name).collect();
         if names.len() != parts.len() || parts.len() > MAX_JOB_PARTS {
             return Err(Rejected::invalid("parts", format!("at most {MAX_JOB_PARTS} distinct buckets")));
-        } else if self.jobs.open.len() >= MAX_OPEN_JOBS {
+        }
+        if self.jobs.open.len() >= MAX_OPEN_JOBS {
             return Err(Rejected::full("running batches and background responses", MAX_OPEN_JOBS));
         }
+
+        // Buckets may have been opened even if this fails, so the loop below runs in any case to close them.
         let mut slots = Vec::new();
-        let opened =
-            parts.iter().try_for_each(|(name, _)| self.current_bucket(name).map(|slot| slots.push(slot)));
+        let opened = parts.iter().try_for_each(|(name, _)| {
+            slots.push(self.current_bucket(name)?);
+            Ok(())
+        });
         let funded = opened.and_then(|()| self.check_funds(&slots, parts, notifications));
+
         let mut reserved = Vec::new();
         for (slot, (bucket, amount)) in slots.into_iter().zip(parts) {
             if funded.is_ok() {
@@ -209,14 +221,18 @@ impl QuotaState {
         for (_, slot) in &leased {
             self.recall(*slot, None, notifications);
         }
-        leased.first().map_or(Ok(()), |(part, _)| Err(Rejected::Unfunded { part: *part, is_leased: true }))
+        match leased.first() {
+            Some(&(part, _)) => Err(Rejected::Unfunded { part, is_leased: true }),
+            None => Ok(()),
+        }
     }
 
     /// Returns `unused` to the window of a part that was reserved `at`.
     fn refund(
         &mut self,
         part: &JobPart,
-        (unused, at): (Amount, Timestamp),
+        unused: Amount,
+        at: Timestamp,
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let slot = self.find(&part.bucket, part.start);
@@ -256,7 +272,9 @@ impl QuotaState {
             return;
         }
         let slot = self.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
-        let Some((slot, entry)) = slot.zip(self.budgets.get_mut(&part.bucket.budget)) else { return };
+        let Some(slot) = slot else { return };
+        let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
+
         entry.overran = true;
         let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
         let excess = excess.min(MAX_AMOUNT.saturating_sub(self.buckets[slot].spent));

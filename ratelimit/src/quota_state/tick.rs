@@ -31,10 +31,10 @@ impl QuotaState {
     /// Removes and returns the buckets that are due for a check. Each check schedules the next one.
     fn take_due(&mut self) -> Vec<u32> {
         let mut due = Vec::new();
-        while due.len() < MAX_CLOSED_PER_TICK {
-            let Some(mut first) = self.due.first_entry().filter(|first| *first.key() <= self.now) else {
-                break;
-            };
+        while due.len() < MAX_CLOSED_PER_TICK
+            && let Some(mut first) = self.due.first_entry()
+            && *first.key() <= self.now
+        {
             match first.get_mut().pop_first() {
                 Some(slot) => due.push(slot),
                 None => drop(first.remove()),
@@ -48,8 +48,8 @@ impl QuotaState {
         due
     }
 
-    /// Closes the bucket of a session if no node has leased it since its check was scheduled, and no job will settle
-    /// into it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
+    /// Closes the bucket of a per-session budget if no node has leased it since its check was scheduled, and no job
+    /// will settle into it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
     fn close_if_idle(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
         let bucket = &self.buckets[slot];
         let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
@@ -69,6 +69,7 @@ impl QuotaState {
         is_idle
     }
 
+    /// Checks a bucket that is due: closes it if it is over, or else schedules its next check.
     fn close_or_wait(
         &mut self,
         slot: u32,
@@ -84,7 +85,8 @@ impl QuotaState {
             return;
         }
         if bucket.window.end > now {
-            // A rolling bucket, or that of a session, which has been leased from since the check was scheduled.
+            // A rolling bucket, or that of a per-session budget, which has been leased from since the check was
+            // scheduled.
             self.schedule_check(slot, bucket.window.end);
             self.notify_denied(slot, notifications);
             return;

@@ -57,6 +57,7 @@ pub struct History {
     nodes: BTreeMap<NodeId, ConditionStarts>,
 }
 
+/// Since when a node has been in each condition. `None` if it is not in that condition now.
 #[derive(Clone, Copy, Debug, Default)]
 struct ConditionStarts {
     caught_up: Option<Duration>,
@@ -93,8 +94,8 @@ impl History {
         let Follower { matched, last_response } = follower;
         let is_responsive = leads || last_response.is_some_and(|ago| ago <= response);
         let peer = observation.view.get(&node);
-        let caught_up = leads
-            || is_responsive && peer.is_some() && observation.replication.last.saturating_sub(matched) < lag;
+        let is_close = observation.replication.last.saturating_sub(matched) < lag;
+        let caught_up = leads || (is_responsive && peer.is_some() && is_close);
         let unreachable = !is_responsive && peer.is_none();
         let serving_state = peer.map_or(ServingState::Serving, |peer| peer.status.serving_state);
         let draining = serving_state == ServingState::Draining;
@@ -103,6 +104,7 @@ impl History {
         since.caught_up = caught_up.then(|| since.caught_up.unwrap_or(now));
         since.unreachable = unreachable.then(|| since.unreachable.unwrap_or(now));
         since.draining = draining.then(|| since.draining.unwrap_or(now));
+
         let lasted = |since: Option<Duration>, minimum| {
             since.is_some_and(|since| now.saturating_sub(since) >= minimum)
         };

@@ -11,7 +11,7 @@ use tollgate_ratelimit::quota_state::regions::{NodeFacts, NodeState, RegionComma
 
 use super::Setup;
 use crate::clock::stamp;
-use crate::gossip::view::{ServingState, View};
+use crate::gossip::view::{Peer, ServingState, View};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::state::quota::RULES_FORMAT;
@@ -71,20 +71,35 @@ fn lacks_rules(state: &State) -> bool {
     state.quota().rules().is_none() && state.cluster().is_some_and(|cluster| cluster.format >= RULES_FORMAT)
 }
 
+/// The commands that the global leader should propose now.
 fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
     if lacks_rules(state) {
         return vec![RegionCommand::Configure(Rules::default())];
     }
-    let nodes = state.nodes().all().map(|(id, node)| NodeFacts {
-        id: NodeId(id),
-        region: &node.member.region,
-        state: view.get(&id).map_or(NodeState::Away, |peer| match peer.status.serving_state {
-            _ if peer.info.stays_learner => NodeState::Ineligible,
-            ServingState::Serving => NodeState::Ready,
-            ServingState::Draining => NodeState::Away,
-            ServingState::Leaving => NodeState::Ineligible,
-        }),
-        wants_no_group: view.get(&id).is_some_and(|peer| peer.info.wants_no_group),
+    if !state.supports_regions() {
+        return Vec::new();
+    }
+
+    let nodes = state.nodes().all().map(|(id, node)| {
+        let peer = view.get(&id);
+        NodeFacts {
+            id: NodeId(id),
+            region: &node.member.region,
+            state: peer.map_or(NodeState::Away, voting_state),
+            wants_no_group: peer.is_some_and(|peer| peer.info.wants_no_group),
+        }
     });
-    if state.supports_regions() { state.quota().plan_groups(&nodes.collect::<Vec<_>>()) } else { Vec::new() }
+    state.quota().plan_groups(&nodes.collect::<Vec<_>>())
+}
+
+/// Whether a live node can vote in a group.
+fn voting_state(peer: &Peer) -> NodeState {
+    if peer.info.stays_learner {
+        return NodeState::Ineligible;
+    }
+    match peer.status.serving_state {
+        ServingState::Serving => NodeState::Ready,
+        ServingState::Draining => NodeState::Away,
+        ServingState::Leaving => NodeState::Ineligible,
+    }
 }

@@ -17,8 +17,9 @@ mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
+use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionC
 use crate::clock::stamp;
 use crate::consensus::{Consensus, ConsensusError};
 use crate::gossip::Gossip;
+use crate::gossip::view::View;
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
@@ -47,8 +49,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping leader waits for the global quota state to confirm its usage rows.
 const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for each call with which a stopping voter closes its group, and for the closing itself.
+/// Timeout for each call with which a stopping voter closes its group.
 const CLOSE_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long that voter then waits for the group to end.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The parts of the node that regional groups use.
@@ -95,16 +98,20 @@ impl Groups {
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         let mut recoveries = JoinSet::new();
         while let Some(this) = this.upgrade() {
+            // Drop the results of finished recoveries.
             while recoveries.try_join_next().is_some() {}
+
             let Setup { global, member, .. } = &*this.setup;
             let is_ours = |group: &Group| group.region == member.region && group.phase != Phase::Lost;
             global.with_state(|state| {
                 let ours = state.quota().groups().iter().filter(|(_, record)| is_ours(record));
                 wanted.extend(ours.map(|(id, _)| *id));
             });
+
             for id in wanted.clone() {
                 if global.with_state(|state| state.quota().is_group_ended(id)) {
-                    recoveries.spawn(recovery::run(Arc::clone(&this.setup), id, this.stop_group(id).await));
+                    let stopped = this.stop_group(id).await;
+                    recoveries.spawn(recovery::run(Arc::clone(&this.setup), id, stopped));
                     wanted.remove(&id);
                     tried_at.remove(&id);
                 } else if !lock(&this.running).contains_key(&id)
@@ -143,7 +150,7 @@ impl Groups {
         let deadline = Instant::now() + ROWS_CONFIRM_TIMEOUT;
         for local_group in self.local_groups() {
             while local_group.consensus.is_leader()
-                && local_group.with_group_state(GroupState::unconfirmed_rows) > Some(0)
+                && local_group.with_group_state(GroupState::unconfirmed_rows).is_some_and(|rows| rows > 0)
                 && Instant::now() < deadline
             {
                 sleep(POLL_INTERVAL).await;
@@ -161,15 +168,15 @@ impl Groups {
     async fn start(&self, id: SessionId) -> Result<(), ConsensusError> {
         let setup = Arc::clone(&self.setup);
         let directory = self.setup.directory(id);
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        created
-            .and_then(|()| directory.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
+        create_group_directory(&directory)
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
+
         let name = lock(&setup.identity).name();
         let mut handlers = Handlers::default();
         let peers = setup.peers.for_group(id.0);
         let consensus = Consensus::open(&directory, (name, &setup.member), peers, &mut handlers).await?;
         lock(&setup.handlers).insert(id.0, handlers);
+
         let local_group = Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() });
         let mut tasks = JoinSet::new();
         tasks.spawn(voters::run(Arc::clone(&local_group)));
@@ -199,15 +206,29 @@ impl Groups {
         for local_group in self.local_groups() {
             let LocalGroup { id, consensus, .. } = &*local_group;
             terms.insert(id.0, consensus.raft.as_leader().map_or(0, |leader| leader.term()));
-            let view = view.borrow();
-            let claims =
-                view.iter().filter_map(|(node, peer)| Some((*peer.status.groups.get(&id.0)?, *node)));
-            let newest = claims.max().filter(|(term, _)| *term > 0);
-            let leader = |node| Leader { node, member: view[&node].info.member.clone() };
-            consensus.forward.set_gossiped_leader(newest.map(|(term, node)| (term, leader(node))));
+            consensus.forward.set_gossiped_leader(gossiped_leader(&view.borrow(), *id));
         }
         self.setup.gossip.announce_groups(&terms);
     }
+}
+
+/// Creates `<data>/groups/<number>`, and flushes all three directories so that it survives a power loss.
+fn create_group_directory(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    for path in directory.ancestors().take(3) {
+        File::open(path)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// The newest term in which a node claims to lead a group, and that node.
+fn gossiped_leader(view: &View, group: SessionId) -> Option<(u64, Leader)> {
+    let claims = view.iter().filter_map(|(node, peer)| Some((*peer.status.groups.get(&group.0)?, *node)));
+    let (term, node) = claims.max()?;
+    if term == 0 {
+        return None;
+    }
+    Some((term, Leader { node, member: view[&node].info.member.clone() }))
 }
 
 impl Setup {
@@ -217,8 +238,9 @@ impl Setup {
 
     /// Returns the groups that have a directory from an earlier run.
     fn stored_groups(&self) -> BTreeSet<SessionId> {
-        let entries = fs::read_dir(self.data.join(DIRECTORY)).into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(SessionId).collect()
+        let Ok(entries) = fs::read_dir(self.data.join(DIRECTORY)) else { return BTreeSet::new() };
+        let names = entries.filter_map(Result::ok).map(|entry| entry.file_name());
+        names.filter_map(|name| name.to_str()?.parse().ok()).map(SessionId).collect()
     }
 }
 
@@ -237,7 +259,10 @@ impl LocalGroup {
         let directory = self.setup.directory(self.id);
         loop {
             match self.consensus.open_wallet(Arc::clone(&self.setup.identity), &directory).await {
-                Ok(wallet) => return drop(self.wallet.set(wallet)),
+                Ok(wallet) => {
+                    let _set_only_here = self.wallet.set(wallet);
+                    return;
+                }
                 Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }
             sleep(RETRY_DELAY).await;
@@ -252,16 +277,18 @@ impl LocalGroup {
     /// Closes the group if it cannot do without this node, so that a stopped region holds no quota.
     async fn close_if_needed(&self) {
         let Self { id, setup, consensus, .. } = self;
-        let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
+        let voters = self.voters();
         let own = NodeId(setup.peers.local_id());
         if !voters.contains(&own) || consensus.forward.catch_up(CLOSE_CALL_TIMEOUT).await.is_err() {
             return;
         }
+
         let view = setup.gossip.peers().borrow().clone();
         let is_reachable = |voter: NodeId| voter != own && view.contains_key(&voter.0);
         if consensus.replica.with_state(|state| state.quota().keeps_quorum(&voters, is_reachable)) {
             return;
         }
+
         let close =
             Proposal::Quota { at: stamp(), commands: vec![RegionCommand::Close { group: *id }.into()] };
         if let Err(error) = setup.global_forward.write_idempotent(close, CLOSE_CALL_TIMEOUT).await {
@@ -277,15 +304,24 @@ impl LocalGroup {
         }
     }
 
+    /// The group's voters, according to this node's replica.
+    fn voters(&self) -> Vec<NodeId> {
+        let (_applied, members) = self.consensus.replica.position();
+        members.voter_ids().map(NodeId).collect()
+    }
+
+    /// Whether the global leader chose this node to start the group, and the group has not reported yet.
     fn is_bootstrap_node(&self) -> bool {
         let local_id = NodeId(self.setup.peers.local_id());
         self.with_global_record(|group| group.reports == 0 && group.voters == [local_id]) == Some(true)
     }
 
+    /// Reads the global quota state's record of this group, if it has one.
     fn with_global_record<T>(&self, read: impl FnOnce(&Group) -> T) -> Option<T> {
         self.setup.global.with_state(|state| state.quota().groups().get(&self.id).map(read))
     }
 
+    /// Reads the group's own state, once its log has any.
     fn with_group_state<T>(&self, read: impl FnOnce(&GroupState) -> T) -> Option<T> {
         self.consensus.replica.with_state(|state| state.quota().group_state().map(read))
     }

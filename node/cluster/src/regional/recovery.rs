@@ -23,7 +23,11 @@ use crate::wallet::{unreported_rows, write_until_applied};
 /// Recovers the rows of a group, and removes its directory. `stopped` is the group if it ran in this process.
 pub(super) async fn run(setup: Arc<Setup>, group: SessionId, stopped: Option<Arc<LocalGroup>>) {
     if let Some(wallet) = stopped.as_ref().and_then(|stopped| stopped.wallet.get()) {
-        while wallet.leases().reservations().1 > 0 {
+        let has_running_requests = || {
+            let (_admitted, open) = wallet.leases().reservations();
+            open > 0
+        };
+        while has_running_requests() {
             sleep(POLL_INTERVAL).await; // Running requests still write their usage to the journal.
         }
     }
@@ -50,24 +54,29 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
     let is_ours =
         |ended: &EndedGroup| ended.voters.contains(&by) && ended.listed_by.is_none_or(|node| node == by);
     let Some(ended) = record(setup, group).filter(is_ours) else { return Ok(()) };
+
     let state = match stopped {
         Some(stopped) => stopped.consensus.final_state().await,
         None => read_log(setup, group).await,
     };
     let copy = state.as_ref().ok().map(State::quota);
     let known = copy.and_then(|quota_state| {
-        Some((quota_state.group_state()?.unreported_rows(ended.reports)?, quota_state.last_sequences()))
+        let rows = quota_state.group_state()?.unreported_rows(ended.reports)?;
+        Some((rows, quota_state.last_sequences()))
     });
+
     // The other nodes wait for the list, so it is also sent if the log is unreadable or out of date.
     let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));
     write_until_applied(&setup.global_forward, RegionCommand::ListSessions { group, by, sessions }.into())
         .await;
     if wait_for_list(setup, group).await.is_some_and(|ended| ended.listed_by == Some(by)) {
-        submit(setup, (group, None), rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect()).await?;
+        let parts = rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect();
+        submit(setup, group, None, parts).await?;
     }
     state.map(drop)
 }
 
+/// Replays this node's log of a group that does not run in this process.
 async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
     let name = lock(&setup.identity).name();
     let peers = setup.peers.for_group(group.0);
@@ -89,7 +98,7 @@ async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
         .await
         .map_err(io::Error::other)??;
     for (session, parts) in journals {
-        submit(setup, (group, Some(session)), parts).await?;
+        submit(setup, group, Some(session), parts).await?;
     }
     Ok(())
 }
@@ -107,9 +116,11 @@ async fn wait_for_list(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     }
 }
 
+/// Submits rows in numbered parts. `source` is the session whose journal they are from, or `None` for the group's log.
 async fn submit(
     setup: &Setup,
-    (group, source): (SessionId, Option<SessionId>),
+    group: SessionId,
+    source: Option<SessionId>,
     parts: Vec<Vec<(RowKey, Row)>>,
 ) -> io::Result<()> {
     for (part, rows) in (0..).zip(parts) {
@@ -128,6 +139,7 @@ async fn submit(
     Ok(())
 }
 
+/// The global quota state's record of an ended group.
 fn record(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     setup.global.with_state(|state| state.quota().ended_group(group).cloned())
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::quota_state::command::NodeId;
-use tollgate_ratelimit::quota_state::regions::{GroupState, Notices, RegionCommand};
+use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand};
 
 use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
@@ -32,6 +32,7 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
     tokio::join!(relay_notices(&local_group), relay_reports(&local_group), maintain(&local_group));
 }
 
+/// Proposes the global quota state's notices to the group. An empty list of notices drafts a report that is due.
 async fn relay_notices(local_group: &LocalGroup) {
     let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     loop {
@@ -44,6 +45,7 @@ async fn relay_notices(local_group: &LocalGroup) {
             let _retried = forward.write(Proposal::Bootstrap(Box::new(bootstrap)), WRITE_TIMEOUT).await;
             continue;
         }
+
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
         let (received, is_due) = local_group
             .with_group_state(|group_state| (group_state.notices_applied, group_state.is_due(now)))
@@ -56,6 +58,7 @@ async fn relay_notices(local_group: &LocalGroup) {
     }
 }
 
+/// Proposes the group's reports to the global log.
 async fn relay_reports(local_group: &LocalGroup) {
     let LocalGroup { id, setup, consensus, .. } = local_group;
     let mut sent = 0;
@@ -65,25 +68,26 @@ async fn relay_reports(local_group: &LocalGroup) {
             group_state.report.as_ref().filter(|report| report.sequence > sent).cloned()
         });
         let Some(report) = report.flatten() else { continue };
-        let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
+
+        let voters = local_group.voters();
         let sequence = report.sequence;
         // The global quota state grants the group its advances when it receives the first report. Delay that report
         // until the group has all its voters, so that advances are never stored on only one node.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
         let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
-        let (is_closing, sessions) = consensus.replica.with_state(|state| {
+
+        let (is_closing, final_sessions) = consensus.replica.with_state(|state| {
             let quota_state = state.quota();
-            let group_state = state.quota().group_state();
-            let is_last = quota_state.rules().is_some() && group_state.is_some_and(GroupState::has_closed);
-            (
-                group_state.is_some_and(|group_state| group_state.is_closing),
-                is_last.then(|| quota_state.last_sequences()),
-            )
+            let Some(group_state) = quota_state.group_state() else { return (false, None) };
+            let is_last = quota_state.rules().is_some() && group_state.has_closed();
+            (group_state.is_closing, is_last.then(|| quota_state.last_sequences()))
         });
-        // Nodes that the group gave up on still have rows in their journals.
-        let by = NodeId(setup.peers.local_id());
-        commands
-            .extend(sessions.map(|sessions| RegionCommand::ListSessions { group: *id, by, sessions }.into()));
+        if let Some(sessions) = final_sessions {
+            // Nodes that the group gave up on still have rows in their journals.
+            let by = NodeId(setup.peers.local_id());
+            commands.push(RegionCommand::ListSessions { group: *id, by, sessions }.into());
+        }
+
         if is_due && write(&setup.global_forward, commands).await {
             sent = sequence;
         }
@@ -100,11 +104,12 @@ async fn maintain(local_group: &LocalGroup) {
         wait_until_leader(local_group, MAINTENANCE_INTERVAL).await;
         let forgotten: BTreeSet<u64> =
             setup.global.with_state(|state| state.nodes().forgotten().map(|(id, _)| id).collect());
-        for node in
-            replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0)))
-        {
+        let gone =
+            replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0)));
+        for node in gone {
             write(forward, vec![Command::ForgetNode { node }]).await;
         }
+
         // Notices carry the global leader's time, so a group is only wrong if it is ahead of that too.
         let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
         if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {

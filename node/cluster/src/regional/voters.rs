@@ -32,12 +32,15 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
             let _retried = raft.initialize(members).await;
         }
         sleep(POLL_INTERVAL).await;
-        let Some(((membership, replication), region)) =
-            leader_status(raft).zip(local_group.with_global_record(|group| group.region.clone()))
-        else {
-            history = None;
+
+        let status = leader_status(raft);
+        let region = local_group.with_global_record(|group| group.region.clone());
+        let (Some((membership, replication)), Some(region)) = (status, region) else {
+            history = None; // Only the leader selects voters, and a new leader starts its observations afresh.
             continue;
         };
+
+        // Find the nodes that may vote.
         let mut view = setup.gossip.peers().borrow().clone();
         view.retain(|_, peer| peer.status.groups.contains_key(&local_group.id.0));
         let mut leaving: BTreeSet<u64> = setup.global.with_state(|state| {
@@ -49,13 +52,17 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
             |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;
         let eligible = view.iter().filter(|(id, peer)| may_vote(peer) && !leaving.contains(id));
         let eligible = eligible.map(|(id, _)| *id).collect();
+
+        // A node must be a learner before it can become a voter.
         if let Some(node) = next_learner(&membership, &eligible, &view) {
-            let added =
-                timeout(COMMIT_TIMEOUT, raft.add_learner(node, view[&node].info.member.clone(), false)).await;
+            let member = view[&node].info.member.clone();
+            let added = timeout(COMMIT_TIMEOUT, raft.add_learner(node, member, false)).await;
             if matches!(added, Ok(Ok(_))) {
                 continue;
             }
         }
+
+        // Promote, demote and remove as the global membership does.
         leaving.extend(surplus_learners(&membership, &eligible));
         let observation = Observation {
             view: &view,
@@ -66,11 +73,14 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
         let thresholds = Thresholds { ready: READY_AFTER, lost: LOST_AFTER, ..Thresholds::default() };
         let statuses =
             history.get_or_insert_with(|| History::new(thresholds)).observe(observation, started.elapsed());
-        let leader = replication.leader;
-        let membership = &membership;
-        let statuses = &statuses;
-        if let Some(change) =
-            plan(PlanInput { leader, membership, statuses, voter_count: VOTERS, preferred: &[] })
+        let input = PlanInput {
+            leader: replication.leader,
+            membership: &membership,
+            statuses: &statuses,
+            voter_count: VOTERS,
+            preferred: &[],
+        };
+        if let Some(change) = plan(input)
             && apply_change(raft, &change).await.is_ok()
         {
             tracing::info!(group = local_group.id.0, "regional group membership: {}", change.step);
@@ -86,10 +96,10 @@ fn next_learner(membership: &Membership, eligible: &BTreeSet<u64>, view: &View) 
     let zone = |node: &u64| &view[node].info.member.zone;
     let members_in_zone = |node: &u64| members.iter().filter(|member| zone(member) == zone(node)).count();
     let is_crowded = members.len() == VOTERS && members.iter().any(|member| members_in_zone(member) > 1);
-    others
-        .into_iter()
-        .min_by_key(members_in_zone)
-        .filter(|best| members.len() < VOTERS || is_crowded && members_in_zone(best) == 0)
+
+    let best = others.into_iter().min_by_key(members_in_zone)?;
+    let is_needed = members.len() < VOTERS || (is_crowded && members_in_zone(&best) == 0);
+    is_needed.then_some(best)
 }
 
 /// Returns the learners that are ineligible or not needed as voters.
@@ -99,7 +109,8 @@ fn surplus_learners(membership: &Membership, eligible: &BTreeSet<u64>) -> Vec<u6
     let is_complete = voters.intersection(eligible).count() >= VOTERS;
     let learners = membership.nodes.iter().filter(|(node, _)| !voters.contains(node));
     let idle = learners.filter(|(node, location)| {
-        !eligible.contains(node) || is_complete && (zones.len() >= VOTERS || zones.contains(location))
+        let adds_no_zone = zones.len() >= VOTERS || zones.contains(location);
+        !eligible.contains(node) || (is_complete && adds_no_zone)
     });
     idle.map(|(node, _)| *node).collect()
 }

@@ -30,6 +30,7 @@ impl Node {
                     .to_owned(),
             );
         }
+
         let metrics = self.metrics();
         let view = self.gossip.peers().borrow().clone();
         let last = metrics.last_log_index.unwrap_or(0);
@@ -41,6 +42,8 @@ impl Node {
                 "node {name} is {more} log entries ahead of this node: run the recovery on node {name}"
             ));
         }
+
+        // A member is lost if gossip does not see it and it does not answer a ping.
         let members = metrics.membership_config.nodes();
         let unseen = members.filter(|(node, _)| **node != self.id() && !view.contains_key(node));
         let pings = unseen.map(|(node, member)| {
@@ -48,7 +51,8 @@ impl Node {
             let member = member.clone();
             async move {
                 let target = Target { node, address: member.address.clone(), lane: Lane::Control };
-                ping(&self.global.peers, &target).await.is_none().then_some((node, member))
+                let has_responded = ping(&self.global.peers, &target).await.is_some();
+                if has_responded { None } else { Some((node, member)) }
             }
         });
         let pings: Vec<_> = pings.collect();
@@ -65,6 +69,7 @@ impl Node {
         self.global.abstention.clear();
         let caught_up = self.forward().catch_up(WRITE_TIMEOUT).await;
         caught_up.map_err(|error| format!("this node is not the leader yet: {error}"))?;
+
         for node in lost.keys().copied() {
             let proposal = Proposal::Forget(NodeRemoval { node, at: stamp() });
             let written = self.forward().write_idempotent(proposal, WRITE_TIMEOUT).await;

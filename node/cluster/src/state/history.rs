@@ -1,6 +1,7 @@
-//! The historical part of the replicated state: segments, the audit log and budget warnings. It exists since data
-//! format
-//! 2. An empty history writes no snapshot sections, so older versions can still read snapshots of format 1.
+//! The historical part of the replicated state: segments, the audit log and budget warnings.
+//!
+//! It exists since data format 2. An empty history writes no snapshot sections, so older versions can still read
+//! snapshots of format 1.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -130,6 +131,7 @@ impl AuditEntry {
 }
 
 impl History {
+    /// Applies the record of the log entry `index`.
     pub(super) fn record(&mut self, index: u64, quota_state: &mut QuotaState, record: &Record) {
         match record {
             Record::Segment(number, step) => self.archive.step(quota_state, *number, *step),
@@ -159,6 +161,7 @@ impl History {
         }
     }
 
+    /// Writes the history's snapshot sections.
     pub(super) fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
         let Self {
             archive: Archive { segments, closing, expired, retention, replacing, replaced },
@@ -183,12 +186,14 @@ impl History {
         pending.iter().try_for_each(|warning| out.item(PENDING_WARNINGS, warning))
     }
 
+    /// Restores a chunk of one of the history's snapshot sections.
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         let Archive { segments, closing, expired, retention, replacing, replaced } = &mut self.archive;
         match chunk.section {
             SEGMENTS => Arc::make_mut(segments).extend(chunk.items::<Segment>()?),
             CLOSING => {
-                closing.get_or_insert_default().offered = chunk.items::<Option<Segment>>()?.pop().flatten();
+                let offered = chunk.items::<Option<Segment>>()?.pop().flatten();
+                closing.get_or_insert_default().offered = offered;
             }
             RETENTION => *retention = chunk.items::<Retention>()?.pop().unwrap_or_default(),
             EXPIRED => Arc::make_mut(expired).extend(chunk.items::<Digest>()?),

@@ -37,18 +37,22 @@ pub(super) fn apply(
     if commands.len() > MAX_COMMANDS {
         return Err(Refused::full("commands in one entry", MAX_COMMANDS));
     }
+
+    let mut outcomes = Vec::with_capacity(commands.len());
     let mut notifications = Vec::new();
-    let outcomes = commands.iter().map(|command| {
-        if let Some(rejected) =
-            check_against_registry(command, nodes).filter(|_| quota_state.group_state().is_none())
-        {
-            return Outcome::Rejected(rejected);
+    for command in commands {
+        // Only the global state has a node registry.
+        let is_global = quota_state.group_state().is_none();
+        if is_global && let Some(rejected) = check_against_registry(command, nodes) {
+            outcomes.push(Outcome::Rejected(rejected));
+            continue;
         }
+
         let applied = quota_state.apply(command, at);
+        outcomes.push(applied.outcome);
         notifications.extend(applied.notifications);
-        applied.outcome
-    });
-    Ok((outcomes.collect(), notifications))
+    }
+    Ok((outcomes, notifications))
 }
 
 /// Closes the sessions of a removed node.

@@ -27,7 +27,7 @@ pub struct EndedGroup {
     pub listed_by: Option<NodeId>,
     /// The sequence number of each session's last batch. Empty if unknown.
     pub sessions: BTreeMap<SessionId, u64>,
-    /// The number of parts that were applied, by source.
+    /// The number of parts that were applied, by source: a session's journal, or `None` for the group's log.
     parts: BTreeMap<Option<SessionId>, u32>,
 }
 
@@ -49,6 +49,7 @@ impl QuotaState {
         }
     }
 
+    /// Records the sessions of an ended group. Only the first voter's list counts.
     pub(super) fn list_sessions(
         &mut self,
         group: SessionId,
@@ -71,6 +72,7 @@ impl QuotaState {
         Ok(())
     }
 
+    /// Records the next part of a source's rows. A part that was already applied is ignored.
     pub(super) fn recover_rows(
         &mut self,
         group: SessionId,
@@ -79,7 +81,8 @@ impl QuotaState {
     ) -> Result<(), Rejected> {
         let ended = self.ended_groups.get_mut(&group).ok_or(Rejected::UnknownSession)?;
         let applied = ended.parts.get(&source).copied().unwrap_or(0);
-        if part > applied || rows.len() > MAX_BATCH_ROWS || applied == 0 && ended.parts.len() > MAX_SESSIONS {
+        let has_too_many_sources = applied == 0 && ended.parts.len() > MAX_SESSIONS;
+        if part > applied || rows.len() > MAX_BATCH_ROWS || has_too_many_sources {
             return Err(Rejected::invalid(
                 "part",
                 format!("part {applied}, with at most {MAX_BATCH_ROWS} rows"),

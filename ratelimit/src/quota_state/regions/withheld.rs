@@ -54,7 +54,7 @@ impl QuotaState {
             return Err(Rejected::invalid("reserved", format!("at most {MAX_REGIONS} valid region names")));
         }
         let sum = reserved.values().copied().fold(0, Amount::saturating_add);
-        if sum > budget.limit || sum > 0 && matches!(budget.window, Window::Rolling(_)) {
+        if sum > budget.limit || (sum > 0 && matches!(budget.window, Window::Rolling(_))) {
             return Err(Rejected::invalid("reserved", "a total of at most the limit, and no rolling window"));
         }
         self.regions.reserved.insert(id, reserved.clone());
@@ -84,12 +84,19 @@ impl QuotaState {
         self.withheld_from(slot, self.region_of(session))
     }
 
+    /// What is withheld from the region `requester`. `None` stands for a holder that is in no region.
     fn withheld_from(&self, slot: u32, requester: Option<&str>) -> Withheld {
         let bucket = &self.buckets[slot];
         let mut all = Withheld::default();
         for (group, amount) in self.unclaimed(slot) {
-            *(if self.is_active(group) { &mut all.advanced } else { &mut all.silent }) += i128::from(amount);
+            if self.is_active(group) {
+                all.advanced += i128::from(amount);
+            } else {
+                all.silent += i128::from(amount);
+            }
         }
+
+        // A reserve is untaken as far as its region has not leased it, and unspent unless a silent holder has it.
         let mut own_untaken = 0;
         let mut own_unspent = 0;
         for region in self.reserved(bucket.budget).into_iter().flat_map(RegionReserves::keys) {
@@ -100,7 +107,9 @@ impl QuotaState {
             for (holder, amount) in leased.chain(self.unclaimed(slot)) {
                 if self.region_of(holder) == Some(region) {
                     untaken = untaken.saturating_sub(amount);
-                    unspent = unspent.saturating_sub(if self.is_active(holder) { 0 } else { amount });
+                    if !self.is_active(holder) {
+                        unspent = unspent.saturating_sub(amount);
+                    }
                 }
             }
             if requester == Some(region) {
@@ -111,6 +120,7 @@ impl QuotaState {
                 all.reserved_unspent += i128::from(unspent);
             }
         }
+
         // Reserves created late in a window may exceed the remainder. Each region's own reserve then takes priority.
         let free = self.free(slot) - all.silent;
         all.reserved = all.reserved.min(free - all.advanced - own_untaken).max(0);

@@ -18,12 +18,16 @@ use crate::unit::Amount;
 use crate::window::Refill;
 
 impl Reporter {
+    /// Applies the response to the in-flight batch, and ignores any other. Returns the waits that have ended.
     pub(in crate::wallet) fn handle(&mut self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
-        let is_ours = |flight: &mut InFlightBatch| {
-            response.session == self.session && flight.batch.sequence == response.sequence
-        };
-        let Some(flight) = self.in_flight.take_if(is_ours) else { return results };
+        let is_awaited = response.session == self.session
+            && self.in_flight.as_ref().is_some_and(|flight| flight.batch.sequence == response.sequence);
+        if !is_awaited {
+            return results;
+        }
+        let Some(flight) = self.in_flight.take() else { return results };
+
         match response.verdict {
             BatchVerdict::Applied => self.on_applied(&flight, response, now, &mut results),
             BatchVerdict::TooLarge => self.requeue(flight, now),
@@ -62,16 +66,17 @@ impl Reporter {
         if fault::planted(PlantedFault::RowsSentTwice) && flight.copies > 1 {
             self.requeue_rows(flight.batch.rows.clone());
         }
-        if self
-            .applied_at
-            .replace(response.at)
-            .is_some_and(|before| response.at.since(before) > FENCED_AFTER_MS)
-        {
+
+        let was_fenced = self.applied_at.is_some_and(|before| response.at.since(before) > FENCED_AFTER_MS);
+        self.applied_at = Some(response.at);
+        if was_fenced {
             self.retire_rolling_leases();
         }
+
         let valid_until = flight.sent_at.plus(self.settings.validity_ms);
         self.shared.set_valid_until(valid_until.max(self.shared.valid_until()).max(NodeTime(1)));
         self.heartbeat_at = flight.sent_at.plus(self.settings.validity_ms / HEARTBEATS);
+
         let clocks = Clocks { at: response.at, sent_at: flight.sent_at, now };
         let items = flight.batch.items.iter().zip(&flight.contexts).zip(&response.items);
         for ((item, context), item_response) in items {
@@ -127,11 +132,14 @@ impl Reporter {
                         (round_trip_ms, validity_ms / HEARTBEATS),
                     );
                 }
+
                 let entry_is_sharing = entry.is_sharing();
                 let has_more = item.keep == Keep::Open && entry.has_unreported(context);
                 if let Some(tracked) = entry.find(state.lease) {
                     let is_prompted = is_stale && entry.leases[tracked].is_share();
-                    entry.leases[tracked].recalled |= state.recalled || is_prompted;
+                    if state.recalled || is_prompted {
+                        entry.leases[tracked].recalled = true;
+                    }
                     self.leases.insert(state.lease, context.index);
                 }
                 if state.recalled || entry_is_sharing {
@@ -205,6 +213,7 @@ impl Reporter {
         self.is_lost
     }
 
+    /// Continues under a new session after the old one was lost.
     pub(in crate::wallet) fn resume(&mut self, session: SessionId, now: NodeTime) {
         if !self.is_lost {
             return;

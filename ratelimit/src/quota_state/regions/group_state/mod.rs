@@ -108,8 +108,7 @@ impl GroupState {
         self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
     }
 
-    /// Whether the group's grant permit has expired. Nodes' leases must not be
-    /// renewed after that.
+    /// Whether the group's grant permit has expired. Nodes' leases must not be renewed after that.
     pub fn is_grant_permit_expired(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
     }

@@ -18,6 +18,7 @@ pub(super) const IN_USE_MS: u64 = 3_000;
 const RECALL_MS: u64 = 1_000;
 
 impl QuotaState {
+    /// Applies the next notices, and drafts a report if one is due.
     pub(in crate::quota_state::regions) fn apply_notices(
         &mut self,
         batch: &Notices,
@@ -29,6 +30,7 @@ impl QuotaState {
         if batch.after != self.group_state_mut().notices_applied {
             return Ok(()); // Another leader already applied these notices.
         }
+
         let mut changed = BTreeSet::new();
         let mut resized = BTreeSet::new();
         for Notice(kind) in &batch.notices {
@@ -45,11 +47,15 @@ impl QuotaState {
                 }
                 NoticeKind::Terms { id, budget, advance } => {
                     self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
-                    changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
+                    if self.has_open_buckets(*id) {
+                        changed.insert(*id);
+                    }
                 }
                 NoticeKind::Defined { id, definition, advance } => {
                     self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
-                    changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
+                    if self.has_open_buckets(*id) {
+                        changed.insert(*id);
+                    }
                 }
                 NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
                 NoticeKind::Lent { bucket, window, granted, covered, availability } => {
@@ -75,21 +81,28 @@ impl QuotaState {
                 }
             }
         }
+
         for slot in resized {
             self.notify_denied(slot, notifications);
         }
         if !changed.is_empty() {
             self.apply_changed_terms(&changed, notifications);
         }
-        let now = self.now;
+
         // A closing group reports at once, because its time may be standing still (see `is_ahead_of`).
         let is_closing = self.rules.is_some() && self.group_state_mut().is_closing;
-        if self.group_state_mut().is_due(if is_closing { Timestamp::NEVER } else { now }) {
+        let now = if is_closing { Timestamp::NEVER } else { self.now };
+        if self.group_state_mut().is_due(now) {
             self.draft_report();
         }
         Ok(())
     }
 
+    fn has_open_buckets(&self, budget: BudgetId) -> bool {
+        self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0)
+    }
+
+    /// Adapts the open buckets of `budgets` to their new terms.
     fn apply_changed_terms(
         &mut self,
         budgets: &BTreeSet<BudgetId>,
@@ -108,6 +121,7 @@ impl QuotaState {
         }
     }
 
+    /// Stores a budget's definition and advance. Without a definition, deletes the budget.
     fn apply_terms(
         &mut self,
         id: BudgetId,
@@ -128,6 +142,7 @@ impl QuotaState {
         }
     }
 
+    /// Adds to a bucket what the global quota state has lent, and the overrun that it has covered.
     fn apply_grant(
         &mut self,
         slot: u32,
@@ -136,10 +151,10 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let now = self.now;
-        let taken = self.group_state_mut().confirmed_reports;
+        let confirmed_reports = self.group_state_mut().confirmed_reports;
         let before = self.current_availability(slot);
         let borrowed = self.borrowed_mut(slot);
-        if borrowed.claimed_in.is_none_or(|report| report > taken) {
+        if borrowed.claimed_in.is_none_or(|report| report > confirmed_reports) {
             return; // The grant was for an earlier, closed lease and is returned with it.
         }
         borrowed.owed = borrowed.owed.saturating_sub(covered);
@@ -150,9 +165,11 @@ impl QuotaState {
         if let Some(minted) = &mut self.buckets[slot].minted {
             minted.total = minted.total.saturating_add(granted).saturating_add(covered);
         }
-        if before.is_some_and(|before| {
+
+        let may_denials_be_stale = before.is_some_and(|before| {
             before.capacity < availability.capacity || before.silent > availability.silent
-        }) {
+        });
+        if may_denials_be_stale {
             self.notify_all_denied(slot, notifications);
         }
         if availability.soon < self.restock_amount(slot) {
@@ -163,6 +180,7 @@ impl QuotaState {
         }
     }
 
+    /// Returns a part of a bucket that depends on the urgency, and recalls the nodes' leases.
     fn apply_recall(
         &mut self,
         slot: u32,

@@ -1,7 +1,7 @@
 //! Drafts a regional group's next report to the global quota state: bucket deltas, requests and rows. The report
 //! becomes part of the group's state before it is sent, so a new leader sends the same report.
 
-use std::mem::{replace, take};
+use std::mem::take;
 
 use super::notices::IN_USE_MS;
 use crate::quota_state::QuotaState;
@@ -19,6 +19,7 @@ const WANTED_MS: u64 = 1_000;
 pub(super) const TOP_UP_MS: u64 = 10_000;
 
 impl QuotaState {
+    /// Drafts the next report. Urgent buckets come first, and what does not fit is left for a later report.
     pub(super) fn draft_report(&mut self) {
         let mut deltas = Vec::new();
         while deltas.len() < MAX_ITEMS {
@@ -58,6 +59,7 @@ impl QuotaState {
         rows
     }
 
+    /// What has changed in a bucket since the last report. Marks those changes as reported.
     fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
         let request = self.bucket_request(slot);
         let idle = self.unlent(slot);
@@ -66,11 +68,15 @@ impl QuotaState {
         let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
         let bucket = &self.buckets[slot];
         let window = bucket.window;
-        let spent = bucket.spent;
+        let total_spent = bucket.spent;
         let bucket = bucket.name();
         let now = self.now;
+
         let own = self.borrowed_mut(slot);
-        let spent = spent - replace(&mut own.spent, spent);
+        let spent = total_spent - own.spent;
+        let newly_forfeited = forfeited - own.forfeited;
+        own.spent = total_spent;
+        own.forfeited = forfeited;
         let overrun = lacking.saturating_sub(own.owed).min(spent);
         own.owed += overrun;
         let delta = BucketDelta {
@@ -79,7 +85,7 @@ impl QuotaState {
             claim: own.claimed_in.is_none().then_some(own.advance),
             refilled: take(&mut own.refilled),
             settled: spent - overrun,
-            forfeited: forfeited - replace(&mut own.forfeited, forfeited),
+            forfeited: newly_forfeited,
             overrun,
             returned: take(&mut own.returned),
             idle,
@@ -94,6 +100,7 @@ impl QuotaState {
         delta
     }
 
+    /// What the group asks of the global quota state for a bucket.
     fn bucket_request(&mut self, slot: u32) -> BucketRequest {
         let refused = self.borrowed_mut(slot).refused.take();
         let free = self.free(slot);
@@ -101,30 +108,35 @@ impl QuotaState {
         let need = self.total_need(slot);
         // Only an ordinary request can find out that a need exceeds the bucket's capacity.
         let capacity = base_capacity(self.rule_of(slot));
-        let share = demand.filter(|_| refused.is_none_or(|min_need| min_need <= capacity));
+        let may_exceed_capacity = refused.is_some_and(|min_need| min_need > capacity);
+        let share = if may_exceed_capacity { None } else { demand };
         if share.is_none() {
             self.shares.forget_bucket(slot);
         }
+
         let bucket = &self.buckets[slot];
         let is_over = bucket.window.end <= self.now || self.budgets[&bucket.budget].deleted;
-        match (bucket.leases, is_over) {
-            (0, true) => return BucketRequest::Close,
-            (0, false) => return self.idle_request(slot),
-            (_, true) => return BucketRequest::Nothing,
-            (_, false) => {}
+        let is_leased = bucket.leases > 0;
+        if is_over {
+            return if is_leased { BucketRequest::Nothing } else { BucketRequest::Close };
+        }
+        if !is_leased {
+            return self.idle_request(slot);
         }
         if let Some(demand) = share {
             return BucketRequest::Share { demand, need };
         }
+
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let denied =
             self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
-        let (min_need, need) =
-            refused.map_or((0, 0), |min_need| (lacking(min_need.min(denied)), lacking(denied)));
-        match self.restock_amount(slot) {
-            0 if need == 0 => BucketRequest::Nothing,
-            want => BucketRequest::More { want, need, min_need },
+        let min_need = refused.map_or(0, |smallest| lacking(smallest.min(denied)));
+        let need = if refused.is_some() { lacking(denied) } else { 0 };
+        let want = self.restock_amount(slot);
+        if want == 0 && need == 0 {
+            return BucketRequest::Nothing;
         }
+        BucketRequest::More { want, need, min_need }
     }
 
     /// An unleased bucket is closed once it holds a full advance. Otherwise another check is scheduled.
