@@ -4,6 +4,8 @@
 //! stop all refills until that day comes. A node therefore compares clocks when it starts and when its clock jumps. If
 //! its clock is wrong, it uses its peers' time until the clock is corrected.
 
+use std::cmp::Reverse;
+
 use crate::time::Timestamp;
 
 /// Clocks agree if they differ by at most this much. That covers the error of reading a clock over the network.
@@ -28,13 +30,17 @@ pub fn compare(own: Reading, peers: &[Reading], asked: usize) -> Reading {
         // This includes an operator's correction of all clocks.
         return Reading { cluster: own.wall, is_verified: true, ..own };
     }
+
+    // Otherwise the nodes vote on the time. If any clocks are verified, only those vote.
     let mut voters: Vec<&Reading> = peers.iter().chain([&own]).collect();
     let has_verified = voters.iter().any(|voter| voter.is_verified);
     voters.retain(|voter| voter.is_verified || !has_verified);
     let support = |time: Timestamp| voters.iter().filter(|voter| agree(voter.cluster, time)).count();
     // In a tie the earlier time wins, because a step forward cannot be undone.
-    let best = voters.iter().map(|voter| voter.cluster).max_by_key(|time| (support(*time), !time.0));
+    let best = voters.iter().map(|voter| voter.cluster).max_by_key(|time| (support(*time), Reverse(*time)));
     let best = best.unwrap_or(own.cluster);
+
+    // Prefer this node's own clocks, if they agree with the result.
     let cluster = [own.wall, own.cluster].into_iter().find(|time| agree(*time, best)).unwrap_or(best);
     Reading { cluster, is_verified: has_verified || is_majority(support(best)), ..own }
 }

@@ -35,8 +35,13 @@ impl SpendHistory {
         }
         self.0.push((at, spent));
         if self.0.len() > MAX_POINTS {
-            let crowded = (1..MAX_POINTS).min_by_key(|at| self.0[at + 1].0.since(self.0[at - 1].0));
-            self.0.remove(crowded.unwrap_or(1));
+            let gap_without = |index: &usize| {
+                let (previous, _) = self.0[index - 1];
+                let (next, _) = self.0[index + 1];
+                next.since(previous)
+            };
+            let most_crowded = (1..MAX_POINTS).min_by_key(gap_without).unwrap_or(1);
+            self.0.remove(most_crowded);
         }
     }
 
@@ -57,11 +62,13 @@ impl SpendHistory {
         if window.end >= Span::ALWAYS.end || now.since(window.start) < min_ms {
             return None;
         }
+
         let quarter_ago = self.0.iter().rfind(|(at, _)| now.since(*at) >= length_ms / 4);
         let from = quarter_ago.or(self.0.first()).filter(|(at, _)| now.since(*at) >= min_ms);
         let (then, before) = from.copied().unwrap_or((window.start, 0));
         let increase = spent.saturating_sub(before);
         let elapsed_ms = now.since(then);
+
         let at_end = spent.saturating_add(scaled(window.end.since(now), increase, elapsed_ms));
         let runs_out = (at_end > allowed || spent >= allowed)
             .then(|| now.plus(scaled(allowed.saturating_sub(spent), elapsed_ms, increase)));
@@ -69,6 +76,7 @@ impl SpendHistory {
     }
 }
 
+/// Computes `value * times / by` without overflow.
 fn scaled(value: u64, times: u64, by: u64) -> u64 {
     u64::try_from(u128::from(value) * u128::from(times) / u128::from(by.max(1))).unwrap_or(u64::MAX)
 }

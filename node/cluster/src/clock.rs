@@ -49,6 +49,7 @@ pub fn correction_ms() -> i64 {
     if lock(&CLOCK).peer_offset_ms.is_some() { cluster.0.cast_signed() - wall.0.cast_signed() } else { 0 }
 }
 
+/// Reads this node's wall clock and cluster time.
 pub(crate) fn reading() -> Reading {
     let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let wall_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
@@ -101,22 +102,26 @@ const MAX_SLEW_MS: i64 = 500;
 const ACCEPT_JUMP_AFTER_MS: i64 = 60_000;
 
 impl JumpFilter {
+    /// Returns the wall-clock time, or during a jump that is not accepted yet, the time without that jump.
     fn read(&mut self, uptime_ms: i64, wall_ms: i64) -> i64 {
         let is_near = |one: i64, other: i64| one.abs_diff(other) <= MAX_SLEW_MS.unsigned_abs();
         let observed = wall_ms - uptime_ms;
         let offset = *self.offset_ms.get_or_insert(observed);
-        let since = match self.pending_jump {
-            _ if is_near(observed, offset) => None,
-            Some((other, since)) if is_near(observed, other) => Some(since),
-            Some(_) | None => Some(uptime_ms),
-        };
-        self.pending_jump = since.map(|since| (observed, since));
-        if since.is_none_or(|since| uptime_ms - since >= ACCEPT_JUMP_AFTER_MS) {
-            self.offset_ms = Some(observed);
-            self.pending_jump = None;
-            return wall_ms;
+
+        if !is_near(observed, offset) {
+            let jumped_at = match self.pending_jump {
+                Some((pending, since)) if is_near(observed, pending) => since,
+                Some(_) | None => uptime_ms,
+            };
+            if uptime_ms - jumped_at < ACCEPT_JUMP_AFTER_MS {
+                self.pending_jump = Some((observed, jumped_at));
+                return uptime_ms + offset;
+            }
         }
-        uptime_ms + offset
+
+        self.offset_ms = Some(observed);
+        self.pending_jump = None;
+        wall_ms
     }
 }
 

@@ -30,12 +30,14 @@ impl QuotaState {
     /// run out, this is the bucket of the next window, which grants nothing before that window is known.
     pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let window = match self.current_window(name) {
+            Ok(window) => window,
             Err(Rejected::NoWindow) => {
-                self.budget_by_id(name.budget).and_then(|rule| rule.window.span_to_charge(self.now))
+                let budget = self.budget_by_id(name.budget).ok_or(Rejected::NoWindow)?;
+                budget.window.span_to_charge(self.now).ok_or(Rejected::NoWindow)?
             }
-            known => Some(known?),
+            Err(rejected) => return Err(rejected),
         };
-        self.bucket_in(name, window.ok_or(Rejected::NoWindow)?)
+        self.bucket_in(name, window)
     }
 
     /// Sets the end of a bucket's open-ended window, if the calendar now has it.
@@ -85,6 +87,7 @@ impl QuotaState {
         self.index.find(BucketLookup { budget: name.budget, key: &name.key, start }, &self.buckets)
     }
 
+    /// Finds or opens the named bucket in `window`.
     fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<u32, Rejected> {
         if let Some(slot) = self.find(name, window.start) {
             return Ok(slot);
@@ -98,7 +101,7 @@ impl QuotaState {
         self.open_bucket(name, window).ok_or_else(|| Rejected::full("buckets", MAX_BUCKETS))
     }
 
-    /// Returns `None` if the budget is unknown or no slot is left.
+    /// Opens a bucket and returns its slot. Returns `None` if the budget is unknown or no slot is left.
     pub(super) fn open_bucket(&mut self, name: &BucketName, window: Span) -> Option<u32> {
         let entry = self.budgets.get_mut(&name.budget)?;
         let bucket = Bucket::new(name.budget, entry.rule(&name.key), name.key.clone(), window, self.now);
@@ -120,7 +123,8 @@ impl QuotaState {
         }
     }
 
-    /// Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A bucket is listed at most once.
+    /// Cancels a bucket's check. Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A
+    /// bucket is listed at most once.
     fn cancel_check(&mut self, slot: u32) {
         let at = std::mem::replace(&mut self.buckets[slot].due, Timestamp::NEVER);
         if let Some(slots) = self.due.get_mut(&at) {
@@ -157,6 +161,7 @@ impl QuotaState {
         self.unlink(slot);
     }
 
+    /// Forfeits a lease's balance, but leaves the lease open.
     pub(super) fn count_as_spent(&mut self, slot: u32) {
         let lease = &self.leases[slot];
         let bucket = lease.bucket;
@@ -170,6 +175,7 @@ impl QuotaState {
         }
     }
 
+    /// Removes a lease from its bucket and its session, and closes the bucket if it is over.
     fn unlink(&mut self, slot: u32) {
         let Some(lease) = self.leases.remove(slot) else { return };
         if let Some(slots) = self.session_leases.get_mut(&lease.session) {
@@ -178,9 +184,12 @@ impl QuotaState {
         self.regions.forget_lease(lease.session, slot);
         self.shares.forget_lease(slot);
         self.forget_lease_demand(lease.session, slot);
+
         let bucket = &mut self.buckets[lease.bucket];
         bucket.leases -= 1;
-        bucket.denied -= u32::from(lease.denied_need > 0);
+        if lease.denied_need > 0 {
+            bucket.denied -= 1;
+        }
         if bucket.first_lease == slot {
             bucket.first_lease = lease.next;
         } else {
@@ -223,6 +232,7 @@ impl QuotaState {
             }
             return;
         }
+
         // A rolling bucket that is full again is equivalent to a new one.
         let rule = entry.rule(&bucket.key);
         bucket.mint(rule, elsewhere, now);
@@ -237,6 +247,7 @@ impl QuotaState {
         }
     }
 
+    /// Removes a bucket, adds it to its budget's history, and carries its debt forward.
     pub(super) fn close(&mut self, slot: u32) {
         let debt = self.debt(slot);
         self.cancel_check(slot);

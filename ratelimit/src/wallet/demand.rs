@@ -115,6 +115,7 @@ fn decay_weight(passed_ms: u64) -> u128 {
     u128::from(whole - whole * part / (2 * HALF_LIFE_MS))
 }
 
+/// The weighted average of two values. `weight` is that of `old`, scaled by 2^16.
 fn blend(old: u128, new: u128, weight: u128) -> u128 {
     let max = u128::MAX >> 18;
     (old.min(max) * weight + new.min(max) * ((1 << 16) - weight)) >> 16

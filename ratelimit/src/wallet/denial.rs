@@ -8,6 +8,8 @@
 //! - The leader only promises a notification when the last denied need, or a larger need, can be met. Denials of
 //!   smaller needs therefore expire quickly.
 
+use std::cmp::Ordering;
+
 use super::local_bucket::CONTENDED_TTL_MS;
 use crate::time::NodeTime;
 use crate::unit::Amount;
@@ -51,6 +53,7 @@ pub(super) struct Denials {
 }
 
 impl Denied {
+    /// How permanent the reason is. A higher rank is more permanent.
     const fn rank(self) -> u8 {
         match self {
             Self::Contended => 0,
@@ -70,6 +73,8 @@ impl Denials {
         if let Some(denial) = too_large.filter(|denial| query.amount >= denial.need) {
             return Some(denial.reason);
         }
+
+        // The nearest denied needs on both sides.
         let below = self.needs.iter().rev().filter(valid).find(|denial| denial.need <= query.need)?;
         let above = self.needs.iter().filter(valid).find(|denial| denial.need >= query.need);
         let is_sure = match below.reason {
@@ -100,9 +105,11 @@ impl Denials {
         }
         // Drop the older denials that contradict this one.
         self.needs.retain(|old| {
-            let is_contradicted = old.need == need
-                || old.need < need && old.reason.rank() > reason.rank()
-                || old.need > need && old.reason.rank() < reason.rank();
+            let is_contradicted = match old.need.cmp(&need) {
+                Ordering::Less => old.reason.rank() > reason.rank(),
+                Ordering::Equal => true,
+                Ordering::Greater => old.reason.rank() < reason.rank(),
+            };
             !is_contradicted && now < old.expires_at
         });
         if self.needs.len() >= MAX_DENIALS {

@@ -53,8 +53,10 @@ impl FormatUpgrade {
                 state.cluster().filter(|cluster| cluster.format < self.format).map(|cluster| cluster.revision)
             });
             let Some(revision) = outdated_revision else { continue };
-            let (result, ()) =
-                tokio::join!(self.attempt(revision), sleep(RETRY_INTERVAL.saturating_sub(POLL_INTERVAL)));
+
+            // The pause runs beside the attempt, so that a fast failure is not retried at once.
+            let pause = sleep(RETRY_INTERVAL.saturating_sub(POLL_INTERVAL));
+            let (result, ()) = tokio::join!(self.attempt(revision), pause);
             if let Err(error) = result
                 && warned_at.is_none_or(|at| at.elapsed() > WARN_INTERVAL)
             {
@@ -69,14 +71,17 @@ impl FormatUpgrade {
         let format = self.format;
         let responses = self.peer_query.clone().query_all(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
         let peers = responses.into_iter().filter_map(|response| {
-            let accepted: u32 = str::from_utf8(&response.response.ok()?).ok()?.parse().ok()?;
-            (accepted >= format).then_some(response.node)
+            let body = response.response.ok()?;
+            let newest_accepted: u32 = str::from_utf8(&body).ok()?.parse().ok()?;
+            (newest_accepted >= format).then_some(response.node)
         });
         let accepting: BTreeSet<u64> = peers.chain([self.node]).collect();
+
         self.forward.catch_up(TIMEOUT).await.map_err(|error| error.to_string())?;
         if !self.replica.with_state(|state| state.nodes().all().all(|(node, _)| accepting.contains(&node))) {
             return Ok(());
         }
+
         let change = Proposal::Change(Box::new(Change { expects, setting: Setting::Format(format) }));
         let written = self.forward.write(change, TIMEOUT).await.map_err(|error| error.to_string())?;
         if let Applied::Refused(reason) = written.applied {

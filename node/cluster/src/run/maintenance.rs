@@ -55,6 +55,7 @@ impl Controller {
             if self.sync_members().await {
                 continue; // The membership has changed.
             }
+
             let (forgotten, wanted, preferred) = self.replica.with_state(|state| {
                 let forgotten: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
                 let cluster = state.cluster();
@@ -73,10 +74,14 @@ impl Controller {
                 };
                 history.observe(observation, started.elapsed())
             };
-            let membership = &membership;
-            let statuses = &statuses;
-            let input =
-                PlanInput { leader, membership, statuses, voter_count: wanted.into(), preferred: &preferred };
+
+            let input = PlanInput {
+                leader,
+                membership: &membership,
+                statuses: &statuses,
+                voter_count: wanted.into(),
+                preferred: &preferred,
+            };
             let Some(change) = plan(input) else { continue };
             if matches!(change.step, Step::Remove(node) if !forgotten.contains(&node)) {
                 continue; // A leaving node needs the log until it is forgotten, to close its regional group.
@@ -101,7 +106,9 @@ impl Controller {
             let current = gossiped.as_ref().unwrap_or(registered_as);
             match members.get_node(node) {
                 None => return self.add_learner(*node, current.clone()).await,
-                Some(known) if known != current => _ = moved.insert(*node, current.clone()),
+                Some(known) if known != current => {
+                    moved.insert(*node, current.clone());
+                }
                 Some(_) => {}
             }
         }
@@ -160,6 +167,7 @@ pub(super) async fn track_addresses(
     }
 }
 
+/// The live nodes in this node's region that have applied any of the log.
 fn nodes_in_region(view: &View, local_id: u64) -> Vec<u64> {
     let region = view.get(&local_id).map(|own| &own.info.member.region);
     view.iter()

@@ -107,6 +107,7 @@ impl Archive {
         self.closing.as_ref()?.offered
     }
 
+    /// Applies a step in closing the segment `number`. A step that is not the next one is ignored.
     pub(super) fn step(&mut self, quota_state: &mut QuotaState, number: usize, step: Step) {
         if number != self.committed() || number >= MAX_SEGMENTS {
             return;
@@ -128,20 +129,24 @@ impl Archive {
 
     /// The files that a segment has replaced, directly or not. The original comes last.
     pub fn predecessors(&self, mut digest: Digest) -> Vec<Segment> {
-        let chain = self.replaced.iter().rev().filter(|one| {
-            let is_next = one.new.digest == digest;
-            digest = if is_next { one.old.digest } else { digest };
-            is_next
-        });
-        chain.map(|one| one.old).collect()
+        let mut predecessors = Vec::new();
+        for replacement in self.replaced.iter().rev() {
+            if replacement.new.digest == digest {
+                predecessors.push(replacement.old);
+                digest = replacement.old.digest;
+            }
+        }
+        predecessors
     }
 
-    /// Ignores invalid replacements. A late duplicate, whose segments are gone, leaves the current offer alone.
+    /// Replaces the current offer with the valid ones of `offered`. A late duplicate, whose segments are gone, leaves
+    /// the current offer alone.
     pub(super) fn offer_replacements(&mut self, offered: &[Replacement]) {
         let is_valid = |Replacement { old, new }: &&Replacement| {
+            let covers_same_rows = *old == Segment { digest: old.digest, bytes: old.bytes, ..*new };
             let mut known = self.segments.iter().chain(self.replaced.iter().map(|one| &one.old));
             self.segments.contains(old)
-                && *old == Segment { digest: old.digest, bytes: old.bytes, ..*new }
+                && covers_same_rows
                 && known.all(|segment| segment.digest != new.digest)
         };
         let valid: Vec<_> = offered.iter().take(MAX_REPLACING).filter(is_valid).copied().collect();
@@ -150,6 +155,7 @@ impl Archive {
         }
     }
 
+    /// Commits the offered replacements whose new files have these digests.
     pub(super) fn replace(&mut self, digests: &[Digest]) {
         for replacement in self.replacing.extract_if(.., |one| digests.contains(&one.new.digest)) {
             let mut segments = Arc::make_mut(&mut self.segments).iter_mut();

@@ -82,13 +82,17 @@ impl State {
         let mut out = Writer::begin(self.cluster_id(), output)?;
         let format = cluster.as_ref().map_or(FORMAT, |cluster| cluster.format);
         out.item(METADATA, &Metadata { format, position })?;
-        cluster.iter().try_for_each(|cluster| out.item(CLUSTER, cluster))?;
+        if let Some(cluster) = cluster {
+            out.item(CLUSTER, cluster)?;
+        }
         nodes.all().try_for_each(|node| out.item(NODES, &node))?;
         nodes.forgotten().try_for_each(|node| out.item(FORGOTTEN, &node))?;
         resources.all().try_for_each(|(key, resource)| out.item(RESOURCES, &(key, resource.as_ref())))?;
         out.item(REVISION, &resources.revision())?;
         history.write(&mut out)?;
-        object_key.iter().try_for_each(|key| out.item(OBJECT_KEY, key))?;
+        if let Some(key) = object_key {
+            out.item(OBJECT_KEY, key)?;
+        }
         quota.write(&mut out)?;
         out.finish()
     }
@@ -98,21 +102,23 @@ impl State {
         let mut reader = Reader::begin(input)?;
         let mut state = Self::new(seed);
         let mut quota = QuotaStateRestorer::new(seed);
+
         let metadata =
             reader.chunk()?.filter(|chunk| chunk.section == METADATA).ok_or(RestoreError::MissingMetadata)?;
         let [Metadata { format, position }] =
             <[Metadata; 1]>::try_from(metadata.items()?).map_err(|_| RestoreError::MissingMetadata)?;
         cluster::check_supported(format).map_err(RestoreError::UnsupportedFormat)?;
+
         while let Some(chunk) = reader.chunk()? {
             if chunk.section < SECTIONS { quota.restore(&chunk)? } else { state.restore_chunk(&chunk)? }
         }
         state.quota = quota.finish().map_err(RestoreError::Inconsistent)?;
         state.configure_quota_state();
-        if reader.cluster() == state.cluster_id() {
-            Ok(Restored { state, position })
-        } else {
-            Err(RestoreError::ClusterMismatch)
+
+        if reader.cluster() != state.cluster_id() {
+            return Err(RestoreError::ClusterMismatch);
         }
+        Ok(Restored { state, position })
     }
 
     fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
@@ -121,8 +127,9 @@ impl State {
             NODES => self.nodes.known.extend(chunk.items::<(u64, Node)>()?),
             FORGOTTEN => self.nodes.forgotten.extend(chunk.items::<(u64, Forgotten)>()?),
             RESOURCES => {
-                let resources = chunk.items::<(ResourceKey, Resource)>()?.into_iter();
-                resources.for_each(|(key, resource)| self.resources.restore(key, resource));
+                for (key, resource) in chunk.items::<(ResourceKey, Resource)>()? {
+                    self.resources.restore(key, resource);
+                }
             }
             REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
             OBJECT_KEY => self.object_key = chunk.items()?.pop(),

@@ -41,6 +41,7 @@ const MAX_QUEUED_REPLIES: usize = 256;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
+/// Maximum number of entries that are proposed and not yet committed.
 const MAX_IN_FLIGHT: usize = 32;
 /// Interval of the `Tick` command, which advances the quota state's time, while wallets are active.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,6 +60,7 @@ struct Inner {
     forward: Forward,
     node: u64,
     queue: mpsc::Sender<Queued>,
+    /// Where to send the notifications of each connected session.
     wallets: Mutex<BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>>,
     entries: AtomicU64,
     batches: AtomicU64,
@@ -73,6 +75,7 @@ pub struct BatcherStats {
     pub batches: u64,
 }
 
+/// A batch that waits for the next entry.
 struct Queued {
     batch: Batch,
     reply_to: mpsc::Sender<LeaderMessage>,
@@ -145,6 +148,7 @@ impl Batcher {
         BatcherStats { entries: load(&self.0.entries), batches: load(&self.0.batches) }
     }
 
+    /// Queues the batches of one wallet, until it disconnects or this node is no longer the leader.
     async fn receive_batches(
         self,
         caller: u64,
@@ -191,15 +195,19 @@ impl Batcher {
     async fn may_serve(&self, batch: &Batch) -> bool {
         let started = Instant::now();
         loop {
-            let status = self.0.replica.with_state(|state| {
+            let (is_expired, has_unknown_budget) = self.0.replica.with_state(|state| {
                 let quota_state = state.quota();
-let now = stamp();
-                let group_state = quota_state.group_state()?;
-                let is_new =
-                    |item: &Item| matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget));
-                Some((group_state.is_grant_permit_expired(now), !group_state.is_partitioned(now) && batch.items.iter().any(is_new)))
+                let now = stamp();
+                let Some(group_state) = quota_state.group_state() else { return (false, false) };
+
+                let names_unknown_budget = |item: &Item| {
+                    matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget))
+                };
+                // A partitioned group cannot learn of a budget, so waiting would not help.
+                let is_connected = !group_state.is_partitioned(now);
+                let has_unknown_budget = is_connected && batch.items.iter().any(names_unknown_budget);
+                (group_state.is_grant_permit_expired(now), has_unknown_budget)
             });
-            let (is_expired, has_unknown_budget) = status.unwrap_or_default();
             if !has_unknown_budget || started.elapsed() >= CATCH_UP_TIMEOUT {
                 return !is_expired;
             }
@@ -254,7 +262,8 @@ let now = stamp();
                     let is_idle = last_batch_at.elapsed() > IDLE_TICK_INTERVAL && !has_groups;
                     if self.is_leader() && (!is_idle || ticked_at.elapsed() > IDLE_TICK_INTERVAL) {
                         ticked_at = Instant::now();
-                        let _may_time_out = tokio::time::timeout(FILL_TIMEOUT, self.write(vec![Command::Tick])).await;
+                        let written = self.write(vec![Command::Tick]);
+                        let _may_time_out = tokio::time::timeout(FILL_TIMEOUT, written).await;
                     }
                     continue;
                 }
@@ -270,6 +279,7 @@ let now = stamp();
         }
     }
 
+    /// Commits the batches as one entry, and sends each wallet its response.
     async fn commit_batches(&self, queued: Vec<Queued>) {
         let (batches, reply_to): (Vec<_>, Vec<_>) =
             queued.into_iter().map(|entry| (entry.batch, entry.reply_to)).unzip();
@@ -291,6 +301,7 @@ let now = stamp();
         }
     }
 
+    /// Proposes commands, and returns the responses to their batches. `None` if they are not known to be applied.
     async fn write(&self, commands: Vec<Command>) -> Option<Vec<BatchResponse>> {
         let proposal = Proposal::Quota { at: stamp(), commands };
         let written = tokio::time::timeout(COMMIT_TIMEOUT, self.0.raft.client_write(proposal)).await;

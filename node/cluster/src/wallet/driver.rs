@@ -116,7 +116,6 @@ impl Driver {
             wallet: Wallet::new(opened.session, Settings::default()),
             journal,
             waiting: Mutex::default(),
-
             wake: tokio::sync::Notify::new(),
             counters: WalletCounters::default(),
         });
@@ -188,7 +187,8 @@ impl Driver {
     /// spent, because the record of that spending was lost. If the disk recovers while this process runs, the usage
     /// rows are reported under a new session.
     fn forfeit(&mut self) {
-        if self.forfeited.replace(self.session) != Some(self.session) {
+        if self.forfeited != Some(self.session) {
+            self.forfeited = Some(self.session);
             tracing::error!("the journal may have lost records: this node's leases count as spent");
             self.spawn_close(self.session);
         }
@@ -229,17 +229,21 @@ impl Driver {
         }
     }
 
-    /// After a failed flush, the wallet retries the batch.
+    /// Sends the in-flight batch now that its record is durable. After a failed flush, the wallet retries the batch.
     fn handle_flush(&mut self, flushed_sequence: Option<u64>) {
-        if let Some(sequence) = flushed_sequence {
-            self.flushed_sequence = sequence;
-            if self.send_count == 0 {
-                self.in_flight = self.shared.wallet.amend(clock::now()).or(self.in_flight.take());
-            }
-            self.send();
+        let Some(sequence) = flushed_sequence else { return };
+        self.flushed_sequence = sequence;
+
+        // A batch that was never sent can still take the lease requests that arrived during the flush.
+        if self.send_count == 0
+            && let Some(amended) = self.shared.wallet.amend(clock::now())
+        {
+            self.in_flight = Some(amended);
         }
+        self.send();
     }
 
+    /// Handles a message from the leader, or a change of the link if `reply` is `None`.
     fn handle_message(&mut self, reply: Option<LeaderMessage>) {
         match reply {
             Some(LeaderMessage::Response { group: _, response }) if response.session == self.session => {
@@ -289,9 +293,10 @@ impl Driver {
                     return;
                 }
                 self.in_flight = None;
+
                 let counters = &self.shared.counters;
-                let latency_ms =
-                    clock::now().0.saturating_sub(counters.pending_since.swap(0, Ordering::Relaxed));
+                let pending_since = counters.pending_since.swap(0, Ordering::Relaxed);
+                let latency_ms = clock::now().0.saturating_sub(pending_since);
                 counters.latency_ms.store(latency_ms.min(self.last_latency_ms), Ordering::Relaxed);
                 self.last_latency_ms = latency_ms;
                 histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());

@@ -70,17 +70,15 @@ pub(crate) fn unreported_rows(
     sessions: &BTreeMap<SessionId, u64>,
 ) -> io::Result<Vec<(SessionId, Vec<Rows>)>> {
     let journals = PreviousJournals::read(&directory.join(JOURNAL), boot)?;
-    let open = journals
-        .sessions()
-        .into_iter()
-        .filter(|session| sessions.is_empty() || sessions.contains_key(session));
-    let parts = |session| {
-        Some((
-            session,
-            journal::unreported_rows(journals.replayed(session)?, sessions.get(&session).copied()),
-        ))
-    };
-    Ok(open.filter_map(parts).collect())
+    let mut unreported = Vec::new();
+    for session in journals.sessions() {
+        let is_open = sessions.is_empty() || sessions.contains_key(&session);
+        if is_open && let Some(replayed) = journals.replayed(session) {
+            let last_applied = sessions.get(&session).copied();
+            unreported.push((session, journal::unreported_rows(replayed, last_applied)));
+        }
+    }
+    Ok(unreported)
 }
 
 async fn report_batch(forward: &Forward, batch: Batch) {

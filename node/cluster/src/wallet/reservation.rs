@@ -28,7 +28,7 @@ const EXTEND_TIMEOUT_MS: u64 = 250;
 pub struct Reservation {
     shared: Arc<Shared>,
     local_buckets: Arc<[Arc<LocalBucket>]>,
-    /// The row key that the journal has for it.
+    /// The row key that the journal has for this reservation.
     key: Arc<RowKey>,
     /// `None` once the reservation is settled or released.
     hold: Option<WalletReservation>,
@@ -57,19 +57,16 @@ impl Reservation {
         let record =
             Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Borrowed(intent) };
         let write = shared.journal.append_and_write(log, record)?;
-        let shared = Arc::clone(shared);
-        let local_buckets = Arc::clone(local_buckets);
-        Ok((
-            Self {
-                shared,
-                local_buckets,
-                key: Arc::clone(&intent.key),
-                hold: Some(hold),
-                pending: None,
-                unwritten_extension: None,
-            },
-            write,
-        ))
+
+        let reservation = Self {
+            shared: Arc::clone(shared),
+            local_buckets: Arc::clone(local_buckets),
+            key: Arc::clone(&intent.key),
+            hold: Some(hold),
+            pending: None,
+            unwritten_extension: None,
+        };
+        Ok((reservation, write))
     }
 
     /// Returns the current time on the monotonic clock that reservations use.
@@ -101,14 +98,16 @@ impl Reservation {
         if self.unwritten_extension.is_none() {
             ready!(self.poll_quota(context, more, intent))?;
         }
-        let written = ready!(
-            self.unwritten_extension.as_ref().map_or(Poll::Ready(Ok(())), |write| write.poll(context))
-        );
+        let written = match &self.unwritten_extension {
+            Some(write) => ready!(write.poll(context)),
+            None => Ok(()),
+        };
         self.unwritten_extension = None;
         // After an error, the extension is released with the rest of the reservation and must not be spent.
         Poll::Ready(written.map_err(|JournalFailed| JOURNAL_FAILED))
     }
 
+    /// Gets the quota for an extension, from the current leases or by waiting for more.
     fn poll_quota(
         &mut self,
         context: &mut Context<'_>,
@@ -150,6 +149,7 @@ impl Reservation {
         self.journal_extension(&before, usage, cost_nano_usd)
     }
 
+    /// Appends the record of what was added to the parts `before`.
     fn journal_extension(
         &mut self,
         before: &[ReservedPart],
@@ -196,9 +196,16 @@ impl Reservation {
     /// write then covers it. Returns false if the wallet takes no more requests.
     pub fn record(&self, key: Arc<RowKey>, row: Row) -> bool {
         let intent = Intent { key, usage: row.usage, cost_nano_usd: row.cost_nano_usd, prices: row.prices };
-        let hold = self.shared.wallet.reserve(&[], self.now()).ok();
-        let own = hold.and_then(|hold| Self::new(&self.shared, &Arc::default(), hold, &intent).ok());
-        own.map(|(reservation, _)| reservation.settle(&[], intent.key, row)).is_some()
+
+        // The row is recorded as an empty reservation that is settled at once.
+        let Ok(hold) = self.shared.wallet.reserve(&[], self.now()) else { return false };
+        let Ok((reservation, reserved_write)) = Self::new(&self.shared, &Arc::default(), hold, &intent)
+        else {
+            return false;
+        };
+        let _settled_write = reservation.settle(&[], intent.key, row);
+        drop(reserved_write);
+        true
     }
 
     /// Settles one part now at a cost of `actual`, so that its rolling bucket refills while the request runs.

@@ -19,13 +19,17 @@ const MIN_DIVISIBLE_BURST: Amount = 10;
 impl QuotaState {
     /// Whether nodes should lease a bucket from this global quota state even if their region has a group.
     pub fn bypasses_groups(&self, name: &BucketName) -> bool {
-        let rule = self.budgets.get(&name.budget).map(|entry| entry.rule(&name.key));
-        let Some(budget) = rule.filter(|budget| self.is_too_small(budget)) else {
+        let Some(entry) = self.budgets.get(&name.budget) else { return false };
+        let budget = entry.rule(&name.key);
+        if !self.is_too_small(budget) {
             return false;
-        };
-        let slot = || self.find(name, budget.window.span_at(self.now)?.start);
-        let has_no_advance = has_burst_below(budget, self.region_count() as u64);
-        has_no_advance || slot().is_some_and(|slot| self.is_bypassed(slot))
+        }
+        if has_burst_below(budget, self.region_count() as u64) {
+            return true; // Not even every region can have an advance.
+        }
+
+        let Some(window) = budget.window.span_at(self.now) else { return false };
+        self.find(name, window.start).is_some_and(|slot| self.is_bypassed(slot))
     }
 
     /// Whether a bucket is short, or leased by a node that could have used a group.
@@ -38,6 +42,7 @@ impl QuotaState {
         })
     }
 
+    /// Whether a budget's buckets refill fast and are too small to give every node a share.
     fn is_too_small(&self, budget: &Budget) -> bool {
         self.rules.is_some()
             && has_burst_below(budget, MIN_DIVISIBLE_BURST.max(self.node_regions.len() as u64))

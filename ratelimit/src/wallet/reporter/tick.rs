@@ -8,6 +8,7 @@ use super::wait::WaitResult;
 use crate::time::NodeTime;
 
 impl Reporter {
+    /// Runs the timers that are due, and returns the waits that have ended.
     pub(in crate::wallet) fn tick(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
         for index in self.shared.take_spent_shares() {
@@ -25,6 +26,7 @@ impl Reporter {
         results
     }
 
+    /// Does what is due for one local bucket, and schedules its report if there is something to report.
     fn run_timer(&mut self, index: u32, now: NodeTime) {
         let round_trip_ms = self.round_trip_ms;
         let shared = Arc::clone(&self.shared);
@@ -34,6 +36,7 @@ impl Reporter {
         let is_used = entry.is_used(now, round_trip_ms);
         let is_idle = entry.is_idle(now, round_trip_ms);
         let is_owed = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
+
         let mut is_urgent = entry.maintain_shares(now) || has_switched_lease || entry.has_surplus(now);
         let mut can_wait = entry.check_for_unneeded(now, round_trip_ms);
         if is_owed {
@@ -49,6 +52,7 @@ impl Reporter {
             entry.release_lease(&shared);
             can_wait = true; // Not urgent: the leader recalls a lease that another node needs.
         }
+
         if is_urgent {
             self.make_urgent(index);
         } else if can_wait {
@@ -68,6 +72,7 @@ impl Reporter {
         results
     }
 
+    /// Whether the wallet is draining, and has nothing left to report.
     pub(in crate::wallet) fn drained(&self) -> bool {
         self.shared.is_draining()
             && self.in_flight.is_none()

@@ -41,12 +41,14 @@ pub struct WaitResult {
 /// A waiting request.
 #[derive(Debug)]
 pub(super) struct Waiter {
+    /// What the request needs from each local bucket.
     parts: SmallVec<[(Arc<LocalBucket>, Amount); 4]>,
     enqueued_at: NodeTime,
     deadline: NodeTime,
 }
 
 impl Waiter {
+    /// Tries to reserve the request's amounts. It may use what is kept for it where it is the first waiter.
     fn try_reserve(
         &self,
         reporter: &Reporter,
@@ -68,7 +70,7 @@ impl Waiter {
         if !refused.reason.needs_lease() {
             return refused;
         }
-        let local_bucket = &self.parts[refused.part].0;
+        let (local_bucket, _) = &self.parts[refused.part];
         let entry = reporter.entries.get(local_bucket.index as usize).and_then(Option::as_ref);
         let has_responded = entry.is_some_and(|entry| entry.responded_at >= self.enqueued_at);
         let budget = local_bucket.name().budget;
@@ -82,6 +84,7 @@ impl Waiter {
         }
     }
 
+    /// Whether the local bucket `index` has less than the request needs from it.
     fn is_short_at(&self, index: u32, now: NodeTime) -> bool {
         let mut here = self.parts.iter().filter(|(local_bucket, _)| local_bucket.index == index);
         here.any(|(local_bucket, amount)| local_bucket.avail(now) < *amount)
@@ -89,6 +92,7 @@ impl Waiter {
 }
 
 impl Reporter {
+    /// Reserves `parts` if that is possible now, or else queues the request at each local bucket that is short.
     pub(in crate::wallet) fn enqueue(
         &mut self,
         parts: &[Part<'_>],
@@ -105,6 +109,8 @@ impl Reporter {
             Err(refused) if refused.reason.needs_lease() => refused,
             known @ (Ok(_) | Err(_)) => return Enqueued::Ready(known),
         };
+
+        // Refuse at once if waiting is pointless.
         let short = short_parts(parts, refused.part, now);
         for part in &short {
             let index = parts[*part].local_bucket.index;
@@ -118,6 +124,7 @@ impl Reporter {
                 return Enqueued::Ready(Err(Refused { part: *part, reason }));
             }
         }
+
         self.next_ticket += 1;
         let ticket = self.next_ticket;
         let waiter = Waiter {
@@ -135,6 +142,7 @@ impl Reporter {
         Enqueued::Pending(Ticket(ticket))
     }
 
+    /// Adds a waiter to the queue of the local bucket `index`.
     fn queue_at(&mut self, index: u32, ticket: u64, now: NodeTime) {
         let Some(waiter) = self.waiters.get(&ticket) else { return };
         let of_local_bucket = waiter.parts.iter().filter(|(local_bucket, _)| local_bucket.index == index);
@@ -175,7 +183,8 @@ impl Reporter {
             };
             match waiter.try_reserve(self, ticket, now) {
                 Err(refused) if refused.reason.needs_lease() => {
-                    let short_index = waiter.parts[refused.part].0.index;
+                    let (short_bucket, _) = &waiter.parts[refused.part];
+                    let short_index = short_bucket.index;
                     // If both local buckets are short, the request stays queued here, so both are requested
                     // concurrently.
                     if short_index == index || waiter.is_short_at(index, now) {
