@@ -1,5 +1,7 @@
-//! The historical part of the replicated state: segments, the audit log and budget warnings. It exists since data format
-//! 2. An empty history writes no snapshot sections, so older versions can still read snapshots of format 1.
+//! The historical part of the replicated state: segments, the audit log and budget warnings.
+//!
+//! It exists since data format 2. An empty history writes no snapshot sections, so older versions can still read
+//! snapshots of format 1.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -36,7 +38,8 @@ const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
 const REPLACING: u8 = 114;
 const REPLACED: u8 = 115;
-/// Added to the quota state's section numbers for the rows of the closing segment, which therefore use sections 120 to 123.
+/// Added to the quota state's section numbers for the rows of the closing segment, which therefore use sections 120 to
+/// 123.
 const ROWS_SHIFT: u8 = 100;
 
 /// An update to the history. Add new variants at the end.
@@ -60,8 +63,8 @@ pub enum Record {
     OfferReplacements(Vec<Replacement>),
     /// A quorum has these offered files on disk, so they take the place of their segments. Since format 7.
     Replace(Vec<Digest>),
-    /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded up. Since
-    /// format 7.
+    /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded
+    /// up. Since format 7.
     Exhausted(Vec<Level>),
 }
 
@@ -128,6 +131,7 @@ impl AuditEntry {
 }
 
 impl History {
+    /// Applies the record of the log entry `index`.
     pub(super) fn record(&mut self, index: u64, quota_state: &mut QuotaState, record: &Record) {
         match record {
             Record::Segment(number, step) => self.archive.step(quota_state, *number, *step),
@@ -157,6 +161,7 @@ impl History {
         }
     }
 
+    /// Writes the history's snapshot sections.
     pub(super) fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
         let Self {
             archive: Archive { segments, closing, expired, retention, replacing, replaced },
@@ -181,12 +186,14 @@ impl History {
         pending.iter().try_for_each(|warning| out.item(PENDING_WARNINGS, warning))
     }
 
+    /// Restores a chunk of one of the history's snapshot sections.
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         let Archive { segments, closing, expired, retention, replacing, replaced } = &mut self.archive;
         match chunk.section {
             SEGMENTS => Arc::make_mut(segments).extend(chunk.items::<Segment>()?),
             CLOSING => {
-                closing.get_or_insert_default().offered = chunk.items::<Option<Segment>>()?.pop().flatten();
+                let offered = chunk.items::<Option<Segment>>()?.pop().flatten();
+                closing.get_or_insert_default().offered = offered;
             }
             RETENTION => *retention = chunk.items::<Retention>()?.pop().unwrap_or_default(),
             EXPIRED => Arc::make_mut(expired).extend(chunk.items::<Digest>()?),

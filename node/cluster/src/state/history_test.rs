@@ -159,7 +159,7 @@ fn the_cutoff_follows_the_clock_slowly() {
         (400,   0,    expire(),         12, "a clock that is far ahead costs one day"),
         (22,    0,    expire(),         12, "and no more after it is corrected"),
         (400,   1,    expire(),         13, "one day per hour if it is not"),
-        (400,   1,    retain(None),     13, "expired volumes do not return"),
+        (400,   1,    retain(None),     13, "expired segments do not return"),
         (500,   0,    expire(),         13, "the others are kept"),
     ];
     for (day, hour, proposal, want, why) in steps {
@@ -184,7 +184,8 @@ fn random_histories_expire_only_old_segments_and_keep_the_numbering() {
             let before = state.history.archive.clone();
             match random.random_range(0..8_u8) {
                 0 => {
-                    let days = Some(random.random_range(5..40_u32)).filter(|days| *days < 35);
+                    let drawn = random.random_range(5..40_u32);
+                    let days = if drawn < 35 { Some(drawn) } else { None };
                     apply(&mut state, 3, &retain(days));
                 }
                 // Late rows put segments out of order.

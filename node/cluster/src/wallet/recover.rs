@@ -61,25 +61,24 @@ pub(super) async fn recover(
     }
 }
 
-/// Reads the journals in the directory of a quota state that no longer exists. Returns each session's unreported rows, in parts.
-/// `sessions` has the quota state's open sessions with their last batches, or is empty if they are unknown. Blocks.
+/// Reads the journals in the directory of a quota state that no longer exists. Returns each session's unreported rows,
+/// in parts. `sessions` has the quota state's open sessions with their last batches, or is empty if they are unknown.
+/// Blocks.
 pub(crate) fn unreported_rows(
     directory: &Path,
     boot: BootId,
     sessions: &BTreeMap<SessionId, u64>,
 ) -> io::Result<Vec<(SessionId, Vec<Rows>)>> {
     let journals = PreviousJournals::read(&directory.join(JOURNAL), boot)?;
-    let open = journals
-        .sessions()
-        .into_iter()
-        .filter(|session| sessions.is_empty() || sessions.contains_key(session));
-    let parts = |session| {
-        Some((
-            session,
-            journal::unreported_rows(journals.replayed(session)?, sessions.get(&session).copied()),
-        ))
-    };
-    Ok(open.filter_map(parts).collect())
+    let mut unreported = Vec::new();
+    for session in journals.sessions() {
+        let is_open = sessions.is_empty() || sessions.contains_key(&session);
+        if is_open && let Some(replayed) = journals.replayed(session) {
+            let last_applied = sessions.get(&session).copied();
+            unreported.push((session, journal::unreported_rows(replayed, last_applied)));
+        }
+    }
+    Ok(unreported)
 }
 
 async fn report_batch(forward: &Forward, batch: Batch) {

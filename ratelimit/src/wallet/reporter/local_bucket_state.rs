@@ -17,7 +17,7 @@ use crate::wallet::shared::SharedState;
 /// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
 const KEPT_AFTER_RECALL_MS: u64 = 50;
 /// For this long after a recall, the lease is not restocked, and amounts that requests release are returned to the
-/// quota state.
+/// leader.
 const RECALL_COOLDOWN_MS: u64 = 500;
 /// Interval between checks for such released amounts.
 const SURPLUS_CHECK_MS: u64 = 50;
@@ -30,11 +30,11 @@ const PREFETCH_DIVISOR: u64 = 10;
 const PREFETCH_RETRY_DIVISOR: u64 = 4;
 /// Min delay before a prefetch is retried.
 const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
-/// An idle lease that cannot be returned is checked again after half its idle time, clamped to this range. The backoff
+/// An idle lease that cannot be returned is checked again after half its idle time, but at most this late. The backoff
 /// matters because there may be a million such leases.
-const IDLE_RECHECK_MS: (u64, u64) = (RECALL_COOLDOWN_MS, 60_000);
+const MAX_IDLE_RECHECK_MS: u64 = 60_000;
 /// A horizon is the time that a lease is sized to last. A lease that is unused for this many horizons is returned,
-/// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the quota state recalls it if
+/// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the leader recalls it if
 /// other nodes need it.
 const IDLE_HORIZONS: u64 = 12;
 /// The lease of an agent session is returned sooner, because its idle timeout starts only then.
@@ -42,7 +42,7 @@ const MAX_SESSION_LEASE_MS: u64 = 30_000;
 /// A lease that is unused for this many horizons needs no successor in the next window.
 const UNUSED_HORIZONS: u64 = 2;
 
-/// The amounts to request from the quota state.
+/// The amounts to request from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaseRequest {
     pub(super) want: Amount,
@@ -61,7 +61,7 @@ pub(super) enum NextLease {
     Done,
 }
 
-/// How a node fared when the quota state last told all denied nodes that an amount had become free.
+/// How a node fared when the leader last told all denied nodes that an amount had become free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Race {
     NotEntered,
@@ -87,18 +87,18 @@ pub(super) struct LocalBucketState {
     pub(super) shrinking: Shrinking,
     /// What the last grant provided for later requests. The lease is restocked when its balance is below half of this.
     pub(super) last_grant: Amount,
-    /// The part of the last request that the quota state did not grant.
+    /// The part of the last request that the leader did not grant.
     pub(super) last_shortfall: Amount,
     /// No restocking is requested before this time, because the last attempt got nothing.
     pub(super) quiet_until: NodeTime,
-    /// A need is not requested again before this time, because the quota state is recalling from other nodes.
+    /// A need is not requested again before this time, because the leader is recalling from other nodes.
     pub(super) retry_at: NodeTime,
     last_race: Race,
-    /// When to report unleased spend again, in case the quota state had no window for it.
+    /// When to report unleased spend again, in case the leader had no window for it.
     pub(super) owed_at: Option<NodeTime>,
     /// When spend was last reported.
     pub(super) reported_at: Option<NodeTime>,
-    /// When the quota state last responded to a need.
+    /// When the leader last responded to a need.
     pub(super) responded_at: NodeTime,
     /// Until this time, other nodes are short of this bucket.
     pub(super) recalled_until: NodeTime,
@@ -150,12 +150,12 @@ impl LocalBucketState {
 
     pub(super) fn current(&self) -> &TrackedLease {
         let current = self.leases.iter().find(|tracked| tracked.role == Role::Current);
-        current.expect("an allotment always has a current balance")
+        current.expect("a local bucket always has a current balance")
     }
 
     pub(super) fn current_mut(&mut self) -> &mut TrackedLease {
         let current = self.leases.iter_mut().find(|tracked| tracked.role == Role::Current);
-        current.expect("an allotment always has a current balance")
+        current.expect("a local bucket always has a current balance")
     }
 
     pub(super) fn find(&self, id: LeaseId) -> Option<usize> {
@@ -189,7 +189,8 @@ impl LocalBucketState {
         let old = self.current_mut();
         old.role = Role::Ended;
         old.handle.balance.allowance.withdraw(Amount::MAX);
-        if let (Some(window), used) = (old.window, old.allowance_size()) {
+        if let Some(window) = old.window {
+            let used = old.allowance_size();
             self.used_allowance.add(window, used);
         }
     }
@@ -222,17 +223,17 @@ impl LocalBucketState {
             .leases
             .iter()
             .position(|tracked| tracked.role == Role::Next && tracked.handle.balance.from() <= now);
-        match next {
-            Some(next) if current_is_over => {
-                let tracked = self.leases.remove(next);
-                self.last_grant = tracked.handle.balance.lease.avail();
-                self.local_bucket.clear_denials();
-                self.retire_current();
-                self.make_current(tracked);
-                true
-            }
-            Some(_) | None => false,
+        let Some(next) = next else { return false };
+        if !current_is_over {
+            return false;
         }
+
+        let tracked = self.leases.remove(next);
+        self.last_grant = tracked.handle.balance.lease.avail();
+        self.local_bucket.clear_denials();
+        self.retire_current();
+        self.make_current(tracked);
+        true
     }
 
     /// Replaces the current balance with one that has no lease.
@@ -321,8 +322,8 @@ impl LocalBucketState {
         }
     }
 
-    /// Schedules another request, because an amount has become free. The winner of the last such race lets the others go
-    /// first. Otherwise the nodes nearest to the quota state would get every one of a slow bucket's last units.
+    /// Schedules another request, because an amount has become free. The winner of the last such race lets the others
+    /// go first. Otherwise the nodes nearest to the leader would get every one of a slow bucket's last units.
     pub(super) fn enter_race(&mut self, now: NodeTime, round_trip_ms: u64) {
         let yields =
             self.last_race == Race::Won && !self.waiting.is_empty() && self.local_bucket.refill().is_slow();
@@ -347,7 +348,7 @@ impl LocalBucketState {
         }
     }
 
-    /// Whether something was spent without a lease, which the quota state must be told about.
+    /// Whether something was spent without a lease, which the leader must be told about.
     pub(super) fn has_unleased_spend(&self) -> bool {
         let tracked = self.current();
         tracked.id().is_none() && (tracked.handle.balance.overrun() > 0 || tracked.taken() > 0)
@@ -367,8 +368,11 @@ impl LocalBucketState {
             let lease = &self.current().handle.balance.lease;
             lease.withdraw(lease.avail().saturating_sub(self.amount_to_keep()));
         }
-        let of_next = |tracked: &&mut TrackedLease| tracked.recalled && tracked.role == Role::Next;
-        self.leases.iter_mut().filter(of_next).for_each(|tracked| tracked.role = Role::Ended);
+        for tracked in &mut self.leases {
+            if tracked.recalled && tracked.role == Role::Next {
+                tracked.role = Role::Ended;
+            }
+        }
     }
 
     /// Whether the lease has a surplus that other nodes need.
@@ -415,8 +419,7 @@ impl LocalBucketState {
     pub(super) fn can_release(&self) -> bool {
         let tracked = self.current();
         let balance = &tracked.handle.balance;
-        let is_free =
-            [&balance.lease, &balance.allowance].iter().all(|account| account.parts().held() == Some(0));
+        let is_free = balance.lease.parts().held() == Some(0) && balance.allowance.parts().held() == Some(0);
         let is_needed = self.is_sharing() || !self.waiting.is_empty();
         tracked.id().is_some() && !is_needed && is_free && !tracked.has_uncovered_overrun()
     }
@@ -430,7 +433,9 @@ impl LocalBucketState {
             (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
         self.reported_at.is_some_and(|reported_at| now.since(reported_at) < minor_ms)
             && unreported < self.local_bucket.limit() / MINOR_DIVISOR
-            && (self.leases.len(), tracked.recalled, self.waiting.len()) == (1, false, 0)
+            && self.leases.len() == 1
+            && !tracked.recalled
+            && self.waiting.is_empty()
             && now >= self.recalled_until
             && tracked.handle.balance.is_open_at(now)
     }
@@ -451,7 +456,10 @@ impl LocalBucketState {
     /// When to request the next window's lease, if at all.
     pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
         let NextLease::NotBefore(not_before) = self.next else { return None };
-        let window = self.current().window.filter(|_| !self.is_sharing())?;
+        if self.is_sharing() {
+            return None;
+        }
+        let window = self.current().window?;
         let until = self.current().handle.balance.until();
         let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
         let at = NodeTime(until.0.saturating_sub(early_ms)).max(not_before);
@@ -467,27 +475,22 @@ impl LocalBucketState {
     /// The time of the entry's next timer event.
     pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
         let tracked = self.current();
-        let next = self
-            .leases
-            .iter()
-            .find(|tracked| tracked.role == Role::Next)
-            .map(|tracked| tracked.handle.balance.from());
-        let rollover = next.map(|from| from.max(tracked.handle.balance.until()));
-        let recheck_ms = (now.since(self.used_at) / 2).clamp(IDLE_RECHECK_MS.0, IDLE_RECHECK_MS.1);
-        let idle = tracked
-            .id()
-            .map(|_| self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms)));
-        let retry =
-            (!self.waiting.is_empty() && !self.is_sharing()).then_some(self.retry_at.max(now.plus(1)));
-        let prefetch = self.prefetch_at();
-        let owed = self.owed_at.filter(|_| self.has_unleased_spend());
-        let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
+        let until = tracked.handle.balance.until();
+
+        let next = self.leases.iter().find(|tracked| tracked.role == Role::Next);
+        let rollover = next.map(|next| next.handle.balance.from().max(until));
+        let window_end = (tracked.window.is_some() && until > now).then_some(until);
+        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
+        let idle_at = || self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms));
+        let idle = tracked.id().is_some().then(idle_at);
+        let needs_retry = !self.waiting.is_empty() && !self.is_sharing();
+        let retry = needs_retry.then_some(self.retry_at.max(now.plus(1)));
+        let owed = if self.has_unleased_spend() { self.owed_at } else { None };
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
         let shrink = self.shrink_check_at(now, round_trip_ms);
-        [rollover, idle, retry, prefetch, owed, ends, surplus, shrink, self.shares_due_at(now)]
-            .into_iter()
-            .flatten()
-            .min()
+
+        let events = [rollover, window_end, idle, retry, owed, surplus, shrink];
+        events.into_iter().chain([self.prefetch_at(), self.shares_due_at(now)]).flatten().min()
     }
 }
 

@@ -6,6 +6,7 @@ use super::lease_share::LeaseShare;
 use crate::quota_state::command::LeaseId;
 use crate::time::Span;
 use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::balance::Parts;
 use crate::wallet::local_bucket::LeaseHandle;
 
 /// The role of a lease in its local bucket.
@@ -19,7 +20,7 @@ pub(super) enum Role {
     Ended,
 }
 
-/// A lease's cumulative totals, as reported to the quota state.
+/// A lease's cumulative totals, as reported to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     pub(super) settled: Amount,
@@ -32,14 +33,17 @@ pub(super) struct Totals {
 pub(super) struct TrackedLease {
     pub(super) handle: Arc<LeaseHandle>,
     pub(super) role: Role,
+    /// The lease's window. `None` until the leader has granted the lease.
     pub(super) window: Option<Span>,
+    /// The totals that the leader has applied.
     pub(super) reported: Totals,
-    /// The overrun that the quota state has covered. `restored` is the part of it added back to the allowance.
+    /// The overrun that the leader has covered.
     pub(super) covered: Amount,
+    /// The part of `covered` that was added back to the allowance.
     pub(super) restored: Amount,
-    /// The quota state has recalled the lease, and the node has not replied yet.
+    /// The leader has recalled the lease, and the node has not replied yet.
     pub(super) recalled: bool,
-    /// Set from when the lease becomes a standing share until the quota state knows that it no longer is.
+    /// Set from when the lease becomes a standing share until the leader knows that it no longer is.
     pub(super) share: Option<Box<LeaseShare>>,
 }
 
@@ -70,7 +74,7 @@ impl TrackedLease {
         Totals { settled, overrun: balance.overrun(), returned }
     }
 
-    /// Applies the quota state's totals and returns the newly granted amount.
+    /// Applies the leader's totals and returns the newly granted amount.
     pub(super) fn install(&mut self, granted: Amount, covered: Amount) -> Amount {
         let balance = &self.handle.balance;
         let more_covered = covered.saturating_sub(self.covered);
@@ -86,12 +90,10 @@ impl TrackedLease {
 
     /// The total taken from the lease and the allowance.
     pub(super) fn taken(&self) -> Amount {
-        let [lease, allowance] =
-            [&self.handle.balance.lease, &self.handle.balance.allowance].map(|account| {
-                let parts = account.parts();
-                parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail)
-            });
-        lease.saturating_add(allowance)
+        let taken_from =
+            |parts: Parts| parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail);
+        let balance = &self.handle.balance;
+        taken_from(balance.lease.parts()).saturating_add(taken_from(balance.allowance.parts()))
     }
 
     /// The total spent, within the lease and beyond it.
@@ -99,7 +101,7 @@ impl TrackedLease {
         self.handle.balance.lease.spent().saturating_add(self.handle.balance.overrun())
     }
 
-    /// The size of this balance's allowance, excluding what was restored after the quota state covered it.
+    /// The size of this balance's allowance, excluding what was restored after the leader covered it.
     pub(super) fn allowance_size(&self) -> Amount {
         let parts = self.handle.balance.allowance.parts();
         parts.granted.saturating_sub(parts.withdrawn).saturating_sub(self.restored)
