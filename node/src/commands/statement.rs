@@ -6,9 +6,10 @@ use std::process::ExitCode;
 use jiff::ToSpan as _;
 use jiff::civil::Date;
 use serde_json::{Value, json};
+use tollgate_admin_types::Extensible;
 use tollgate_admin_types::ledger::LedgerReport;
 use tollgate_admin_types::tokens::Me;
-use tollgate_crds::CLIENT_IDENTITY;
+use tollgate_crds::{CLIENT_IDENTITY, Role};
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
 use tollgate_ledger::reconcile::report::TeamUsage;
@@ -176,7 +177,7 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
 
 fn sees_all_usage(target: &AdminArgs) -> Result<bool, String> {
     let me: Me = fetch(target, "/v1/me")?;
-    Ok(matches!(me.grant.role.to_string().as_str(), "admin" | "viewer"))
+    Ok(matches!(me.grant.role, Extensible::Known(Role::Admin | Role::ReadOnly)))
 }
 
 impl Part {

@@ -240,3 +240,13 @@ async fn tokens_have_a_role_and_no_more_than_their_creator() {
     world.apply(&expired, 0).await;
     assert!(world.send("old", "GET /v1/me", &Value::Null).await.expect(401).text().contains("expired"));
 }
+
+#[tokio::test]
+async fn only_roles_that_see_all_usage_can_divide_an_invoice() {
+    let world = World::start().await;
+    for (role, exit_code) in [("read-only", 0), ("team-admin --team search", 1)] {
+        let create = format!("token create finance-{exit_code} --role {role}");
+        let token = secret(&world.run(ADMIN, &create, 0).await);
+        world.run(&token, "statement --total 100", exit_code).await;
+    }
+}
