@@ -15,7 +15,7 @@ use tollgate_cluster::state::{Applied, Proposal, State};
 use crate::incidents::Search;
 use crate::pseudonym::Person;
 use crate::requests;
-use crate::spikes::Subject;
+use crate::session_spend::Subject;
 
 /// The timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,12 +9,9 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::quota_state::rows::Rows;
 
-use crate::incidents::Incident;
-use crate::requests::Request;
-
 const PREFIX: &str = "pseudonym-";
 /// Replaces the message of a request that has reached a backend, whose error may quote the prompt.
-const ERASED: &str = "(erased)";
+pub(crate) const ERASED: &str = "(erased)";
 const HASH_BYTES: usize = 8;
 /// The namespace of a consumer that is named without one.
 const DEFAULT_NAMESPACE: &str = "default";
@@ -29,7 +26,7 @@ pub struct Person {
 }
 
 /// The names in a row that can be a person's: consumer, key, user and end user, in the order of the columns.
-pub(crate) type CallerNames = [String; 4];
+pub type CallerNames = [String; 4];
 
 /// Applies one person's pseudonyms.
 pub struct Pseudonymizer {
@@ -75,7 +72,7 @@ impl Pseudonymizer {
     }
 
     /// Returns a row's new names, or `None` if they stay.
-    pub(crate) fn row(&mut self, old @ [consumer, key, user, end_user]: [&str; 4]) -> Option<CallerNames> {
+    pub fn row(&mut self, old @ [consumer, key, user, end_user]: [&str; 4]) -> Option<CallerNames> {
         let is_own = self.claim_consumer(consumer, user);
         let is_key = self.is_named_key(consumer, key);
         let is_end_user = self.person.names.contains(end_user);
@@ -93,31 +90,6 @@ impl Pseudonymizer {
         (new != old).then_some(new)
     }
 
-    /// Changes an incident. Returns whether it named the person.
-    pub(crate) fn incident(&self, incident: &mut Incident) -> bool {
-        let is_own = self.owns(&incident.consumer);
-        let is_key = is_own || self.is_named_key(&incident.consumer, &incident.key);
-        let new = [
-            is_own.then(|| self.consumer_pseudonym(&incident.consumer)),
-            is_key.then(|| self.pseudonym(&incident.key)),
-            Some(if is_key && !incident.backend.is_empty() {
-                ERASED.to_owned()
-            } else {
-                self.text(&incident.message)
-            }),
-            Some(self.text(&incident.budget)),
-        ];
-        let Incident { consumer, key, message, budget, .. } = incident;
-        let mut is_changed = false;
-        for (field, new) in [consumer, key, message, budget].into_iter().zip(new) {
-            if let Some(new) = new.filter(|new| new != field) {
-                *field = new;
-                is_changed = true;
-            }
-        }
-        is_changed
-    }
-
     /// Whether a consumer, key, user or end user with this name could be the person's.
     pub(crate) fn may_be_named_by(&self, value: &str) -> bool {
         self.owns(value)
@@ -130,49 +102,8 @@ impl Pseudonymizer {
         [is_own, is_own || self.is_named_key(consumer, key), self.person.names.contains(end_user)]
     }
 
-    /// Changes a record of the request log. Returns whether it named the person.
-    pub(crate) fn request(&self, request: &mut Request<'_>) -> bool {
-        let [is_own, is_key, is_end_user] =
-            self.roles([&request.consumer, &request.key, &request.user, &request.end_user]);
-        if !is_key && !is_end_user {
-            return false;
-        }
-        let old = request.clone();
-        let Request {
-            consumer,
-            key,
-            user,
-            end_user,
-            session,
-            client,
-            message,
-            budget,
-            backend,
-            failed_attempts,
-            ..
-        } = request;
-        for (name, is_personal) in [(key, is_key), (user, is_own), (end_user, is_end_user), (session, true)] {
-            if is_personal {
-                *name = self.pseudonym(name).into();
-            }
-        }
-        if is_own {
-            *consumer = self.consumer_pseudonym(consumer).into();
-        }
-        *budget = self.text(budget).into();
-        *message =
-            if backend.is_empty() || message.is_empty() { self.text(message) } else { ERASED.to_owned() }
-                .into();
-        for attempt in failed_attempts {
-            ERASED.clone_into(&mut attempt.message);
-        }
-        *client = None;
-        request.has_content = false;
-        *request != old
-    }
-
     /// Replaces the full names of the person's consumers and keys in a message.
-    fn text(&self, text: &str) -> String {
+    pub(crate) fn text(&self, text: &str) -> String {
         let word = |word: &str| {
             let name = word.trim_matches(['`', '(', ')', ',', ';', ':', '.']);
             let (parent, last) = name.rsplit_once('/')?;
@@ -190,7 +121,7 @@ impl Pseudonymizer {
         text.split(' ').map(|old| word(old).unwrap_or_else(|| old.to_owned())).collect::<Vec<_>>().join(" ")
     }
 
-    fn owns(&self, consumer: &str) -> bool {
+    pub(crate) fn owns(&self, consumer: &str) -> bool {
         self.is_named(consumer) || self.person.consumers.contains(&self.consumer_pseudonym(consumer))
     }
 
@@ -202,7 +133,7 @@ impl Pseudonymizer {
         }
     }
 
-    fn is_named_key(&self, consumer: &str, key: &str) -> bool {
+    pub(crate) fn is_named_key(&self, consumer: &str, key: &str) -> bool {
         let is_full_name = |name: &String| {
             let owner = name.strip_suffix(key).and_then(|rest| rest.strip_suffix('/'));
             owner.is_some_and(|owner| {
@@ -213,7 +144,7 @@ impl Pseudonymizer {
     }
 
     /// Keeps the namespace, so that totals by tenant stay.
-    fn consumer_pseudonym(&self, consumer: &str) -> String {
+    pub(crate) fn consumer_pseudonym(&self, consumer: &str) -> String {
         match consumer.split_once('/') {
             Some((namespace, name)) if !is_pseudonym(name) => {
                 format!("{namespace}/{}", self.pseudonym(consumer))
@@ -231,6 +162,7 @@ fn is_pseudonym(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::incidents::Incident;
 
     fn of(names: &[&str]) -> Pseudonymizer {
         let names = names.iter().map(|name| (*name).to_owned()).collect();

@@ -3,24 +3,18 @@
 //! excluded, so that a rollup lies within the month in every time zone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use tollgate_cluster::state::archive::{Digest, Segment};
 
-use crate::archiver::Archiver;
-use crate::directory::{Directory, has_checksum};
 use crate::query::Period;
-use crate::threads::{run_low_priority, spawn_periodic};
-use crate::verify::{digest, is_damage};
+use crate::verify::digest;
 
 /// The maximum number of hours that a time zone is behind and ahead of UTC.
 const MAX_ZONE_OFFSETS: (u32, u32) = (12, 14);
 /// The number of rows summed at a time (smaller in tests). A month with fewer rows needs no rollup.
 pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
 const WEEK_HOURS: u32 = 7 * 24;
-const BUILD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time range and the segments that one rollup file covers.
 pub(crate) struct Rollup {
@@ -55,38 +49,4 @@ pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
         digest(&segments.iter().flat_map(|segment| segment.0).collect::<Vec<_>>())
     };
     large.map(|(hours, (_, segments))| Rollup { name: name(&segments), hours, segments }).collect()
-}
-
-/// Starts the thread that builds rollups.
-pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
-    let mut failed = BTreeSet::new();
-    spawn_periodic("rollups", BUILD_INTERVAL, move || {
-        let directory = &archiver.setup.directory;
-        let archive = archiver.archive();
-        let mut all = expected(&archive.segments);
-        // No query covers all of a month that has begun to expire.
-        all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);
-        directory.retain_rollups(&all);
-        for rollup in all.iter().rev().filter(|rollup| rollup.is_due(directory)) {
-            if !failed.contains(&rollup.name) {
-                // A damaged segment is fetched again. Any other failure is retried only after a restart.
-                run_low_priority(|| {
-                    directory.roll_up(rollup).inspect_err(|error| {
-                        if !is_damage(error) {
-                            failed.insert(rollup.name);
-                        }
-                    })
-                })?;
-            }
-        }
-        Ok(())
-    })?;
-    Ok(())
-}
-
-impl Rollup {
-    fn is_due(&self, directory: &Directory) -> bool {
-        !has_checksum(&directory.rollup(self.name))
-            && self.segments.iter().all(|digest| directory.segment(*digest).exists())
-    }
 }

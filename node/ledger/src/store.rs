@@ -16,9 +16,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
 use ring::digest::{Context, SHA256};
-use tollgate_cluster::state::archive::Digest;
 
-use crate::{outbound, verify};
+use crate::outbound;
 
 /// Larger files are transferred in parts of this size. S3 requires at least 5 MiB, and the HTTP client accepts 8 MiB.
 pub(crate) const PART_BYTES: usize = 6 << 20;
@@ -86,8 +85,8 @@ impl Store {
         Ok(listed.objects.iter().filter_map(|file| file.location.filename()).map(str::to_owned).collect())
     }
 
-    /// Copies a file of this size to `output`. Returns its digest.
-    pub(crate) fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Digest> {
+    /// Copies a file of this size to `output`. Returns the SHA-256 context that has seen all its bytes.
+    pub(crate) fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Context> {
         let path = self.path(name);
         let mut context = Context::new(&SHA256);
         for start in (0..size).step_by(PART_BYTES) {
@@ -100,7 +99,7 @@ impl Store {
             context.update(&part);
             output.write_all(&part)?;
         }
-        Ok(verify::finish(context))
+        Ok(context)
     }
 
     /// Creates or replaces a file with one request.

@@ -38,7 +38,7 @@ impl Webhook {
     }
 
     /// Sends a message and blocks until the response arrives. An error means that it should be sent again.
-    pub(crate) fn deliver(&self, body: &Value) -> Result<(), String> {
+    pub fn deliver(&self, body: &Value) -> Result<(), String> {
         let status = self.post(body["id"].as_str().unwrap_or_default(), body.to_string())?;
         match status.as_u16() {
             200..300 => {}
@@ -52,7 +52,7 @@ impl Webhook {
     }
 
     /// Chat applications parse `<…>` as a link or mention, and clients control some of the names in a message.
-    pub(crate) fn plain_text(text: &str) -> String {
+    pub fn plain_text(text: &str) -> String {
         text.replace('<', "‹").replace('>', "›")
     }
 

@@ -11,8 +11,8 @@ use tollgate_ratelimit::time::Timestamp;
 
 use super::ArchiverSetup;
 use crate::cluster::{Cluster, LedgerRequest};
+use crate::low_priority::run_low_priority;
 use crate::segment;
-use crate::threads::run_low_priority;
 
 /// A table with this many rows is closed before its day ends. This bounds memory use and snapshot size.
 pub const SEGMENT_ROWS: usize = 250_000;

@@ -10,7 +10,7 @@ use tollgate_cluster::state::archive::{Archive, Digest, Segment};
 use super::ArchiverSetup;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::directory::{Directory, has_checksum};
-use crate::threads::run_low_priority;
+use crate::low_priority::run_low_priority;
 use crate::verify::digest;
 
 /// Time limit for starting fetches in one tick, so that closing a segment is not starved.

@@ -3,6 +3,7 @@
 mod close;
 mod fetch;
 mod replace;
+mod rollups;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +19,7 @@ use crate::cluster::{Cluster, LedgerRequest};
 use crate::directory::Directory;
 use crate::segment::Consumers;
 use crate::store::{PART_BYTES, part_of};
-use crate::{rollup, threads};
+use crate::threads;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a caller waits for a missing segment to be fetched.
@@ -72,7 +73,7 @@ impl Archiver {
                 .and(close::commit_replacements(&shared.setup))
                 .and(fetcher.tick(&shared.setup))
         })?;
-        rollup::start(Arc::clone(&archiver))?;
+        rollups::start(Arc::clone(&archiver))?;
         Ok(archiver)
     }
 

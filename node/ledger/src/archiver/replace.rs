@@ -9,9 +9,9 @@ use tollgate_cluster::state::history::Record;
 use tollgate_ratelimit::quota_state::rows::{Column, Cursor, Entry};
 
 use super::{Archiver, CLOSE_TIMEOUT, POLL_INTERVAL};
+use crate::low_priority::run_low_priority;
 use crate::pseudonym::Pseudonymizer;
 use crate::segment;
-use crate::threads::run_low_priority;
 
 /// Copies are kept in memory until they are offered together, up to this size.
 const MAX_OFFER_BYTES: usize = 64 << 20;

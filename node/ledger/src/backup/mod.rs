@@ -20,7 +20,7 @@ use tollgate_cluster::state::archive::Digest;
 pub use self::create::{BackupOptions, BackupSource, create};
 pub use self::restore::{RestoreOptions, restore};
 use crate::store::Store;
-use crate::verify::{damage, is_damage};
+use crate::verify::{damage, finish, is_damage};
 
 /// What a backup or a restore has done.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ fn read_verified(
             Err(damage(format!("{name} is damaged: expected {size} bytes, got {found}")))
         }
         Some(_) => {
-            let is_intact = store.read(name, size, output)? == digest;
+            let is_intact = finish(store.read(name, size, output)?) == digest;
             if is_intact {
                 Ok(())
             } else {

@@ -4,6 +4,7 @@
 //! requests.
 
 mod files;
+mod pseudonymize;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -16,8 +17,8 @@ use tollgate_ratelimit::selector::matches;
 use tollgate_runtime::clock;
 
 use self::files::IncidentFiles;
+use crate::names::matches_name;
 use crate::pseudonym::Pseudonymizer;
-use crate::query::matches_name;
 use crate::requests::Request;
 use crate::threads;
 

@@ -5,6 +5,8 @@ use std::fmt;
 use tollgate_ratelimit::quota_state::rows::{Column, PROVISIONAL_TAG};
 use tollgate_ratelimit::selector::matches;
 
+use crate::names::matches_name;
+
 /// A column, or one tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
@@ -21,14 +23,6 @@ pub struct Filter {
     pub field: Field,
     /// An empty pattern matches rows that have no value.
     pub pattern: String,
-}
-
-/// Whether `pattern` matches `namespace/name`. The pattern may omit the namespace.
-pub fn matches_name(pattern: &str, full_name: &str) -> bool {
-    match full_name.split_once('/') {
-        Some((_, name)) => matches(pattern, name) || (pattern.contains('/') && matches(pattern, full_name)),
-        None => matches(pattern, full_name),
-    }
 }
 
 /// Whether a row with these tags was charged a fallback price.

@@ -1,43 +1,24 @@
-//! Usage and cost queries. They read the live table in the replicated state, the rows that are being written to a
-//! segment, and the segments. Each row is counted once.
+//! What a usage and cost query asks for, and how its rows are summed. `executor` runs it.
 
 mod filter;
+pub(crate) mod flat_row;
 pub(crate) mod sums;
 pub mod time;
 
-use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use tollgate_cluster::state::State;
-use tollgate_cluster::state::archive::{Archive, Segment};
-use tollgate_ratelimit::quota_state::rows::Cursor;
 
 pub(crate) use self::filter::is_provisional;
-pub use self::filter::{Field, Filter, matches_name};
+pub use self::filter::{Field, Filter};
 pub use self::sums::Line;
-use self::sums::Sums;
 pub use self::time::Period;
-use crate::archiver::Archiver;
-use crate::cluster::Cluster;
-use crate::directory::{Directory, has_checksum};
-use crate::rollup::{self, Rollup};
-use crate::segment::{self, Consumers};
-use crate::threads::run_low_priority;
-use crate::verify::VerifiedFile;
+pub use crate::names::matches_name;
 
-/// The number of rows copied each time the state lock is taken. Copying them takes less than a millisecond.
-const CHUNK_ROWS: usize = 2_000;
 /// A query with more result lines is aborted. This many lines use about 600 MB of memory.
 pub(crate) const MAX_LINES: usize = 2_010_000;
 /// A query that runs longer is aborted.
 pub const MAX_QUERY_DURATION: Duration = Duration::from_mins(5);
-const TOO_LARGE: &str =
-    "the query exceeds 2 million lines or 5 minutes: use a shorter time range or group by fewer fields";
-/// The largest `top` for which an oversized query is retried one group at a time.
-const MAX_SEPARATE_GROUPS: usize = 50;
-/// One attempt finds the damaged summaries and rollups, one finds the damaged segments, and one reads their replacements.
-const MAX_ATTEMPTS: usize = 3;
 
 /// A ledger query.
 #[derive(Clone, Debug)]
@@ -100,183 +81,7 @@ impl Default for Query {
 }
 
 impl Query {
-    /// Runs the query on this node's replica and files.
-    pub fn run(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        let started = Instant::now();
-        let mut attempts = 1;
-        loop {
-            let result = self.attempt(archiver);
-            let may_retry = attempts < MAX_ATTEMPTS && started.elapsed() < MAX_QUERY_DURATION;
-            if !may_retry || !matches!(result, Err(LedgerQueryError::Interrupted(_))) {
-                return result;
-            }
-            attempts += 1;
-        }
-    }
-
-    /// Starts the range after the last expired row. Earlier rows may remain in newer segments, but their sums would be
-    /// incomplete.
-    fn attempt(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        let first_hour = archiver.archive().retention.first_hour;
-        let query = Self { hours: (self.hours.0.max(first_hour), self.hours.1), ..self.clone() };
-        let expired_before = (self.hours.0 < first_hour).then_some(first_hour);
-        Ok(QueryResult { expired_before, ..query.run_unexpired(archiver)? })
-    }
-
-    fn run_unexpired(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        match self.run_single_pass(archiver) {
-            Err(LedgerQueryError::TooLarge(_))
-                if self.period.is_some() && self.top.is_some_and(|top| top <= MAX_SEPARATE_GROUPS) =>
-            {
-                self.run_per_group(archiver)
-            }
-            result => result,
-        }
-    }
-
-    /// Finds the top groups over the whole range, then queries the periods of each group. Grouping all users by day at
-    /// once would produce too many lines.
-    fn run_per_group(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        let started = Instant::now();
-        let mut result = Self { period: None, ..self.clone() }.run_single_pass(archiver)?;
-        for group in std::mem::take(&mut result.lines) {
-            if started.elapsed() > MAX_QUERY_DURATION {
-                return Err(LedgerQueryError::TooLarge(TOO_LARGE.to_owned()));
-            }
-            let mut query = Self { top: None, ..self.clone() };
-            let named = self.group_by.iter().cloned().zip(group.values());
-            query.filters.extend(named.map(|(field, value)| Filter { field, pattern: value.to_owned() }));
-            let QueryResult { lines, is_coarse, .. } = query.run_single_pass(archiver)?;
-            // A value used as a pattern may also match other groups.
-            result.lines.extend(lines.into_iter().filter(|line| line.values().eq(group.values())));
-            result.is_coarse |= is_coarse;
-        }
-        Ok(result)
-    }
-
-    fn run_single_pass(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
-        let setup = &archiver.setup;
-        let consumers = (setup.consumers)().unwrap_or_default();
-        let (mut sums, Archive { segments, closing, retention, .. }) = loop {
-            if let Some(read) = self.sum_live_table(&setup.cluster, &consumers) {
-                break read;
-            }
-        };
-        if self.hours.0 < retention.first_hour {
-            return Err(LedgerQueryError::Interrupted(
-                "a segment in the time range has just expired".to_owned(),
-            ));
-        }
-        if let Some(closing) = closing {
-            let mut cursor = Cursor::default();
-            while sums.add(&closing.rows.entries(&mut cursor, CHUNK_ROWS), &consumers) {}
-        }
-        let rollups = rollup::expected(&segments);
-        let mut segments: Vec<Segment> = segments
-            .iter()
-            .filter(|segment| self.overlaps((segment.first_hour, segment.end_hour)))
-            .copied()
-            .collect();
-        let missing = archiver.wait_for_segments(segments.clone());
-        if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
-            let cause = if setup.directory.is_damaged(first.digest) { ", which is damaged" } else { "" };
-            return Err(LedgerQueryError::Unavailable(format!(
-                "this node lacks {} segments in the time range, such as {}{cause}: retry later, query another node, or accept a partial result with partial=true (--partial)",
-                missing.len(),
-                first.digest
-            )));
-        }
-        segments.retain(|segment| !missing.contains(segment));
-        let result = run_low_priority(|| {
-            let added = self.add_files(&setup.directory, (&rollups, segments), &mut sums);
-            Ok::<_, String>(added.map(|()| QueryResult {
-                is_coarse: sums.is_coarse,
-                lines: sums.lines().collect(),
-                missing: missing.len(),
-                expired_before: None,
-            }))
-        });
-        result.map_err(LedgerQueryError::Unavailable)?
-    }
-
-    fn add_files(
-        &self,
-        directory: &Directory,
-        (rollups, mut segments): (&[Rollup], Vec<Segment>),
-        sums: &mut Sums<'_>,
-    ) -> Result<(), LedgerQueryError> {
-        let started = Instant::now();
-        let check = |sums: &Sums<'_>| {
-            if sums.count() > MAX_LINES || started.elapsed() > MAX_QUERY_DURATION {
-                return Err(LedgerQueryError::TooLarge(TOO_LARGE.to_owned()));
-            }
-            Ok(())
-        };
-        // After a failed read the sums are useless, but the query goes on to find all damaged files in one attempt.
-        let mut failure = None;
-        for rollup in rollups.iter().filter(|rollup| self.can_use_rollup(rollup)) {
-            let path = directory.rollup(rollup.name);
-            if !has_checksum(&path) {
-                continue;
-            }
-            if let Err(cause) = directory.read_derived(&path, |file| Ok(segment::scan(file, self, sums)?)) {
-                failure = Some(format!("cannot read rollup {}: {cause}", rollup.name));
-            }
-            segments.retain(|segment| !rollup.segments.contains(&segment.digest));
-            check(sums)?;
-        }
-        for segment in &segments {
-            if let Err(cause) = self.add_segment(directory, segment, sums) {
-                failure = Some(format!("cannot read segment {}: {cause}", segment.digest));
-            }
-            check(sums)?;
-        }
-        failure.map_or(Ok(()), |cause| Err(LedgerQueryError::Interrupted(cause)))
-    }
-
-    /// Sums the live table and returns the matching archive state. Returns `None` if the table was sealed for a segment,
-    /// or its old rows were rolled up, during the read.
-    fn sum_live_table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
-        let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().rolled_up_on());
-        let (first, archive) = cluster.with_state(|state| (version(state), state.history().archive.clone()));
-        let mut sums = Sums::new(self);
-        let mut cursor = Cursor::default();
-        let mut next = || {
-            cluster.with_state(|state| {
-                (version(state) == first).then(|| state.quota().rows().entries(&mut cursor, CHUNK_ROWS))
-            })
-        };
-        while sums.add(&next()?, consumers) {}
-        Some((sums, archive))
-    }
-
-    fn add_segment(&self, directory: &Directory, segment: &Segment, sums: &mut Sums<'_>) -> io::Result<()> {
-        let summary = directory.summary(segment.digest);
-        let scan = |file: &VerifiedFile| segment::scan(file, self, sums).map_err(io::Error::from);
-        if !self.is_personal() && has_checksum(&summary) {
-            directory.read_derived(&summary, scan)
-        } else {
-            directory.read_segment(segment.digest, scan)
-        }
-    }
-
-    /// Whether the query uses a column that identifies callers. Summaries do not have those values.
-    fn is_personal(&self) -> bool {
-        let mut fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
-        fields.any(|field| field.column().is_personal())
-    }
-
-    /// Whether the query can use a rollup. It can if it uses columns that identify callers, covers the rollup's whole
-    /// range and does not split that range into periods.
-    fn can_use_rollup(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
-        let fits_one_period = self.period.is_none_or(|period| *end <= period.bounds(*first, &self.zone).1);
-        self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && fits_one_period
-    }
-
-    const fn overlaps(&self, (first, end): (u32, u32)) -> bool {
+    pub(crate) const fn overlaps(&self, (first, end): (u32, u32)) -> bool {
         self.hours.0 < end && first < self.hours.1
     }
 }
-
-#[cfg(test)]
-mod query_test;

@@ -9,8 +9,8 @@ use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use tollgate_ratelimit::quota_state::rows::{ColumnValues, Entry};
 
 use super::Query;
+use super::flat_row::{Consumers, FlatRow};
 use crate::counters::{Counters, PROVISIONAL};
-use crate::segment::{Consumers, FlatRow};
 
 /// Terminates each group value of a line. This byte never occurs in UTF-8.
 const END: u8 = 0xff;
@@ -42,7 +42,7 @@ pub(crate) struct Sums<'q> {
     /// Rows awaiting line lookup, with their hashes. Their group values are in `buffer`.
     staged: Vec<(u64, LineHeader)>,
     buffer: Vec<u8>,
-    pub(super) is_coarse: bool,
+    pub(crate) is_coarse: bool,
 }
 
 /// A line without its counters.
@@ -77,7 +77,7 @@ impl<'q> Sums<'q> {
     }
 
     /// Adds the entries that match the query. Returns false if `entries` is empty.
-    pub(super) fn add(&mut self, entries: &[Entry], consumers: &Consumers) -> bool {
+    pub(crate) fn add(&mut self, entries: &[Entry], consumers: &Consumers) -> bool {
         for FlatRow { texts, hours, counters } in entries.iter().map(|entry| consumers.flatten(entry)) {
             if self.query.filters.iter().all(|filter| filter.matches(texts[filter.field.column() as usize]))
                 && self.stage(&texts, hours)

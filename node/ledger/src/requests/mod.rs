@@ -7,6 +7,7 @@
 //! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
 
 mod files;
+mod pseudonymize;
 mod record;
 mod search;
 mod segment;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::selector::matches;
 
 use super::record::{COLUMNS, Keys, Request};
-use crate::query::matches_name;
+use crate::names::matches_name;
 
 /// The max size of a page.
 pub const MAX_RESULTS: usize = 1_000;

@@ -15,8 +15,9 @@ use tollgate_cluster::state::archive::Segment;
 use tollgate_ratelimit::quota_state::rows::{Column, ColumnValues, Cursor, Rows};
 
 use super::read::{sample_callers, scan_callers};
-use super::{Consumers, FlatRow, HOUR_MS, START_COLUMN, scan};
+use super::{Consumers, HOUR_MS, START_COLUMN, scan};
 use crate::counters::COUNTER_NAMES;
+use crate::query::flat_row::FlatRow;
 use crate::query::sums::Sums;
 use crate::query::{Field, MAX_LINES, Period, Query};
 use crate::verify::{VerifiedFile, digest};

@@ -1,10 +1,12 @@
 //! A table, its segment and the segment's summary return the same query results.
 
+use jiff::tz::TimeZone;
 use tollgate_ratelimit::quota_state::rows::{Change, Retention, Rows};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::*;
 use crate::counters::Counters;
+use crate::query::*;
 
 const ROWS: u32 = 18_000;
 const PROVISIONAL_TAGS: &str = r#"{"app":"mail","tollgate.price":"provisional"}"#;

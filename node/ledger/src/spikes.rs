@@ -3,14 +3,11 @@
 //!
 //! Nothing is replicated. The leader tells the other nodes about each alert, so that its successor does not repeat it.
 
-mod sessions;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ring::digest::{SHA256, digest};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::quota_state::rows::Column;
@@ -18,10 +15,11 @@ use tollgate_ratelimit::time::HOUR_MS;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_runtime::clock;
 
-pub use self::sessions::{SessionSpend, Spender};
 use crate::archiver::Archiver;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::query::{Field, Filter, Line, Period, Query};
+use crate::session_spend::largest;
+pub use crate::session_spend::{SessionSpend, Spender, Subject};
 use crate::threads;
 use crate::webhook::Webhook;
 
@@ -40,17 +38,6 @@ pub struct SpikeRule {
     pub factor: u32,
     /// and at least this.
     pub min_nano_usd: Amount,
-}
-
-/// Whose spend is watched.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Subject {
-    /// A team.
-    Team(String),
-    /// A user.
-    User(String),
-    /// A consumer that has no user.
-    Consumer(String),
 }
 
 struct Watcher {
@@ -77,23 +64,6 @@ pub fn start(
         Watcher { cluster, archiver, webhook, rule, sessions: Arc::clone(&sessions), hour: 0, usual };
     threads::spawn_periodic("spend alerts", INTERVAL, move || watcher.check())?;
     Ok(sessions)
-}
-
-impl Subject {
-    /// The subjects that a caller's spend counts for. Unknown names are empty.
-    fn all([team, user, consumer]: [&str; 3]) -> impl Iterator<Item = Self> {
-        let caller =
-            if user.is_empty() { Self::Consumer(consumer.to_owned()) } else { Self::User(user.to_owned()) };
-        (!team.is_empty()).then(|| Self::Team(team.to_owned())).into_iter().chain([caller])
-    }
-
-    fn column(&self) -> (Column, &str) {
-        match self {
-            Self::Team(name) => (Column::Team, name),
-            Self::User(name) => (Column::User, name),
-            Self::Consumer(name) => (Column::Consumer, name),
-        }
-    }
 }
 
 impl Watcher {
@@ -164,7 +134,7 @@ impl Watcher {
         {
             *sums.entry(session).or_default() += spent;
         }
-        let sessions = sessions::largest(sums.into_iter().collect(), MAX_SESSIONS);
+        let sessions = largest(sums.into_iter().collect(), MAX_SESSIONS);
         let (column, name) = subject.column();
         let name = format!("{}={name}", column.name());
         let top = sessions

@@ -3,15 +3,26 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use serde::{Deserialize, Serialize};
+use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_runtime::clock;
-
-use super::Subject;
 
 /// When there are this many sessions, the cheaper half is dropped.
 const MAX_SESSIONS: usize = 10_000;
 /// The sessions that a node reports for one subject.
 const MAX_REPORTED: usize = 50;
+
+/// Whose spend is watched.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// A team.
+    Team(String),
+    /// A user.
+    User(String),
+    /// A consumer that has no user.
+    Consumer(String),
+}
 
 /// Who has sent a request. Unknown names are empty.
 #[derive(Clone, Copy)]
@@ -27,6 +38,24 @@ type Sessions = HashMap<Arc<str>, (Vec<Subject>, Amount)>;
 /// The hour, the subjects and the spend of each session, and the subjects that have had their alert.
 #[derive(Default)]
 pub struct SessionSpend(Mutex<(u32, Sessions, BTreeSet<Subject>)>);
+
+impl Subject {
+    /// The subjects that a caller's spend counts for. Unknown names are empty.
+    pub fn all([team, user, consumer]: [&str; 3]) -> impl Iterator<Item = Self> {
+        let caller =
+            if user.is_empty() { Self::Consumer(consumer.to_owned()) } else { Self::User(user.to_owned()) };
+        (!team.is_empty()).then(|| Self::Team(team.to_owned())).into_iter().chain([caller])
+    }
+
+    /// The ledger column that identifies the subject, and its value there.
+    pub fn column(&self) -> (Column, &str) {
+        match self {
+            Self::Team(name) => (Column::Team, name),
+            Self::User(name) => (Column::User, name),
+            Self::Consumer(name) => (Column::Consumer, name),
+        }
+    }
+}
 
 impl SessionSpend {
     /// Adds the cost of a request.
@@ -54,7 +83,8 @@ impl SessionSpend {
         self.current().2.insert(subject);
     }
 
-    pub(super) fn is_alerted(&self, subject: &Subject) -> bool {
+    /// Whether the subject has had its alert in this hour.
+    pub fn is_alerted(&self, subject: &Subject) -> bool {
         self.current().2.contains(subject)
     }
 
@@ -68,7 +98,8 @@ impl SessionSpend {
     }
 }
 
-pub(super) fn largest(mut sessions: Vec<(String, Amount)>, count: usize) -> Vec<(String, Amount)> {
+/// The `count` sessions that have spent the most, in descending order.
+pub fn largest(mut sessions: Vec<(String, Amount)>, count: usize) -> Vec<(String, Amount)> {
     sessions.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
     sessions.truncate(count);
     sessions
