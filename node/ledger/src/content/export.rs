@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use serde::Serialize;
 
 use super::entry::Header;
-use super::segment::Segment;
+use super::log_file::LogFile;
 use super::{Cipher, ContentStore};
 use crate::store::Store;
 
@@ -39,30 +39,30 @@ impl ContentExport {
         Ok(Self { store: Store::create(destination, DIRECTORY_MODE)?, node })
     }
 
-    /// Uploads the entries of a segment that are new.
-    pub(super) fn copy(&self, segment: &Segment, content: &ContentStore) -> io::Result<()> {
-        while let (first, true) = segment.exported() {
-            let (count, file) = lines(segment, first, content.cipher())?;
-            let start = i64::try_from(segment.start_ms)
+    /// Uploads the entries of a log file that are new.
+    pub(super) fn copy(&self, log_file: &LogFile, content: &ContentStore) -> io::Result<()> {
+        while let (first, true) = log_file.exported() {
+            let (count, file) = lines(log_file, first, content.cipher())?;
+            let start = i64::try_from(log_file.start_ms)
                 .ok()
                 .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
             let day = start.unwrap_or_default().strftime("%Y-%m-%d");
             let name =
-                format!("{}/{day}/{}-{}-{first}.jsonl.gz", segment.policy, segment.start_ms, self.node);
+                format!("{}/{day}/{}-{}-{first}.jsonl.gz", log_file.policy, log_file.start_ms, self.node);
             let file = bytes::Bytes::from(file);
             self.store.write(&name, file.len() as u64, |index| Ok(crate::store::part_of(&file, index)))?;
-            segment.set_exported(first + count)?;
+            log_file.set_exported(first + count)?;
         }
         Ok(())
     }
 }
 
 /// The file that starts with the entry `first`, and the number of entries that it covers.
-fn lines(segment: &Segment, first: usize, cipher: &Cipher) -> io::Result<(usize, Vec<u8>)> {
-    let entries = segment.open()?;
+fn lines(log_file: &LogFile, first: usize, cipher: &Cipher) -> io::Result<(usize, Vec<u8>)> {
+    let entries = log_file.open()?;
     let mut file = GzEncoder::new(Vec::new(), Compression::fast());
     let mut count = 0;
-    for slot in segment.slots(first)? {
+    for slot in log_file.slots(first)? {
         let entry = slot.read(&entries, usize::MAX)?;
         if let Some((header, body)) = cipher.header(&entry).zip(cipher.body(&entry)) {
             file.write_all(&serde_json::to_vec(&Line {

@@ -1,7 +1,7 @@
 //! The prompts and responses that ContentLogs select, encrypted, in bounded local files.
 //!
 //! ```text
-//! worker ─ push ─▶ queue ─ writer ─▶ segments ─┬─ read ─▶ any node, which decrypts them for an audited reader
+//! worker ─ push ─▶ queue ─ writer ─▶ log files ─┬─ read ─▶ any node, which decrypts them for an audited reader
 //!                                              └─ export ─▶ a directory, or S3
 //! ```
 //!
@@ -10,8 +10,8 @@
 
 mod entry;
 mod export;
+mod log_file;
 mod queue;
-mod segment;
 mod writer;
 
 use std::collections::VecDeque;
@@ -28,8 +28,8 @@ use tollgate_runtime::clock;
 
 pub use self::entry::{Cipher, Direction, Extent, Header, split};
 pub use self::export::ContentExport;
+use self::log_file::{LogFile, Slot};
 pub use self::queue::{Allowance, Share};
-use self::segment::{Segment, Slot};
 use self::writer::Writer;
 use crate::pseudonym::Pseudonymizer;
 use crate::{disk, threads};
@@ -77,19 +77,19 @@ struct Queued {
 }
 
 impl Setup {
-    fn policy_of(&self, segment: &Segment) -> Option<Arc<ContentLog>> {
-        (self.policies)().iter().find(|policy| *policy.name == segment.policy).cloned()
+    fn policy_of(&self, log_file: &LogFile) -> Option<Arc<ContentLog>> {
+        (self.policies)().iter().find(|policy| *policy.name == log_file.policy).cloned()
     }
 
-    /// That of the segment, unless its ContentLog has a shorter one by now.
-    fn retention_ms(&self, segment: &Segment) -> u64 {
-        let current = self.policy_of(segment).and_then(|policy| policy.retention);
-        current.map_or(u64::MAX, segment::millis).min(segment.retention_ms)
+    /// That of the log file, unless its ContentLog has a shorter one by now.
+    fn retention_ms(&self, log_file: &LogFile) -> u64 {
+        let current = self.policy_of(log_file).and_then(|policy| policy.retention);
+        current.map_or(u64::MAX, log_file::millis).min(log_file.retention_ms)
     }
 
-    /// Whether the segment was written with `onFull: Refuse`, and its ContentLog has not been changed to `Drop`.
-    fn is_required(&self, segment: &Segment) -> bool {
-        segment.is_required && self.policy_of(segment).is_none_or(|policy| policy.is_required)
+    /// Whether the log file was written with `onFull: Refuse`, and its ContentLog has not been changed to `Drop`.
+    fn is_required(&self, log_file: &LogFile) -> bool {
+        log_file.is_required && self.policy_of(log_file).is_none_or(|policy| policy.is_required)
     }
 }
 
@@ -174,15 +174,15 @@ impl ContentStore {
 
     /// Uploads what has not been exported yet.
     pub fn export(&self) -> io::Result<()> {
-        for (segment, _) in Segment::list(&self.setup.directory) {
-            if segment.is_exported && segment.exported().1 {
+        for (log_file, _) in LogFile::list(&self.setup.directory) {
+            if log_file.is_exported && log_file.exported().1 {
                 let missing = || {
                     io::Error::other(format!(
                         "ContentLog {} has `export`, but this node has no --content-export",
-                        segment.policy
+                        log_file.policy
                     ))
                 };
-                disk::unless_deleted(self.setup.export.as_ref().ok_or_else(missing)?.copy(&segment, self))?;
+                disk::unless_deleted(self.setup.export.as_ref().ok_or_else(missing)?.copy(&log_file, self))?;
             }
         }
         Ok(())
@@ -198,19 +198,20 @@ impl ContentStore {
     ) -> io::Result<Vec<u8>> {
         let _reported_by_the_writer = self.write(now_ms);
         let hash = Slot::hash_of(request_id);
-        let mut segments = Segment::list(&self.setup.directory);
-        segments.sort_by_cached_key(|(segment, _)| std::cmp::Reverse(self.setup.retention_ms(segment)));
+        let mut log_files = LogFile::list(&self.setup.directory);
+        log_files.sort_by_cached_key(|(log_file, _)| std::cmp::Reverse(self.setup.retention_ms(log_file)));
         let mut policy = None;
         let mut found = Vec::new();
-        for (segment, _) in &segments {
-            for slot in segment.slots(0)?.filter(|slot| slot.hash == hash) {
-                if found.len() == max_bytes || *policy.get_or_insert(&segment.policy) != &segment.policy {
+        for (log_file, _) in &log_files {
+            for slot in log_file.slots(0)?.filter(|slot| slot.hash == hash) {
+                if found.len() == max_bytes || *policy.get_or_insert(&log_file.policy) != &log_file.policy {
                     break;
                 }
-                let file = segment.open()?;
+                let file = log_file.open()?;
                 let header = self.cipher().header(&slot.read(&file, MAX_HEADER_BYTES)?);
-                let is_kept =
-                    |header: Header| header.time_ms.saturating_add(self.setup.retention_ms(segment)) > now_ms;
+                let is_kept = |header: Header| {
+                    header.time_ms.saturating_add(self.setup.retention_ms(log_file)) > now_ms
+                };
                 let length = if header.is_some_and(is_kept) { slot.length } else { 0 };
                 let skipped = offset.min(length);
                 offset -= skipped;
@@ -233,9 +234,9 @@ impl ContentStore {
             queue.retain(|queued| !is_named(&queued.header));
             (before - queue.len()) as u64
         };
-        for (segment, _) in Segment::list(&self.setup.directory) {
-            let Some(file) = disk::unless_deleted(segment.open().map(Some))? else { continue };
-            for slot in segment.slots(0)? {
+        for (log_file, _) in LogFile::list(&self.setup.directory) {
+            let Some(file) = disk::unless_deleted(log_file.open().map(Some))? else { continue };
+            for slot in log_file.slots(0)? {
                 if self
                     .cipher()
                     .header(&slot.read(&file, MAX_HEADER_BYTES)?)

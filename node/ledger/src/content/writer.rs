@@ -1,18 +1,18 @@
-//! Appends entries to the segments of their ContentLogs, and deletes segments that are too old or take too much room.
+//! Appends entries to the log files of their ContentLogs, and deletes log files that are too old or take too much room.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use super::segment::{Appender, Segment};
+use super::log_file::{Appender, LogFile};
 use super::{Queued, Setup};
 use crate::disk;
 
 /// The oldest entries are deleted in steps of at most this size, and of at most an eighth of the limit.
-const MAX_SEGMENT_BYTES: u64 = 256 << 20;
+const MAX_FILE_BYTES: u64 = 256 << 20;
 const PRUNE_INTERVAL_MS: u64 = 2_000;
 
-/// The only writer of the segments.
+/// The only writer of the log files.
 #[derive(Default)]
 pub(super) struct Writer {
     /// By ContentLog.
@@ -20,7 +20,7 @@ pub(super) struct Writer {
     /// What may be written before the next look at the disk.
     room: u64,
     pruned_ms: u64,
-    /// The start of the newest segment. No two have the same.
+    /// The start of the newest log file. No two have the same.
     started_ms: u64,
     has_unsynced: bool,
     /// Whether entries that must not be lost take more than the limit.
@@ -45,17 +45,17 @@ impl Writer {
             return Err(full());
         }
         self.room = self.room.saturating_sub(bytes);
-        let is_current = |Appender { segment, bytes, .. }: &Appender| {
-            *segment == Segment::new(&setup.directory, policy, segment.start_ms)
-                && now_ms < segment.end_ms()
-                && *bytes < MAX_SEGMENT_BYTES.min(setup.max_bytes / 8)
+        let is_current = |Appender { log_file, bytes, .. }: &Appender| {
+            *log_file == LogFile::new(&setup.directory, policy, log_file.start_ms)
+                && now_ms < log_file.end_ms()
+                && *bytes < MAX_FILE_BYTES.min(setup.max_bytes / 8)
         };
         let mut appender = match self.open.remove(&policy.name) {
             Some(open) if is_current(&open) => open,
             done => {
                 done.as_ref().map_or(Ok(()), Appender::sync)?;
                 self.started_ms = now_ms.max(self.started_ms + 1);
-                Segment::new(&setup.directory, policy, self.started_ms).create()?
+                LogFile::new(&setup.directory, policy, self.started_ms).create()?
             }
         };
         appender.append(&header.request_id, entry)?;
@@ -67,7 +67,7 @@ impl Writer {
     /// Makes the entries of the ContentLogs that must lose nothing durable, and deletes what has expired.
     pub(super) fn maintain(&mut self, setup: &Setup, now_ms: u64) -> io::Result<()> {
         if std::mem::take(&mut self.has_unsynced) {
-            self.open.values().filter(|open| open.segment.is_required).try_for_each(Appender::sync)?;
+            self.open.values().filter(|open| open.log_file.is_required).try_for_each(Appender::sync)?;
         }
         if now_ms.abs_diff(self.pruned_ms) < PRUNE_INTERVAL_MS {
             Ok(())
@@ -76,20 +76,20 @@ impl Writer {
         }
     }
 
-    /// Deletes expired segments, and then the oldest that may be lost until `needed` bytes are free.
+    /// Deletes expired log files, and then the oldest that may be lost until `needed` bytes are free.
     fn prune(&mut self, setup: &Setup, needed: u64, now_ms: u64) -> io::Result<()> {
         self.pruned_ms = now_ms;
-        let mut all = Segment::list(&setup.directory);
+        let mut all = LogFile::list(&setup.directory);
         let mut used: u64 = all.iter().map(|(_, bytes)| bytes).sum();
         let allowed = disk::allowance(&setup.directory, used, setup.max_bytes);
         let has_expired =
-            |segment: &Segment| segment.end_ms().saturating_add(setup.retention_ms(segment)) <= now_ms;
-        all.sort_by_cached_key(|(segment, _)| !has_expired(segment));
-        for (segment, bytes) in all {
-            let may_be_lost = !setup.is_required(&segment) && needed <= allowed;
-            if has_expired(&segment) || used + needed > allowed && may_be_lost {
-                self.open.retain(|_, open| open.segment != segment);
-                segment.delete()?;
+            |log_file: &LogFile| log_file.end_ms().saturating_add(setup.retention_ms(log_file)) <= now_ms;
+        all.sort_by_cached_key(|(log_file, _)| !has_expired(log_file));
+        for (log_file, bytes) in all {
+            let may_be_lost = !setup.is_required(&log_file) && needed <= allowed;
+            if has_expired(&log_file) || used + needed > allowed && may_be_lost {
+                self.open.retain(|_, open| open.log_file != log_file);
+                log_file.delete()?;
                 used -= bytes;
             }
         }

@@ -1,4 +1,4 @@
-//! The log's directory: one open file that batches of rows are appended to, and the segments that earlier ones became.
+//! The log's directory: one open file that batches of rows are appended to, and the sealed files that earlier ones became.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -8,7 +8,7 @@ use tollgate_ratelimit::time::HOUR_MS;
 
 use super::Limits;
 use super::record::{self, FORMAT};
-use super::segment::{self, Name};
+use super::sealed::{self, Name};
 use crate::disk;
 
 const OPEN_EXTENSION: &str = ".open";
@@ -24,7 +24,7 @@ pub(super) struct Files {
     limits: Limits,
     open: Option<OpenFile>,
     pruned_ms: u64,
-    /// False while the disk is nearly full, and no segment is left to delete.
+    /// False while the disk is nearly full, and no sealed file is left to delete.
     has_room: bool,
 }
 
@@ -71,7 +71,7 @@ impl Files {
         let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
         let allowed =
             disk::allowance(&self.directory, used, max_bytes - MAX_OPEN_BYTES.min(max_bytes / STEPS));
-        for (name, bytes) in segments(&self.directory).into_iter().rev() {
+        for (name, bytes) in sealed_files(&self.directory).into_iter().rev() {
             if used > allowed || name.last_ms < now_ms.saturating_sub(retention_ms) {
                 disk::unless_deleted(fs::remove_file(name.within(&self.directory)))?;
                 used -= bytes.min(used);
@@ -81,11 +81,11 @@ impl Files {
         sealed
     }
 
-    /// Turns the open file, and those that a crash or an error has left, into segments.
+    /// Turns the open file, and those that a crash or an error has left, into sealed files.
     pub(super) fn seal(&mut self) -> io::Result<()> {
         self.open = None;
         for (number, path) in open_files(&self.directory) {
-            segment::write(&self.directory, number, rows(&fs::read(&path)?))?;
+            sealed::write(&self.directory, number, rows(&fs::read(&path)?))?;
             fs::remove_file(path)?;
         }
         Ok(())
@@ -99,8 +99,8 @@ impl Files {
     }
 }
 
-/// The segments and their sizes, newest first.
-pub(super) fn segments(directory: &Path) -> Vec<(Name, u64)> {
+/// The sealed files and their sizes, newest first.
+pub(super) fn sealed_files(directory: &Path) -> Vec<(Name, u64)> {
     let mut all: Vec<_> =
         disk::entries(directory).filter_map(|(file, bytes)| Some((Name::parse(&file)?, bytes))).collect();
     all.sort_unstable_by(|one, other| other.cmp(one));

@@ -1,7 +1,7 @@
 //! The request log: one record for each request that this node has served, in bounded local files.
 //!
 //! ```text
-//! worker ─ record ─▶ buffer ─ 4 times a second ─▶ open file ─ when large or old ─▶ segment ─ when beyond a limit ─▶ deleted
+//! worker ─ record ─▶ buffer ─ 4 times a second ─▶ open file ─ when large or old ─▶ sealed file ─ when beyond a limit ─▶ deleted
 //! ```
 //!
 //! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
@@ -9,8 +9,8 @@
 mod files;
 mod pseudonymize;
 mod record;
+mod sealed;
 mod search;
-mod segment;
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -23,9 +23,9 @@ use tollgate_runtime::{clock, workers};
 
 use self::files::Files;
 pub use self::record::{COLUMNS, FailedAttempt, GuardrailResult, Request, Tokens};
+use self::sealed::{Name, SealedFile};
 use self::search::Page;
 pub use self::search::{Found, MAX_RESULTS, Position, Search};
-use self::segment::{Name, Segment};
 use crate::pseudonym::Pseudonymizer;
 use crate::{disk, threads};
 
@@ -113,10 +113,10 @@ impl RequestLog {
         let mut page = Page::new(&search);
         let started = Instant::now();
         let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
-        let (open, segments): (Vec<_>, _) = {
+        let (open, sealed_files): (Vec<_>, _) = {
             let _nothing_is_sealed = lock(&self.files);
             let open = files::open_files(&self.directory).into_iter().map(|(_, path)| File::open(path));
-            (open.collect(), files::segments(&self.directory))
+            (open.collect(), files::sealed_files(&self.directory))
         };
         let mut note = |result: io::Result<()>| {
             if let Err(error) = disk::unless_deleted(result) {
@@ -126,13 +126,13 @@ impl RequestLog {
         for file in open {
             note(file.and_then(|file| search_open(file, &mut page)));
         }
-        for (name, _) in segments {
+        for (name, _) in sealed_files {
             if started.elapsed() > SEARCH_TIMEOUT {
                 return page.finish(Some("the search timed out: use a shorter time range".to_owned()));
             } else if page.wants(name.first_ms, name.last_ms) {
                 note(
-                    Segment::open(&name.within(&self.directory))
-                        .and_then(|segment| segment.search(&mut page)),
+                    SealedFile::open(&name.within(&self.directory))
+                        .and_then(|sealed_file| sealed_file.search(&mut page)),
                 );
             }
         }
@@ -146,10 +146,10 @@ impl RequestLog {
         self.write(clock::unix_ms())?;
         lock(&self.files).0.seal()?;
         let mut changed = 0;
-        for (name, _) in files::segments(&self.directory) {
+        for (name, _) in files::sealed_files(&self.directory) {
             let _nothing_is_deleted = lock(&self.files);
             changed += match self.rewrite(name, names) {
-                // It is unknown whom a damaged segment names.
+                // It is unknown whom a damaged sealed file names.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
                 {
@@ -162,22 +162,22 @@ impl RequestLog {
     }
 
     fn rewrite(&self, name: Name, names: &Pseudonymizer) -> io::Result<u64> {
-        let segment = Segment::open(&name.within(&self.directory))?;
+        let sealed_file = SealedFile::open(&name.within(&self.directory))?;
         let mut is_named = false;
         for column in ["consumer", "key", "user", "end_user"] {
-            is_named = is_named || segment.has(column, |value| names.may_be_named_by(value))?;
+            is_named = is_named || sealed_file.has(column, |value| names.may_be_named_by(value))?;
         }
         if !is_named {
             return Ok(0);
         }
         let mut rows = Vec::new();
         let mut changed = 0;
-        for row in record::split(&segment.rows()?) {
+        for row in record::split(&sealed_file.rows()?) {
             let mut request = Request::read(row)?;
             changed += u64::from(names.request(&mut request));
             request.write(&mut rows);
         }
-        segment::write(&self.directory, name.number, record::split(&rows)).map(|()| changed)
+        sealed::write(&self.directory, name.number, record::split(&rows)).map(|()| changed)
     }
 }
 

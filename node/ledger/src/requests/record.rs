@@ -10,9 +10,9 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The first byte of every batch of rows, and the last of every segment.
+/// The first byte of every batch of rows, and the last of every sealed file.
 pub(super) const FORMAT: u8 = 1;
-/// The fields that a segment has an index for, in the order of [`Keys::columns`].
+/// The fields that a sealed file has an index for, in the order of [`Keys::columns`].
 pub const COLUMNS: [&str; 12] = [
     "status", "consumer", "team", "user", "end_user", "key", "session", "model", "route", "backend",
     "reason", "kind",

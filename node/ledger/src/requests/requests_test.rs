@@ -44,7 +44,7 @@ fn all(log: &RequestLog, mut search: Search, now_ms: u64) -> Vec<Request<'static
 }
 
 #[test]
-fn searches_find_what_a_list_would_across_segments_and_restarts() {
+fn searches_find_what_a_list_would_across_sealed_files_and_restarts() {
     let data = tempfile::tempdir().unwrap();
     let mut rng = StdRng::seed_from_u64(1);
     let mut list = Vec::new();
@@ -83,7 +83,7 @@ fn searches_find_what_a_list_would_across_segments_and_restarts() {
             assert_eq!(all(&log, search.clone(), now_ms), wanted, "{search:?}");
         }
     }
-    assert_eq!(files::segments(&log.directory).len(), 4);
+    assert_eq!(files::sealed_files(&log.directory).len(), 4);
 }
 
 #[test]

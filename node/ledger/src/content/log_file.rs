@@ -20,9 +20,9 @@ const EXPORTED: &str = "exported";
 /// The hash of the request ID, the offset and the length.
 const SLOT_BYTES: usize = 8 + 8 + 4;
 
-/// A segment, as its path `NAMESPACE/NAME/START_MS-RETENTION_MS-FLAGS` describes it.
+/// A log file, as its path `NAMESPACE/NAME/START_MS-RETENTION_MS-FLAGS` describes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Segment {
+pub(super) struct LogFile {
     pub(super) start_ms: u64,
     pub(super) policy: String,
     pub(super) retention_ms: u64,
@@ -39,15 +39,15 @@ pub(super) struct Slot {
     pub(super) length: usize,
 }
 
-/// A segment that takes entries.
+/// A log file that takes entries.
 pub(super) struct Appender {
-    pub(super) segment: Segment,
+    pub(super) log_file: LogFile,
     entries: File,
     index: File,
     pub(super) bytes: u64,
 }
 
-impl Segment {
+impl LogFile {
     pub(super) fn new(root: &Path, policy: &ContentLog, start_ms: u64) -> Self {
         let ContentLog { name, retention, is_required, is_exported, .. } = policy;
         Self {
@@ -60,7 +60,7 @@ impl Segment {
         }
     }
 
-    /// All segments and the sizes of their entries, oldest first.
+    /// All log files and the sizes of their entries, oldest first.
     pub(super) fn list(root: &Path) -> Vec<(Self, u64)> {
         let of_namespace = |(namespace, _): (String, u64)| {
             disk::entries(&root.join(&namespace)).map(move |(name, _)| format!("{namespace}/{name}"))
@@ -100,7 +100,7 @@ impl Segment {
     pub(super) fn create(self) -> io::Result<Appender> {
         disk::create_directory(&self.directory)?;
         let [entries, index] = [ENTRIES, INDEX].map(|part| File::create_new(self.path(part)));
-        Ok(Appender { entries: entries?, index: index?, segment: self, bytes: 0 })
+        Ok(Appender { entries: entries?, index: index?, log_file: self, bytes: 0 })
     }
 
     pub(super) fn delete(&self) -> io::Result<()> {

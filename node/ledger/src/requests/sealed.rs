@@ -24,7 +24,7 @@ const BLOCK_ROWS: usize = 256;
 const MAX_SECTION_BYTES: usize = 256 << 20;
 const TRAILER_BYTES: u64 = 5;
 
-/// What a segment's name tells.
+/// What a sealed file's name tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) last_ms: u64,
@@ -48,7 +48,7 @@ struct Footer {
 /// The distinct values, and the index of each row's value.
 type Column<'a> = (Vec<&'a str>, Vec<usize>);
 
-pub(super) struct Segment {
+pub(super) struct SealedFile {
     file: File,
     footer: Footer,
 }
@@ -65,7 +65,7 @@ impl Name {
     }
 }
 
-/// Creates or replaces a segment atomically, unless there are no rows.
+/// Creates or replaces a sealed file atomically, unless there are no rows.
 pub(super) fn write<'r>(
     directory: &Path,
     number: u64,
@@ -118,7 +118,7 @@ fn columns<'a>(rows: impl Iterator<Item = &'a Keys<'a>>) -> impl Iterator<Item =
     all.into_iter().map(|(column, _)| column)
 }
 
-impl Segment {
+impl SealedFile {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let end = file.metadata()?.len().saturating_sub(TRAILER_BYTES);
