@@ -3,6 +3,9 @@
 //! Dropping the context writes the access log line and the metrics. Every request is therefore recorded exactly once,
 //! whether it was served, refused or abandoned by its client.
 
+pub(crate) mod capacity_wait;
+pub mod guardrails;
+
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,10 +21,11 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock::format_duration;
 
+use self::capacity_wait::CapacityWait;
+use self::guardrails::{PendingCheck, Results};
 use super::attributes::Attributes;
-use super::capacity::CapacityWait;
-use super::guardrails::{PendingCheck, Results};
 use super::mcp::McpMessageInfo;
+use super::text::truncate;
 use super::timing::OutputTiming;
 use super::{SpanContent, SpanIds, Telemetry};
 
@@ -353,8 +357,8 @@ impl RequestContext {
 
 /// A provider's error in one line.
 pub fn provider_error(ApiError { message, code, .. }: &ApiError) -> String {
-    let line = super::requests::truncate(message).split_whitespace().collect::<Vec<_>>().join(" ");
-    code.as_ref().map_or_else(|| line.clone(), |code| format!("{line} ({})", super::requests::truncate(code)))
+    let line = truncate(message).split_whitespace().collect::<Vec<_>>().join(" ");
+    code.as_ref().map_or_else(|| line.clone(), |code| format!("{line} ({})", truncate(code)))
 }
 
 /// Returns the upstream's request ID from its response headers.

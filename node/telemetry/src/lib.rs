@@ -10,16 +10,14 @@ pub mod capacity;
 pub mod context;
 pub mod dropped_fields;
 pub mod extra_labels;
-pub mod guardrails;
 pub mod kubernetes;
 mod log_line;
 pub mod mcp;
 pub mod metric_names;
 pub mod metrics;
-mod model_metrics;
-mod model_names;
 mod requests;
 mod seen_names;
+mod text;
 pub mod timing;
 mod traces;
 
@@ -29,13 +27,13 @@ use http::HeaderMap;
 use tollgate_identity::consumer::Consumer;
 use tollgate_ledger::incidents::{Incident, Incidents};
 use tollgate_ledger::requests::RequestLog;
-use tollgate_ledger::spikes::{SessionSpend, Spender};
+use tollgate_ledger::session_spend::{SessionSpend, Spender};
 use tollgate_ledger::threads::SpawnError;
 
 use crate::context::RequestContext;
 
 pub use access_log::{AccessLog, Sink};
-
+pub use context::guardrails;
 pub use traces::SpanContent;
 pub(crate) use traces::SpanIds;
 

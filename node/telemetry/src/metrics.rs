@@ -1,5 +1,9 @@
-//! The registry of Prometheus metrics, with their names and buckets. `model_metrics` and `mcp` record those of requests,
+//! The registry of Prometheus metrics, with their names and buckets. `models` and `mcp` record those of requests,
 //! and `tollgate_cluster::cluster_metrics` those of the cluster.
+
+mod mcp;
+mod model_names;
+mod models;
 
 use std::sync::Arc;
 
@@ -9,12 +13,11 @@ use metrics_exporter_prometheus::{
 };
 use tollgate_cluster::cluster_metrics;
 
+use self::models::ModelMetrics;
+use super::context::guardrails::RuleResult;
 use super::context::{EndReason, RequestContext};
 use super::extra_labels::ExtraLabels;
-use super::guardrails::RuleResult;
 use super::kubernetes::{KindMetrics, KubernetesMetrics};
-use super::mcp;
-use super::model_metrics::ModelMetrics;
 
 pub(super) const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
 pub(super) const REQUEST_DURATION: &str = "gen_ai.server.request.duration";

@@ -12,9 +12,8 @@ use tollgate_runtime::clock;
 
 use super::capacity::CapacityWait;
 use super::context::{EndReason, FailedAttempt, RequestContext};
+use super::text::truncate;
 
-/// Messages repeat names that clients choose, so longer texts are truncated.
-const MAX_TEXT_BYTES: usize = 500;
 /// A shorter wait for capacity is no incident.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 /// Of more failed attempts, the first ones and the last are kept.
@@ -201,10 +200,6 @@ fn skipped_backend_message(context: &RequestContext) -> Option<String> {
     let served = candidates.get(context.candidate)?;
     (served.priority > first.priority)
         .then(|| format!("{} did not serve: it recently failed or was overloaded", first.backend.name))
-}
-
-pub(super) fn truncate(text: &str) -> &str {
-    &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
 }
 
 fn micros(duration: Duration) -> u64 {

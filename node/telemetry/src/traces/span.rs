@@ -13,7 +13,7 @@ use tollgate_identity::consumer::Consumer;
 use super::{SpanContent, SpanIds};
 use crate::attributes::{Attributes, Signal};
 use crate::context::{EndReason, RequestContext};
-use crate::requests::truncate;
+use crate::text::truncate;
 
 /// A finished span. The request's worker copies it from the request context, and the exporter thread encodes it.
 pub(super) struct Span {

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use http::StatusCode;
 use serde::Serialize;
 
-use super::SpanContent;
-use super::context::{EndReason, RequestContext};
+use super::{EndReason, RequestContext};
+use crate::SpanContent;
 
 /// What a rule has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,12 +13,10 @@ use metrics_exporter_prometheus::PrometheusRecorder;
 use tollgate_crds::Rule;
 use tollgate_identity::consumer::Consumer;
 
-use super::context::{EndReason, RequestContext};
-use super::extra_labels::ExtraLabels;
-use super::metrics::{
-    COST, METADATA, REQUEST_DURATION, TIME_PER_OUTPUT_TOKEN, TIME_TO_FIRST_TOKEN, TOKEN_USAGE,
-};
 use super::model_names::{Evidence, ModelNames};
+use super::{COST, METADATA, REQUEST_DURATION, TIME_PER_OUTPUT_TOKEN, TIME_TO_FIRST_TOKEN, TOKEN_USAGE};
+use crate::context::{EndReason, RequestContext};
+use crate::extra_labels::ExtraLabels;
 
 /// The label value for models beyond these limits.
 const OTHER_MODEL: &str = "_other";

@@ -1,0 +1,35 @@
+//! A request's wait for provider capacity, as the logs report it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A request's wait in the queue of a Capacity. If it waited in several, this is the last, with the time of all.
+pub struct CapacityWait {
+    pub capacity: Arc<str>,
+    pub class: Arc<str>,
+    pub priority: i32,
+    /// What the queue was waiting for when the request joined it.
+    pub limit: &'static str,
+    /// The class and the owner of the requests that went first or had used the most.
+    pub behind: Option<(Arc<str>, Arc<str>)>,
+    /// The waits that have ended.
+    pub before: Duration,
+    /// Set while the request waits.
+    pub since: Option<Instant>,
+}
+
+impl CapacityWait {
+    pub fn duration(&self) -> Duration {
+        self.before + self.since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// A sentence for the caller's incidents, which must not name other callers.
+    pub(crate) fn describe(&self) -> String {
+        let Self { capacity, class, priority, limit, behind, .. } = self;
+        let behind = behind.as_ref().map(|(class, _)| format!(", behind class {class}")).unwrap_or_default();
+        let seconds = self.duration().as_secs_f64();
+        format!(
+            "waited {seconds:.1} s for Capacity {capacity} ({limit}) in class {class} with priority {priority}{behind}"
+        )
+    }
+}
