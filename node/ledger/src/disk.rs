@@ -11,10 +11,12 @@ const RESERVED_BYTES: u64 = 256 << 20;
 /// The size that a log of `used` bytes may have: its limit, or less if the disk is nearly full.
 pub(crate) fn allowance(directory: &Path, used: u64, limit: u64) -> u64 {
     let disk = directory.ancestors().find_map(|directory| rustix::fs::statvfs(directory).ok());
-    disk.map_or(limit, |disk| {
-        let reserved = RESERVED_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 4);
-        (used + disk.f_bavail.saturating_mul(disk.f_frsize)).saturating_sub(reserved).min(limit)
-    })
+    let Some(disk) = disk else { return limit };
+
+    let total = disk.f_blocks.saturating_mul(disk.f_frsize);
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let reserved = RESERVED_BYTES.min(total / 4);
+    (used + free).saturating_sub(reserved).min(limit)
 }
 
 /// Creates a directory that only its owner can read.
@@ -30,6 +32,8 @@ pub(crate) fn entries(directory: &Path) -> impl Iterator<Item = (String, u64)> +
 
 /// Treats a missing file as an empty one, because the oldest files are deleted while they are read.
 pub(crate) fn unless_deleted<T: Default>(result: io::Result<T>) -> io::Result<T> {
-    result
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result,
+    }
 }

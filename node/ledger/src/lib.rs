@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!  state ─▶ archiver ─▶ segment ─▶ directory ─┬▶ other nodes
-//!    │                                    ├▶ export      a directory, or S3
-//!    ├────────────────────────────────────┼▶ backup      a directory, or S3
-//!    ├────────────────────────────────────┴▶ query       usage and cost
-//!    │                                         └▶ reconcile ◀─ providers' reports, focus
-//!    └────▶ survey ─▶ warn                               forecasts, webhooks
-//!  requests ─┬▶ incidents                                refused, truncated, failed over
-//!            └▶ content                                  prompts and responses, if a policy says so
+//!    │                                        ├▶ export      a directory, or S3
+//!    ├────────────────────────────────────────┼▶ backup      a directory, or S3
+//!    ├────────────────────────────────────────┴▶ query       usage and cost
+//!    │                                             └▶ reconcile ◀─ providers' reports, focus
+//!    └────▶ survey ─▶ warn                                   forecasts, webhooks
+//!  requests ─┬▶ incidents                                    refused, truncated, failed over
+//!            └▶ content                                      prompts and responses, if a policy says so
 //! ```
 //!
 //! This crate uses blocking calls on dedicated threads. Client requests never wait for it.

@@ -28,6 +28,20 @@ pub struct Person {
 /// The names in a row that can be a person's: consumer, key, user and end user, in the order of the columns.
 pub type CallerNames = [String; 4];
 
+/// How the person is involved in a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Roles {
+    pub(crate) is_consumer: bool,
+    pub(crate) owns_key: bool,
+    pub(crate) is_end_user: bool,
+}
+
+impl Roles {
+    pub(crate) const fn any(self) -> bool {
+        self.is_consumer || self.owns_key || self.is_end_user
+    }
+}
+
 /// Applies one person's pseudonyms.
 pub struct Pseudonymizer {
     key: hmac::Key,
@@ -96,15 +110,19 @@ impl Pseudonymizer {
             || self.person.names.iter().any(|name| name == value || name.rsplit('/').next() == Some(value))
     }
 
-    /// Whether the person is the caller with these names, owns its key, or is its end user.
-    pub(crate) fn roles(&self, [consumer, key, user, end_user]: [&str; 4]) -> [bool; 3] {
-        let is_own = self.person.names.contains(user) || self.owns(consumer);
-        [is_own, is_own || self.is_named_key(consumer, key), self.person.names.contains(end_user)]
+    /// The person's roles in a request with these names.
+    pub(crate) fn roles(&self, [consumer, key, user, end_user]: [&str; 4]) -> Roles {
+        let is_consumer = self.person.names.contains(user) || self.owns(consumer);
+        Roles {
+            is_consumer,
+            owns_key: is_consumer || self.is_named_key(consumer, key),
+            is_end_user: self.person.names.contains(end_user),
+        }
     }
 
     /// Replaces the full names of the person's consumers and keys in a message.
     pub(crate) fn text(&self, text: &str) -> String {
-        let word = |word: &str| {
+        let replace_word = |word: &str| {
             let name = word.trim_matches(['`', '(', ')', ',', ';', ':', '.']);
             let (parent, last) = name.rsplit_once('/')?;
             let new = if self.owns(name) {
@@ -118,13 +136,18 @@ impl Pseudonymizer {
             };
             Some(word.replacen(name, &new, 1))
         };
-        text.split(' ').map(|old| word(old).unwrap_or_else(|| old.to_owned())).collect::<Vec<_>>().join(" ")
+        text.split(' ')
+            .map(|old| replace_word(old).unwrap_or_else(|| old.to_owned()))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
+    /// Whether the consumer is the person's, under its real name or its pseudonym.
     pub(crate) fn owns(&self, consumer: &str) -> bool {
         self.is_named(consumer) || self.person.consumers.contains(&self.consumer_pseudonym(consumer))
     }
 
+    /// Whether one of the person's names is this consumer.
     fn is_named(&self, consumer: &str) -> bool {
         match consumer.split_once('/') {
             Some((DEFAULT_NAMESPACE, name)) if self.person.names.contains(name) => true,
@@ -133,6 +156,7 @@ impl Pseudonymizer {
         }
     }
 
+    /// Whether one of the person's names is this key, with or without its consumer.
     pub(crate) fn is_named_key(&self, consumer: &str, key: &str) -> bool {
         let is_full_name = |name: &String| {
             let owner = name.strip_suffix(key).and_then(|rest| rest.strip_suffix('/'));
@@ -143,7 +167,7 @@ impl Pseudonymizer {
         !key.is_empty() && self.person.names.iter().any(|name| name == key || is_full_name(name))
     }
 
-    /// Keeps the namespace, so that totals by tenant stay.
+    /// The pseudonym of a consumer. It keeps the namespace, so that totals by tenant do not change.
     pub(crate) fn consumer_pseudonym(&self, consumer: &str) -> String {
         match consumer.split_once('/') {
             Some((namespace, name)) if !is_pseudonym(name) => {

@@ -33,18 +33,33 @@ pub struct Spender<'a> {
     pub names: [&'a str; 3],
 }
 
-type Sessions = HashMap<Arc<str>, (Vec<Subject>, Amount)>;
-
-/// The hour, the subjects and the spend of each session, and the subjects that have had their alert.
+/// The spend of this node's sessions in the current hour.
 #[derive(Default)]
-pub struct SessionSpend(Mutex<(u32, Sessions, BTreeSet<Subject>)>);
+pub struct SessionSpend(Mutex<Hour>);
+
+/// The state of one hour. It is dropped when the next hour begins.
+#[derive(Default)]
+struct Hour {
+    /// Hours since the Unix epoch.
+    number: u32,
+    sessions: HashMap<Arc<str>, Session>,
+    /// The subjects that have had their alert.
+    alerted: BTreeSet<Subject>,
+}
+
+struct Session {
+    /// Whom the session's spend counts for.
+    subjects: Vec<Subject>,
+    spent: Amount,
+}
 
 impl Subject {
     /// The subjects that a caller's spend counts for. Unknown names are empty.
     pub fn all([team, user, consumer]: [&str; 3]) -> impl Iterator<Item = Self> {
         let caller =
             if user.is_empty() { Self::Consumer(consumer.to_owned()) } else { Self::User(user.to_owned()) };
-        (!team.is_empty()).then(|| Self::Team(team.to_owned())).into_iter().chain([caller])
+        let team = (!team.is_empty()).then(|| Self::Team(team.to_owned()));
+        team.into_iter().chain([caller])
     }
 
     /// The ledger column that identifies the subject, and its value there.
@@ -60,39 +75,41 @@ impl Subject {
 impl SessionSpend {
     /// Adds the cost of a request.
     pub fn record(&self, Spender { session, names }: Spender<'_>, cost: Amount) {
-        let sessions = &mut self.current().1;
+        let sessions = &mut self.current().sessions;
         if sessions.len() >= MAX_SESSIONS {
-            let mut amounts: Vec<Amount> = sessions.values().map(|(_, spent)| *spent).collect();
-            let median = *amounts.select_nth_unstable(MAX_SESSIONS / 2).1;
-            sessions.retain(|_, (_, spent)| *spent > median);
+            let mut amounts: Vec<Amount> = sessions.values().map(|session| session.spent).collect();
+            let (_, median, _) = amounts.select_nth_unstable(MAX_SESSIONS / 2);
+            sessions.retain(|_, session| session.spent > *median);
         }
-        let (_, spent) =
-            sessions.entry(Arc::clone(session)).or_insert_with(|| (Subject::all(names).collect(), 0));
-        *spent = spent.saturating_add(cost);
+
+        let new_session = || Session { subjects: Subject::all(names).collect(), spent: 0 };
+        let session = sessions.entry(Arc::clone(session)).or_insert_with(new_session);
+        session.spent = session.spent.saturating_add(cost);
     }
 
-    /// The largest sessions of a subject.
+    /// The sessions of a subject that have spent the most, with their amounts.
     pub fn of(&self, subject: &Subject) -> Vec<(String, Amount)> {
         let current = self.current();
-        let own = current.1.iter().filter(|(_, (subjects, _))| subjects.contains(subject));
-        largest(own.map(|(session, (_, spent))| (session.to_string(), *spent)).collect(), MAX_REPORTED)
+        let own = current.sessions.iter().filter(|(_, session)| session.subjects.contains(subject));
+        let amounts = own.map(|(id, session)| (id.to_string(), session.spent)).collect();
+        largest(amounts, MAX_REPORTED)
     }
 
     /// Records that the subject has had its alert.
     pub fn set_alerted(&self, subject: Subject) {
-        self.current().2.insert(subject);
+        self.current().alerted.insert(subject);
     }
 
     /// Whether the subject has had its alert in this hour.
     pub fn is_alerted(&self, subject: &Subject) -> bool {
-        self.current().2.contains(subject)
+        self.current().alerted.contains(subject)
     }
 
-    fn current(&self) -> MutexGuard<'_, (u32, Sessions, BTreeSet<Subject>)> {
+    fn current(&self) -> MutexGuard<'_, Hour> {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let hour = clock::unix_hour(clock::unix_ms());
-        if current.0 != hour {
-            *current = (hour, Sessions::new(), BTreeSet::new());
+        if current.number != hour {
+            *current = Hour { number: hour, ..Hour::default() };
         }
         current
     }
@@ -100,7 +117,9 @@ impl SessionSpend {
 
 /// The `count` sessions that have spent the most, in descending order.
 pub fn largest(mut sessions: Vec<(String, Amount)>, count: usize) -> Vec<(String, Amount)> {
-    sessions.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
+    sessions.sort_by(|(id, spent), (other_id, other_spent)| {
+        other_spent.cmp(spent).then_with(|| id.cmp(other_id))
+    });
     sessions.truncate(count);
     sessions
 }
@@ -116,7 +135,7 @@ mod tests {
             |id: &str, cost| table.record(Spender { session: &id.into(), names: ["t", "", "c"] }, cost);
         record("runaway", 1_000);
         (0..100_000).for_each(|number| record(&number.to_string(), 1 + number % 7));
-        assert!(table.current().1.len() <= MAX_SESSIONS);
+        assert!(table.current().sessions.len() <= MAX_SESSIONS);
         assert_eq!(table.of(&Subject::Team("t".to_owned()))[0], ("runaway".to_owned(), 1_000));
         assert_eq!(table.of(&Subject::User("c".to_owned())), []);
     }

@@ -7,7 +7,8 @@ use ring::hmac;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(super) const PREFIX_BYTES: usize = 2 * size_of::<u32>();
+/// The size of the two lengths at the start of an entry.
+const PREFIX_BYTES: usize = 2 * size_of::<u32>();
 
 /// Which way content travels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,35 +66,43 @@ pub struct Header {
 pub struct Cipher(LessSafeKey);
 
 impl Cipher {
-    /// `secret` is the same on all nodes.
+    /// Derives the key from `secret`, which is the same on all nodes.
     #[expect(clippy::missing_panics_doc, reason = "a digest has the length of a key")]
     pub fn new(secret: &[u8]) -> Self {
-        let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"tollgate content v1");
-        Self(LessSafeKey::new(
-            UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("a digest has 32 bytes"),
-        ))
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"tollgate content v1");
+        let key = UnboundKey::new(&CHACHA20_POLY1305, derived.as_ref()).expect("a digest has 32 bytes");
+        Self(LessSafeKey::new(key))
     }
 
+    /// Builds an encrypted entry.
     pub(super) fn seal(&self, header: &Header, body: &[u8]) -> std::io::Result<Vec<u8>> {
         let header = self.encrypt(serde_json::to_vec(header)?, &[]);
         // The header's nonce ties the body to it.
         let body = self.encrypt(zstd::bulk::compress(body, 1)?, &header[..NONCE_LEN]);
-        let length =
-            |part: &[u8]| u32::try_from(part.len()).map(u32::to_le_bytes).map_err(std::io::Error::other);
-        Ok([&length(&header)?[..], &length(&body)?, &header, &body].concat())
+
+        let header_length = u32::try_from(header.len()).map_err(std::io::Error::other)?;
+        let body_length = u32::try_from(body.len()).map_err(std::io::Error::other)?;
+        Ok([&header_length.to_le_bytes()[..], &body_length.to_le_bytes(), &header, &body].concat())
     }
 
-    /// Reads the header from the start of an entry. `None` if it is damaged or erased.
+    /// Reads the header from the start of an entry. Returns `None` if the entry is damaged or erased.
     pub fn header(&self, entry: &[u8]) -> Option<Header> {
-        serde_json::from_slice(&self.decrypt(entry.get(PREFIX_BYTES..)?.get(..lengths(entry)?.0)?, &[])?).ok()
+        let lengths = Lengths::read(entry)?;
+        let encrypted = entry.get(PREFIX_BYTES..)?.get(..lengths.header)?;
+        let json = self.decrypt(encrypted, &[])?;
+        serde_json::from_slice(&json).ok()
     }
 
-    /// Reads the body of an entry.
+    /// Reads the body of an entry. Returns `None` if the entry is damaged or erased.
     pub fn body(&self, entry: &[u8]) -> Option<Vec<u8>> {
-        let (header, body) = entry.get(PREFIX_BYTES..)?.split_at_checked(lengths(entry)?.0)?;
-        zstd::decode_all(&self.decrypt(body, header.get(..NONCE_LEN)?)?[..]).ok()
+        let lengths = Lengths::read(entry)?;
+        let (header, body) = entry.get(PREFIX_BYTES..)?.split_at_checked(lengths.header)?;
+        let header_nonce = header.get(..NONCE_LEN)?;
+        let compressed = self.decrypt(body, header_nonce)?;
+        zstd::decode_all(compressed.as_slice()).ok()
     }
 
+    /// Returns a random nonce, followed by the ciphertext. `bound_to` is authenticated, but not included.
     fn encrypt(&self, mut plain: Vec<u8>, bound_to: &[u8]) -> Vec<u8> {
         let nonce: [u8; NONCE_LEN] = rand::random();
         let sealed = self.0.seal_in_place_append_tag(
@@ -119,17 +128,25 @@ impl Cipher {
 }
 
 /// The lengths of an entry's encrypted header and body.
-pub(super) fn lengths(entry: &[u8]) -> Option<(usize, usize)> {
-    let (header, rest) = entry.split_first_chunk()?;
-    Some((u32::from_le_bytes(*header) as usize, u32::from_le_bytes(*rest.first_chunk()?) as usize))
+struct Lengths {
+    header: usize,
+    body: usize,
 }
 
-/// Splits entries that follow each other. An incomplete last one is left out.
+impl Lengths {
+    fn read(entry: &[u8]) -> Option<Self> {
+        let (header, rest) = entry.split_first_chunk()?;
+        let body = rest.first_chunk()?;
+        Some(Self { header: u32::from_le_bytes(*header) as usize, body: u32::from_le_bytes(*body) as usize })
+    }
+}
+
+/// Splits concatenated entries. An incomplete last entry is left out.
 pub fn split(mut entries: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let (header, body) = lengths(entries)?;
-        let entry;
-        (entry, entries) = entries.split_at_checked(PREFIX_BYTES + header + body)?;
+        let Lengths { header, body } = Lengths::read(entries)?;
+        let (entry, rest) = entries.split_at_checked(PREFIX_BYTES + header + body)?;
+        entries = rest;
         Some(entry)
     })
 }

@@ -1,18 +1,20 @@
 //! Copies the entries of the ContentLogs with `export` to a directory or to S3, as gzipped JSON Lines.
 //!
-//! It reads the node's own files, so nothing is lost while the destination is down, or in a restart. A file is named after
-//! its first entry, so an upload that is repeated replaces the first.
+//! The export reads the node's own files, so neither a restart nor an outage of the destination loses entries. An
+//! exported file is named after its first entry, so a repeated upload replaces the earlier one.
 
 use std::io::{self, Write as _};
 
+use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jiff::Timestamp;
 use serde::Serialize;
 
 use super::entry::Header;
 use super::log_file::LogFile;
 use super::{Cipher, ContentStore};
-use crate::store::Store;
+use crate::store::{Store, part_of};
 
 /// A file ends after the entry that makes it this large.
 const FILE_BYTES: usize = 4 << 20;
@@ -26,6 +28,14 @@ pub struct ContentExport {
     node: u64,
 }
 
+/// The content of one exported file.
+struct Batch {
+    gzipped: Bytes,
+    /// The number of entries that it covers, including damaged and erased ones.
+    entry_count: usize,
+}
+
+/// One line of an exported file.
 #[derive(Serialize)]
 struct Line<'a> {
     #[serde(flatten)]
@@ -39,42 +49,44 @@ impl ContentExport {
         Ok(Self { store: Store::create(destination, DIRECTORY_MODE)?, node })
     }
 
-    /// Uploads the entries of a log file that are new.
+    /// Uploads the entries of a log file that have not been exported yet.
     pub(super) fn copy(&self, log_file: &LogFile, content: &ContentStore) -> io::Result<()> {
-        while let (first, true) = log_file.exported() {
-            let (count, file) = lines(log_file, first, content.cipher())?;
-            let start = i64::try_from(log_file.start_ms)
-                .ok()
-                .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-            let day = start.unwrap_or_default().strftime("%Y-%m-%d");
-            let name =
-                format!("{}/{day}/{}-{}-{first}.jsonl.gz", log_file.policy, log_file.start_ms, self.node);
-            let file = bytes::Bytes::from(file);
-            self.store.write(&name, file.len() as u64, |index| Ok(crate::store::part_of(&file, index)))?;
-            log_file.set_exported(first + count)?;
+        while let Some(first) = log_file.first_unexported() {
+            let Batch { gzipped, entry_count } = read_batch(log_file, first, content.cipher())?;
+            let name = self.file_name(log_file, first);
+            self.store.write(&name, gzipped.len() as u64, |index| Ok(part_of(&gzipped, index)))?;
+            log_file.set_exported(first + entry_count)?;
         }
         Ok(())
     }
+
+    fn file_name(&self, log_file: &LogFile, first_entry: usize) -> String {
+        let LogFile { policy, start_ms, .. } = log_file;
+        let start = i64::try_from(*start_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+        let day = start.unwrap_or_default().strftime("%Y-%m-%d");
+        format!("{policy}/{day}/{start_ms}-{}-{first_entry}.jsonl.gz", self.node)
+    }
 }
 
-/// The file that starts with the entry `first`, and the number of entries that it covers.
-fn lines(log_file: &LogFile, first: usize, cipher: &Cipher) -> io::Result<(usize, Vec<u8>)> {
+/// Decrypts entries, starting at the index `first`, until they fill one exported file.
+fn read_batch(log_file: &LogFile, first: usize, cipher: &Cipher) -> io::Result<Batch> {
     let entries = log_file.open()?;
-    let mut file = GzEncoder::new(Vec::new(), Compression::fast());
-    let mut count = 0;
+    let mut output = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut entry_count = 0;
     for slot in log_file.slots(first)? {
         let entry = slot.read(&entries, usize::MAX)?;
-        if let Some((header, body)) = cipher.header(&entry).zip(cipher.body(&entry)) {
-            file.write_all(&serde_json::to_vec(&Line {
-                header: &header,
-                body: &String::from_utf8_lossy(&body),
-            })?)?;
-            file.write_all(b"\n")?;
+        if let Some(header) = cipher.header(&entry)
+            && let Some(body) = cipher.body(&entry)
+        {
+            let line = Line { header: &header, body: &String::from_utf8_lossy(&body) };
+            output.write_all(&serde_json::to_vec(&line)?)?;
+            output.write_all(b"\n")?;
         }
-        count += 1;
-        if file.get_ref().len() >= FILE_BYTES {
+
+        entry_count += 1;
+        if output.get_ref().len() >= FILE_BYTES {
             break;
         }
     }
-    Ok((count, file.finish()?))
+    Ok(Batch { gzipped: output.finish()?.into(), entry_count })
 }

@@ -1,6 +1,7 @@
-//! The files of up to an hour of one ContentLog: its entries, an index of them, and how many were exported.
+//! A log file holds up to an hour of one ContentLog. On disk it has three parts: the entries, an index of them, and
+//! the number of entries that were exported.
 //!
-//! A file's name has the settings that it was written with, so it expires even if its ContentLog is gone.
+//! The name of a log file has the settings that it was written with, so it expires even if its ContentLog is gone.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -14,32 +15,38 @@ use tollgate_ratelimit::time::HOUR_MS;
 
 use crate::disk;
 
+// The extensions of the three parts.
 const ENTRIES: &str = "entries";
 const INDEX: &str = "index";
 const EXPORTED: &str = "exported";
-/// The hash of the request ID, the offset and the length.
+
+/// The size of a slot in the index: the hash of the request ID, the offset and the length.
 const SLOT_BYTES: usize = 8 + 8 + 4;
 
 /// A log file, as its path `NAMESPACE/NAME/START_MS-RETENTION_MS-FLAGS` describes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LogFile {
     pub(super) start_ms: u64,
+    /// The ContentLog, as `namespace/name`.
     pub(super) policy: String,
     pub(super) retention_ms: u64,
+    /// Whether the ContentLog had `onFull: Refuse`.
     pub(super) is_required: bool,
+    /// Whether the ContentLog had `export`.
     pub(super) is_exported: bool,
     directory: PathBuf,
 }
 
-/// Where an entry is.
+/// An item of the index: the position of one entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
+    /// The hash of the request ID.
     pub(super) hash: [u8; 8],
     pub(super) offset: u64,
     pub(super) length: usize,
 }
 
-/// A log file that takes entries.
+/// A log file that is open for writing.
 pub(super) struct Appender {
     pub(super) log_file: LogFile,
     entries: File,
@@ -62,121 +69,127 @@ impl LogFile {
 
     /// All log files and the sizes of their entries, oldest first.
     pub(super) fn list(root: &Path) -> Vec<(Self, u64)> {
-        let of_namespace = |(namespace, _): (String, u64)| {
-            disk::entries(&root.join(&namespace)).map(move |(name, _)| format!("{namespace}/{name}"))
-        };
-        let of_policy = |policy: String| {
-            let directory = root.join(&policy);
-            disk::entries(&directory).filter_map(move |(file, bytes)| {
-                let mut parts = file.strip_suffix(ENTRIES)?.strip_suffix('.')?.split('-');
-                let start_ms = parts.next()?.parse().ok()?;
-                let retention_ms = parts.next()?.parse().ok()?;
-                let flags = parts.next()?;
-                let is_required = flags.contains('r');
-                let is_exported = flags.contains('e');
-                Some((
-                    Self {
-                        start_ms,
-                        policy: policy.clone(),
-                        retention_ms,
-                        is_required,
-                        is_exported,
-                        directory: directory.clone(),
-                    },
-                    bytes,
-                ))
-            })
-        };
-        let mut all: Vec<_> = disk::entries(root).flat_map(of_namespace).flat_map(of_policy).collect();
+        let mut all = Vec::new();
+        for (namespace, _) in disk::entries(root) {
+            for (name, _) in disk::entries(&root.join(&namespace)) {
+                let policy = format!("{namespace}/{name}");
+                let directory = root.join(&policy);
+                for (file_name, bytes) in disk::entries(&directory) {
+                    if let Some(log_file) = Self::parse(&directory, &policy, &file_name) {
+                        all.push((log_file, bytes));
+                    }
+                }
+            }
+        }
         all.sort();
         all
     }
 
-    /// No entry is added from this time on.
+    /// Parses the name of a file of entries. Returns `None` for any other file.
+    fn parse(directory: &Path, policy: &str, file_name: &str) -> Option<Self> {
+        let mut parts = file_name.strip_suffix(ENTRIES)?.strip_suffix('.')?.split('-');
+        let start_ms = parts.next()?.parse().ok()?;
+        let retention_ms = parts.next()?.parse().ok()?;
+        let flags = parts.next()?;
+        Some(Self {
+            start_ms,
+            policy: policy.to_owned(),
+            retention_ms,
+            is_required: flags.contains('r'),
+            is_exported: flags.contains('e'),
+            directory: directory.to_owned(),
+        })
+    }
+
+    /// The time from which no more entries are added.
     pub(super) fn end_ms(&self) -> u64 {
         self.start_ms + HOUR_MS.min(self.retention_ms / 4)
     }
 
     pub(super) fn create(self) -> io::Result<Appender> {
         disk::create_directory(&self.directory)?;
-        let [entries, index] = [ENTRIES, INDEX].map(|part| File::create_new(self.path(part)));
+        let entries = File::create_new(self.path(ENTRIES));
+        let index = File::create_new(self.path(INDEX));
         Ok(Appender { entries: entries?, index: index?, log_file: self, bytes: 0 })
     }
 
     pub(super) fn delete(&self) -> io::Result<()> {
-        [INDEX, EXPORTED, ENTRIES]
-            .into_iter()
-            .try_for_each(|part| disk::unless_deleted(fs::remove_file(self.path(part))))
+        for part in [INDEX, EXPORTED, ENTRIES] {
+            disk::unless_deleted(fs::remove_file(self.path(part)))?;
+        }
+        Ok(())
     }
 
-    /// Its slots from the one with the index `first` on.
+    /// Reads the index, skipping the slots before `first`.
     pub(super) fn slots(&self, first: usize) -> io::Result<impl Iterator<Item = Slot> + use<>> {
         let index = disk::unless_deleted(fs::read(self.path(INDEX)))?;
-        Ok((first..index.len() / SLOT_BYTES).filter_map(move |at| {
-            let (hash, rest) = index[at * SLOT_BYTES..].split_first_chunk()?;
-            let (offset, rest) = rest.split_first_chunk()?;
-            Some(Slot {
-                hash: *hash,
-                offset: u64::from_le_bytes(*offset),
-                length: u32::from_le_bytes(*rest.first_chunk()?) as usize,
-            })
-        }))
+        let count = index.len() / SLOT_BYTES;
+        Ok((first..count).filter_map(move |number| Slot::parse(&index[number * SLOT_BYTES..])))
     }
 
+    /// Opens the entries, for reading or erasing them.
     pub(super) fn open(&self) -> io::Result<File> {
         File::options().read(true).write(true).open(self.path(ENTRIES))
     }
 
-    /// The number of exported entries, and whether there are more.
-    pub(super) fn exported(&self) -> (usize, bool) {
-        let count =
-            fs::read_to_string(self.path(EXPORTED)).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
-        (
-            count,
-            fs::metadata(self.path(INDEX))
-                .is_ok_and(|index| index.len() >= ((count + 1) * SLOT_BYTES) as u64),
-        )
+    /// The index of the first entry that has not been exported, if there is one.
+    pub(super) fn first_unexported(&self) -> Option<usize> {
+        let text = fs::read_to_string(self.path(EXPORTED)).unwrap_or_default();
+        let exported: usize = text.parse().unwrap_or(0);
+
+        let index_bytes = fs::metadata(self.path(INDEX)).ok()?.len();
+        let has_more = index_bytes >= ((exported + 1) * SLOT_BYTES) as u64;
+        has_more.then_some(exported)
     }
 
+    /// Records that the first `count` entries have been exported.
     pub(super) fn set_exported(&self, count: usize) -> io::Result<()> {
         let partial = self.directory.join("partial");
-        fs::write(&partial, count.to_string()).and_then(|()| fs::rename(partial, self.path(EXPORTED)))
+        fs::write(&partial, count.to_string())?;
+        fs::rename(partial, self.path(EXPORTED))
     }
 
     fn path(&self, part: &str) -> PathBuf {
-        let flags = [(self.is_required, 'r'), (self.is_exported, 'e')]
-            .into_iter()
-            .filter_map(|(is, flag)| is.then_some(flag));
-        self.directory.join(format!(
-            "{}-{}-{}.{part}",
-            self.start_ms,
-            self.retention_ms,
-            flags.collect::<String>()
-        ))
+        let required = if self.is_required { "r" } else { "" };
+        let exported = if self.is_exported { "e" } else { "" };
+        self.directory.join(format!("{}-{}-{required}{exported}.{part}", self.start_ms, self.retention_ms))
     }
 }
 
 impl Slot {
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (hash, rest) = bytes.split_first_chunk()?;
+        let (offset, rest) = rest.split_first_chunk()?;
+        let length = rest.first_chunk()?;
+        Some(Self {
+            hash: *hash,
+            offset: u64::from_le_bytes(*offset),
+            length: u32::from_le_bytes(*length) as usize,
+        })
+    }
+
     pub(super) fn hash_of(request_id: &str) -> [u8; 8] {
         *digest(&SHA256, request_id.as_bytes()).as_ref().first_chunk().expect("a digest has 32 bytes")
     }
 
-    /// Up to `max_bytes` from the start of its entry. It is empty if a crash has lost the entry.
+    /// Reads up to `max_bytes` from the start of the entry. The result is empty if a crash has lost the entry.
     pub(super) fn read(self, file: &File, max_bytes: usize) -> io::Result<Vec<u8>> {
         let is_there = self.offset.saturating_add(self.length as u64) <= file.metadata()?.len();
         let mut entry = vec![0; if is_there { self.length.min(max_bytes) } else { 0 }];
-        file.read_exact_at(&mut entry, self.offset).map(|()| entry)
+        file.read_exact_at(&mut entry, self.offset)?;
+        Ok(entry)
     }
 }
 
 impl Appender {
-    /// After an error, the files may end within an entry, and must take no more.
+    /// Writes an entry and its slot. An error may leave a partial entry, so the appender must then be dropped.
     pub(super) fn append(&mut self, request_id: &str, entry: &[u8]) -> io::Result<()> {
         let length = u32::try_from(entry.len()).map_err(io::Error::other)?;
         self.entries.write_all(entry)?;
-        self.index.write_all(
-            &[&Slot::hash_of(request_id)[..], &self.bytes.to_le_bytes(), &length.to_le_bytes()].concat(),
-        )?;
+
+        let slot =
+            [&Slot::hash_of(request_id)[..], &self.bytes.to_le_bytes(), &length.to_le_bytes()].concat();
+        self.index.write_all(&slot)?;
         self.bytes += u64::from(length);
         Ok(())
     }

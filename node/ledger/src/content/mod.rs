@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! worker ─ push ─▶ queue ─ writer ─▶ log files ─┬─ read ─▶ any node, which decrypts them for an audited reader
-//!                                              └─ export ─▶ a directory, or S3
+//!                                               └─ export ─▶ a directory, or S3
 //! ```
 //!
-//! An entry that cannot be written is dropped, unless its ContentLog has `onFull: Refuse`. Then it may exceed the size
-//! limit or wait in the queue for a working disk, and such ContentLogs refuse their requests meanwhile.
+//! An entry that cannot be written is dropped, unless its ContentLog has `onFull: Refuse`. Such an entry is *required*:
+//! it may exceed the size limit or wait in the queue for a working disk, and its ContentLog refuses requests meanwhile.
 
 mod entry;
 mod export;
@@ -15,6 +15,7 @@ mod queue;
 mod writer;
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -44,9 +45,9 @@ const MAX_HEADER_BYTES: usize = 8 << 10;
 
 /// Where the content is stored, and what the store needs to know about the cluster.
 pub struct Setup {
-    /// Its directory.
+    /// The directory of the log files.
     pub directory: PathBuf,
-    /// The size of all entries.
+    /// The size limit for all entries together.
     pub max_bytes: u64,
     /// The secret that the key is derived from. It is asked for once, at the first use.
     pub secret: Box<dyn Fn() -> [u8; 32] + Send + Sync>,
@@ -56,9 +57,9 @@ pub struct Setup {
     pub export: Option<ContentExport>,
 }
 
-/// This node's content.
+/// The prompts and responses that this node has stored.
 pub struct ContentStore {
-    /// For the queue, and for the responses that are still being collected.
+    /// The memory for the queue, and for the responses that are still being collected.
     pub memory: Allowance,
     setup: Setup,
     cipher: OnceLock<Cipher>,
@@ -69,6 +70,7 @@ pub struct ContentStore {
     dropped: AtomicU64,
 }
 
+/// An entry that waits for the writer.
 struct Queued {
     policy: Arc<ContentLog>,
     header: Header,
@@ -81,7 +83,7 @@ impl Setup {
         (self.policies)().iter().find(|policy| *policy.name == log_file.policy).cloned()
     }
 
-    /// That of the log file, unless its ContentLog has a shorter one by now.
+    /// The retention that the file was written with, or the current retention of its ContentLog if that is shorter.
     fn retention_ms(&self, log_file: &LogFile) -> u64 {
         let current = self.policy_of(log_file).and_then(|policy| policy.retention);
         current.map_or(u64::MAX, log_file::millis).min(log_file.retention_ms)
@@ -94,10 +96,17 @@ impl Setup {
 }
 
 impl ContentStore {
-    /// Touches no file yet.
+    /// Creates the store without accessing the disk.
     pub fn new(setup: Setup) -> Self {
-        let (cipher, queue, writer, is_stalled, dropped) = Default::default();
-        Self { memory: Allowance::new(QUEUE_BYTES), setup, cipher, queue, writer, is_stalled, dropped }
+        Self {
+            memory: Allowance::new(QUEUE_BYTES),
+            setup,
+            cipher: OnceLock::new(),
+            queue: Mutex::default(),
+            writer: Mutex::default(),
+            is_stalled: AtomicBool::new(false),
+            dropped: AtomicU64::new(0),
+        }
     }
 
     /// Starts the threads that write and export.
@@ -125,7 +134,9 @@ impl ContentStore {
         if !policy.is_required && !self.has_room(policy, body.len()) {
             self.dropped.fetch_add(1, Ordering::Relaxed);
             return false;
-        } else if body.len() > policy.max_bytes {
+        }
+
+        if body.len() > policy.max_bytes {
             header.extent = Extent::Truncated;
             body = Bytes::copy_from_slice(&body[..policy.max_bytes]);
         }
@@ -139,7 +150,7 @@ impl ContentStore {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// The same on all nodes.
+    /// The cipher for entries. All nodes use the same key.
     pub fn cipher(&self) -> &Cipher {
         self.cipher.get_or_init(|| Cipher::new(&(self.setup.secret)()))
     }
@@ -147,49 +158,64 @@ impl ContentStore {
     /// Writes the queue, and applies the limits.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
         let mut writer = lock(&self.writer);
-        let mut waiting = VecDeque::new();
-        let all = std::mem::take(&mut *lock(&self.queue));
-        let mut result = writer.maintain(&self.setup, now_ms);
+        let entries = std::mem::take(&mut *lock(&self.queue));
+        let maintained_before = writer.maintain(&self.setup, now_ms);
+
+        // After the first failure, required entries wait for the next call, and the others are dropped.
         let mut failure = None;
-        for queued in all {
+        let mut waiting = VecDeque::new();
+        for queued in entries {
             if failure.is_none() {
                 let entry = self.cipher().seal(&queued.header, &queued.body);
                 failure = entry.and_then(|entry| writer.append(&self.setup, &queued, &entry)).err();
             }
-            match &failure {
-                None => {}
-                Some(_) if queued.policy.is_required => waiting.push_back(queued),
-                Some(_) => _ = self.dropped.fetch_add(1, Ordering::Relaxed),
+            if failure.is_none() {
+                continue;
+            }
+            if queued.policy.is_required {
+                waiting.push_back(queued);
+            } else {
+                self.dropped.fetch_add(1, Ordering::Relaxed);
             }
         }
         let is_waiting = !waiting.is_empty();
-        let mut queue = lock(&self.queue);
-        waiting.append(&mut queue);
-        *queue = waiting;
-        drop(queue);
-        result = result.and(writer.maintain(&self.setup, now_ms));
+        self.requeue(waiting);
+
+        let maintained_after = writer.maintain(&self.setup, now_ms);
         self.is_stalled.store(is_waiting || writer.is_full, Ordering::Relaxed);
-        failure.or_else(|| writer.is_full.then(writer::full)).map_or(result, Err)
+        match failure {
+            Some(error) => Err(error),
+            None if writer.is_full => Err(writer::full()),
+            None => maintained_before.and(maintained_after),
+        }
+    }
+
+    /// Puts entries back at the front of the queue.
+    fn requeue(&self, mut entries: VecDeque<Queued>) {
+        let mut queue = lock(&self.queue);
+        entries.append(&mut queue);
+        *queue = entries;
     }
 
     /// Uploads what has not been exported yet.
     pub fn export(&self) -> io::Result<()> {
         for (log_file, _) in LogFile::list(&self.setup.directory) {
-            if log_file.is_exported && log_file.exported().1 {
-                let missing = || {
-                    io::Error::other(format!(
-                        "ContentLog {} has `export`, but this node has no --content-export",
-                        log_file.policy
-                    ))
-                };
-                disk::unless_deleted(self.setup.export.as_ref().ok_or_else(missing)?.copy(&log_file, self))?;
+            if !log_file.is_exported || log_file.first_unexported().is_none() {
+                continue;
             }
+            let Some(export) = &self.setup.export else {
+                let policy = &log_file.policy;
+                let message =
+                    format!("ContentLog {policy} has `export`, but this node has no --content-export");
+                return Err(io::Error::other(message));
+            };
+            disk::unless_deleted(export.copy(&log_file, self))?;
         }
         Ok(())
     }
 
-    /// Up to `max_bytes` of a request's encrypted entries, from `offset` on. If several ContentLogs have them, they are
-    /// those of the one that keeps them longest.
+    /// Reads up to `max_bytes` of a request's encrypted entries, starting at `offset`. If several ContentLogs have
+    /// stored the request, only the one with the longest retention is read.
     pub fn read(
         &self,
         request_id: &str,
@@ -200,19 +226,23 @@ impl ContentStore {
         let hash = Slot::hash_of(request_id);
         let mut log_files = LogFile::list(&self.setup.directory);
         log_files.sort_by_cached_key(|(log_file, _)| std::cmp::Reverse(self.setup.retention_ms(log_file)));
-        let mut policy = None;
+
+        let mut first_policy = None;
         let mut found = Vec::new();
         for (log_file, _) in &log_files {
             for slot in log_file.slots(0)?.filter(|slot| slot.hash == hash) {
-                if found.len() == max_bytes || *policy.get_or_insert(&log_file.policy) != &log_file.policy {
+                let policy = *first_policy.get_or_insert(&log_file.policy);
+                if found.len() == max_bytes || *policy != log_file.policy {
                     break;
                 }
+
+                // An entry that is erased or has expired counts as empty.
                 let file = log_file.open()?;
-                let header = self.cipher().header(&slot.read(&file, MAX_HEADER_BYTES)?);
-                let is_kept = |header: Header| {
+                let is_kept = self.read_header(&file, slot)?.is_some_and(|header| {
                     header.time_ms.saturating_add(self.setup.retention_ms(log_file)) > now_ms
-                };
-                let length = if header.is_some_and(is_kept) { slot.length } else { 0 };
+                });
+                let length = if is_kept { slot.length } else { 0 };
+
                 let skipped = offset.min(length);
                 offset -= skipped;
                 let rest = Slot { offset: slot.offset + skipped as u64, length: length - skipped, ..slot };
@@ -222,10 +252,15 @@ impl ContentStore {
         Ok(found)
     }
 
+    /// Returns `None` if the entry is damaged or erased.
+    fn read_header(&self, file: &File, slot: Slot) -> io::Result<Option<Header>> {
+        Ok(self.cipher().header(&slot.read(file, MAX_HEADER_BYTES)?))
+    }
+
     /// Overwrites a person's entries with zeros, and drops those in the queue. Returns their number.
     pub fn erase(&self, names: &Pseudonymizer) -> io::Result<u64> {
         let is_named = |Header { consumer, key, user, end_user, .. }: &Header| {
-            names.roles([consumer, key, user, end_user]).contains(&true)
+            names.roles([consumer, key, user, end_user]).any()
         };
         let mut count = {
             let _nothing_is_written = lock(&self.writer);
@@ -234,14 +269,11 @@ impl ContentStore {
             queue.retain(|queued| !is_named(&queued.header));
             (before - queue.len()) as u64
         };
+
         for (log_file, _) in LogFile::list(&self.setup.directory) {
             let Some(file) = disk::unless_deleted(log_file.open().map(Some))? else { continue };
             for slot in log_file.slots(0)? {
-                if self
-                    .cipher()
-                    .header(&slot.read(&file, MAX_HEADER_BYTES)?)
-                    .is_some_and(|header| is_named(&header))
-                {
+                if self.read_header(&file, slot)?.is_some_and(|header| is_named(&header)) {
                     file.write_all_at(&vec![0; slot.length], slot.offset)?;
                     count += 1;
                 }

@@ -13,12 +13,12 @@ pub struct Allowance {
 /// A part of an [`Allowance`], which is returned when this is dropped.
 #[derive(Debug)]
 pub struct Share {
-    of: Allowance,
+    allowance: Allowance,
     bytes: usize,
 }
 
 impl Allowance {
-    /// Nothing is used at first.
+    /// Creates an allowance of `limit` bytes, all of them free.
     pub fn new(limit: usize) -> Self {
         Self { used: Arc::default(), limit }
     }
@@ -30,7 +30,7 @@ impl Allowance {
 
     /// Takes bytes, even if they do not fit.
     pub fn take(&self, bytes: usize) -> Share {
-        let mut share = Share { of: self.clone(), bytes: 0 };
+        let mut share = Share { allowance: self.clone(), bytes: 0 };
         share.grow(bytes);
         share
     }
@@ -39,13 +39,13 @@ impl Allowance {
 impl Share {
     /// Takes more bytes, even if they do not fit.
     pub fn grow(&mut self, bytes: usize) {
-        self.of.used.fetch_add(bytes, Ordering::Relaxed);
+        self.allowance.used.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.of.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.allowance.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

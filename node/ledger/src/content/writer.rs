@@ -15,19 +15,21 @@ const PRUNE_INTERVAL_MS: u64 = 2_000;
 /// The only writer of the log files.
 #[derive(Default)]
 pub(super) struct Writer {
-    /// By ContentLog.
+    /// The open file of each ContentLog.
     open: BTreeMap<Arc<str>, Appender>,
-    /// What may be written before the next look at the disk.
+    /// The bytes that may be written before the disk usage is measured again.
     room: u64,
     pruned_ms: u64,
-    /// The start of the newest log file. No two have the same.
+    /// The start of the newest log file. Start times are unique, because they name the files.
     started_ms: u64,
+    /// Whether a required entry was written since the last flush.
     has_unsynced: bool,
     /// Whether entries that must not be lost take more than the limit.
     pub(super) is_full: bool,
 }
 
 impl Writer {
+    /// Writes an encrypted entry, first deleting old files if it needs the room.
     pub(super) fn append(
         &mut self,
         setup: &Setup,
@@ -39,12 +41,15 @@ impl Writer {
         if self.room < bytes {
             self.prune(setup, bytes, now_ms)?;
         }
-        // Its request has been served, so it is stored beyond the limit, and later requests are refused.
-        self.is_full |= self.room < bytes && policy.is_required;
-        if self.room < bytes && !policy.is_required {
-            return Err(full());
+        if self.room < bytes {
+            if !policy.is_required {
+                return Err(full());
+            }
+            // The request has been served, so its entry is stored beyond the limit, and later requests are refused.
+            self.is_full = true;
         }
         self.room = self.room.saturating_sub(bytes);
+
         let is_current = |Appender { log_file, bytes, .. }: &Appender| {
             *log_file == LogFile::new(&setup.directory, policy, log_file.start_ms)
                 && now_ms < log_file.end_ms()
@@ -52,12 +57,15 @@ impl Writer {
         };
         let mut appender = match self.open.remove(&policy.name) {
             Some(open) if is_current(&open) => open,
-            done => {
-                done.as_ref().map_or(Ok(()), Appender::sync)?;
+            previous => {
+                if let Some(previous) = &previous {
+                    previous.sync()?;
+                }
                 self.started_ms = now_ms.max(self.started_ms + 1);
                 LogFile::new(&setup.directory, policy, self.started_ms).create()?
             }
         };
+
         appender.append(&header.request_id, entry)?;
         self.has_unsynced |= policy.is_required;
         self.open.insert(Arc::clone(&policy.name), appender);
@@ -82,23 +90,27 @@ impl Writer {
         let mut all = LogFile::list(&setup.directory);
         let mut used: u64 = all.iter().map(|(_, bytes)| bytes).sum();
         let allowed = disk::allowance(&setup.directory, used, setup.max_bytes);
+
         let has_expired =
             |log_file: &LogFile| log_file.end_ms().saturating_add(setup.retention_ms(log_file)) <= now_ms;
         all.sort_by_cached_key(|(log_file, _)| !has_expired(log_file));
         for (log_file, bytes) in all {
             let may_be_lost = !setup.is_required(&log_file) && needed <= allowed;
-            if has_expired(&log_file) || used + needed > allowed && may_be_lost {
+            let lacks_room = used + needed > allowed;
+            if has_expired(&log_file) || (lacks_room && may_be_lost) {
                 self.open.retain(|_, open| open.log_file != log_file);
                 log_file.delete()?;
                 used -= bytes;
             }
         }
+
         self.room = allowed.saturating_sub(used);
         self.is_full = used > allowed;
         Ok(())
     }
 }
 
+/// The error for a log that has reached its size limit.
 pub(super) fn full() -> io::Error {
     io::Error::other("there is no room: see --content-log-size, and the disk's free space")
 }

@@ -17,12 +17,15 @@ const MAX_HOUR_BYTES: u64 = 64 << 20;
 /// The time limit of a search. It is shorter than the timeout of a peer that waits for the result.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) struct IncidentFiles(pub(super) PathBuf);
+/// The incident files of this node.
+pub(super) struct IncidentFiles {
+    pub(super) directory: PathBuf,
+}
 
 impl IncidentFiles {
     pub(super) fn append(&self, records: &[Incident]) -> io::Result<()> {
         for batch in records.chunk_by(|incident, next| incident.time_ms / HOUR_MS == next.time_ms / HOUR_MS) {
-            fs::create_dir_all(&self.0)?;
+            fs::create_dir_all(&self.directory)?;
             let mut file =
                 File::options().create(true).append(true).open(self.path(batch[0].time_ms / HOUR_MS))?;
             if file.metadata()?.len() >= MAX_HOUR_BYTES {
@@ -61,17 +64,19 @@ impl IncidentFiles {
                 new.extend_from_slice(line);
             }
         }
+
         if changed > 0 || has_dropped {
-            let partial = self.0.join("partial");
+            let partial = self.directory.join("partial");
             let mut file = File::create(&partial)?;
             let written = file.write_all(&new).and_then(|()| file.sync_all());
             written.inspect_err(|_| drop(fs::remove_file(&partial)))?;
             fs::rename(&partial, self.path(hour))?;
-            File::open(&self.0)?.sync_all()?;
+            File::open(&self.directory)?.sync_all()?;
         }
         Ok(changed)
     }
 
+    /// Removes the files that are too old or exceed the size limit.
     pub(super) fn prune(&self, now_ms: u64) {
         let mut total = 0;
         for (hour, bytes) in self.hours() {
@@ -84,7 +89,7 @@ impl IncidentFiles {
 
     /// The hour and size in bytes of each file, newest first.
     pub(super) fn hours(&self) -> Vec<(u64, u64)> {
-        let files = fs::read_dir(&self.0).into_iter().flatten().flatten().filter_map(|file| {
+        let files = fs::read_dir(&self.directory).into_iter().flatten().flatten().filter_map(|file| {
             let hour: u32 = file.file_name().to_str()?.strip_suffix(".jsonl")?.parse().ok()?;
             Some((u64::from(hour), file.metadata().ok()?.len()))
         });
@@ -108,6 +113,7 @@ impl IncidentFiles {
             (search.since_ms / HOUR_MS..=search.until_ms.unwrap_or(u64::MAX) / HOUR_MS).contains(hour)
         });
         hours.sort_by_key(|(hour, _)| best_rank(*hour));
+
         let started = Instant::now();
         let mut incomplete = None;
         keep_best(search, &mut found);
@@ -147,7 +153,7 @@ impl IncidentFiles {
     }
 
     fn path(&self, hour: u64) -> PathBuf {
-        self.0.join(format!("{hour}.jsonl"))
+        self.directory.join(format!("{hour}.jsonl"))
     }
 }
 

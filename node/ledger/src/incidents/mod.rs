@@ -1,7 +1,8 @@
-//! The view of the request log that has the requests which were refused, truncated or failed over. It has files of its own,
-//! so that other traffic does not evict it. Each node stores its own incidents, outside
-//! Raft. A flood of refusals therefore adds no cluster load, and a node without a quorum still records why it refuses
-//! requests.
+//! Incidents: the requests that were refused, truncated or failed over. They have files of their own, so that other
+//! traffic does not evict them as it does in the request log.
+//!
+//! Each node stores its own incidents, outside Raft. A flood of refusals therefore adds no cluster load, and a node
+//! without a quorum still records why it refuses requests.
 
 mod files;
 mod pseudonymize;
@@ -24,10 +25,9 @@ use crate::threads;
 
 /// The maximum number of search results. This many fit into one response between nodes.
 pub const MAX_RESULTS: usize = 100;
-/// The number of incidents per minute with the same consumer, reason, budget and status that are stored individually. The rest
-/// are counted in one record.
+/// The number of incidents per minute and [`Group`] that are stored individually. The rest are counted in one record.
 const MAX_SIMILAR: u64 = 20;
-/// The limit on unwritten records, and on distinct (consumer, reason, budget, status) groups per minute.
+/// The limit on unwritten records, and on distinct groups per minute.
 const MAX_PENDING: usize = 20_000;
 const MINUTE_MS: u64 = 60_000;
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,14 +97,31 @@ pub struct Incidents {
     writing: Mutex<u64>,
 }
 
+/// The incidents that are not on disk yet.
 #[derive(Default)]
 struct Pending {
     records: Vec<Incident>,
     minute: u64,
-    /// Per (consumer, reason, budget, status): the count in this minute, and the record that aggregates incidents above
-    /// `MAX_SIMILAR`.
-    similar: HashMap<([String; 3], u16), (u64, Option<Incident>)>,
+    /// The incidents of this minute, by group.
+    similar: HashMap<Group, Tally>,
     dropped: u64,
+}
+
+/// What similar incidents have in common.
+#[derive(PartialEq, Eq, Hash)]
+struct Group {
+    consumer: String,
+    reason: String,
+    budget: String,
+    status: u16,
+}
+
+/// The incidents of one group in one minute.
+#[derive(Default)]
+struct Tally {
+    count: u64,
+    /// The record that stands for all incidents beyond `MAX_SIMILAR`.
+    overflow: Option<Incident>,
 }
 
 impl Incident {
@@ -172,25 +189,31 @@ impl Incidents {
     fn new(data: &Path) -> Self {
         Self {
             pending: Mutex::default(),
-            files: IncidentFiles(data.join("incidents")),
+            files: IncidentFiles { directory: data.join("incidents") },
             writing: Mutex::default(),
         }
     }
 
     /// Queues an incident for writing. Never blocks on disk I/O.
     pub fn record(&self, incident: Incident) {
-        let group =
-            ([&incident.consumer, &incident.reason, &incident.budget].map(String::clone), incident.status);
+        let group = Group {
+            consumer: incident.consumer.clone(),
+            reason: incident.reason.clone(),
+            budget: incident.budget.clone(),
+            status: incident.status,
+        };
         let mut pending = self.pending();
         pending.advance_to(incident.time_ms / MINUTE_MS);
+
         if pending.similar.len() < MAX_PENDING || pending.similar.contains_key(&group) {
-            let (count, overflow) = pending.similar.entry(group).or_default();
+            let Tally { count, overflow } = pending.similar.entry(group).or_default();
             *count += 1;
             if *count > MAX_SIMILAR {
                 *overflow = Some(Incident { count: *count - MAX_SIMILAR, ..incident });
                 return;
             }
         }
+
         if pending.records.len() < MAX_PENDING {
             pending.records.push(incident);
         } else {
@@ -216,12 +239,10 @@ impl Incidents {
             let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
             let hours = self.files.hours();
             let pending = self.pending();
-            let all = pending
-                .similar
-                .values()
-                .filter_map(|(_, overflow)| overflow.as_ref())
-                .chain(pending.records.iter().rev());
-            (all.filter(|incident| search.matches(incident)).take(MAX_RESULTS).cloned().collect(), hours)
+            let overflows = pending.similar.values().filter_map(|tally| tally.overflow.as_ref());
+            let matching =
+                overflows.chain(pending.records.iter().rev()).filter(|incident| search.matches(incident));
+            (matching.take(MAX_RESULTS).cloned().collect(), hours)
         };
         self.files.search(search, hours, unwritten)
     }
@@ -246,7 +267,8 @@ impl Incidents {
             pending.advance_to(minute);
             std::mem::take(&mut pending.records)
         };
-        if std::mem::replace(&mut *pruned_in, minute) != minute {
+        if *pruned_in != minute {
+            *pruned_in = minute;
             self.files.prune(now_ms);
         }
         self.files.append(&records).map_err(|error| {
@@ -261,9 +283,11 @@ impl Incidents {
 }
 
 impl Pending {
+    /// When the minute changes, queues the overflow records and resets the counts.
     fn advance_to(&mut self, minute: u64) {
-        if std::mem::replace(&mut self.minute, minute) != minute {
-            self.records.extend(self.similar.drain().filter_map(|(_, (_, overflow))| overflow));
+        if self.minute != minute {
+            self.minute = minute;
+            self.records.extend(self.similar.drain().filter_map(|(_, tally)| tally.overflow));
         }
     }
 }

@@ -6,26 +6,20 @@ use crate::pseudonym::{ERASED, Pseudonymizer};
 impl Pseudonymizer {
     /// Changes an incident. Returns whether it named the person.
     pub(crate) fn incident(&self, incident: &mut Incident) -> bool {
-        let is_own = self.owns(&incident.consumer);
-        let is_key = is_own || self.is_named_key(&incident.consumer, &incident.key);
-        let new = [
-            is_own.then(|| self.consumer_pseudonym(&incident.consumer)),
-            is_key.then(|| self.pseudonym(&incident.key)),
-            Some(if is_key && !incident.backend.is_empty() {
-                ERASED.to_owned()
-            } else {
-                self.text(&incident.message)
-            }),
-            Some(self.text(&incident.budget)),
-        ];
-        let Incident { consumer, key, message, budget, .. } = incident;
-        let mut is_changed = false;
-        for (field, new) in [consumer, key, message, budget].into_iter().zip(new) {
-            if let Some(new) = new.filter(|new| new != field) {
-                *field = new;
-                is_changed = true;
-            }
+        let old = incident.clone();
+        let is_consumer = self.owns(&old.consumer);
+        let owns_key = is_consumer || self.is_named_key(&old.consumer, &old.key);
+
+        if is_consumer {
+            incident.consumer = self.consumer_pseudonym(&old.consumer);
         }
-        is_changed
+        if owns_key {
+            incident.key = self.pseudonym(&old.key);
+        }
+        let may_quote_prompt = owns_key && !old.backend.is_empty();
+        incident.message = if may_quote_prompt { ERASED.to_owned() } else { self.text(&old.message) };
+        incident.budget = self.text(&old.budget);
+
+        *incident != old
     }
 }

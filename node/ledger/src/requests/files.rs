@@ -1,4 +1,5 @@
-//! The log's directory: one open file that batches of rows are appended to, and the sealed files that earlier ones became.
+//! The directory of the request log. Batches of rows are appended to one open file. When that file is large or old,
+//! it is sealed: rewritten with compression and indexes.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -28,6 +29,7 @@ pub(super) struct Files {
     has_room: bool,
 }
 
+/// The file that batches are appended to.
 struct OpenFile {
     file: File,
     started_ms: u64,
@@ -45,11 +47,15 @@ impl Files {
             return Err(io::Error::other("the disk is nearly full"));
         }
         // After an error, the file may end within a batch, so the next one goes to a new file.
-        let mut open = self.open.take().map_or_else(|| self.create(now_ms), Ok)?;
+        let mut open = match self.open.take() {
+            Some(open) => open,
+            None => self.create(now_ms)?,
+        };
+
         let length = u32::try_from(1 + size_of::<u32>() + rows.len()).map_err(io::Error::other)?;
-        open.file.write_all(
-            &[&length.to_le_bytes()[..], &[FORMAT], &crc32fast::hash(rows).to_le_bytes()].concat(),
-        )?;
+        let checksum = crc32fast::hash(rows);
+        let header = [&length.to_le_bytes()[..], &[FORMAT], &checksum.to_le_bytes()].concat();
+        open.file.write_all(&header)?;
         open.file.write_all(rows)?;
         open.bytes += u64::from(length);
         self.open = Some(open);
@@ -59,18 +65,21 @@ impl Files {
     /// Seals the open file if it is large or old enough, and deletes what is beyond the limits.
     pub(super) fn maintain(&mut self, now_ms: u64) -> io::Result<()> {
         let Limits { retention_ms, max_bytes } = self.limits;
-        let is_done = |open: &mut OpenFile| {
-            open.bytes >= MAX_OPEN_BYTES.min(max_bytes / STEPS)
-                || now_ms.abs_diff(open.started_ms) >= HOUR_MS.min(retention_ms / STEPS)
-        };
-        if self.open.take_if(is_done).is_none() && now_ms.abs_diff(self.pruned_ms) < PRUNE_INTERVAL_MS {
+        let max_open_bytes = MAX_OPEN_BYTES.min(max_bytes / STEPS);
+        let max_open_ms = HOUR_MS.min(retention_ms / STEPS);
+        let should_seal = self.open.as_ref().is_some_and(|open| {
+            open.bytes >= max_open_bytes || now_ms.abs_diff(open.started_ms) >= max_open_ms
+        });
+        if !should_seal && now_ms.abs_diff(self.pruned_ms) < PRUNE_INTERVAL_MS {
             return Ok(());
         }
         self.pruned_ms = now_ms;
-        let sealed = if self.open.is_none() { self.seal() } else { Ok(()) };
+
+        // Old files are deleted even if sealing fails, because the cause may be a full disk.
+        let sealed = if should_seal || self.open.is_none() { self.seal() } else { Ok(()) };
+
         let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
-        let allowed =
-            disk::allowance(&self.directory, used, max_bytes - MAX_OPEN_BYTES.min(max_bytes / STEPS));
+        let allowed = disk::allowance(&self.directory, used, max_bytes - max_open_bytes);
         for (name, bytes) in sealed_files(&self.directory).into_iter().rev() {
             if used > allowed || name.last_ms < now_ms.saturating_sub(retention_ms) {
                 disk::unless_deleted(fs::remove_file(name.within(&self.directory)))?;
@@ -93,8 +102,8 @@ impl Files {
 
     fn create(&self, now_ms: u64) -> io::Result<OpenFile> {
         disk::create_directory(&self.directory)?;
-        let file =
-            File::create_new(self.directory.join(format!("{}{OPEN_EXTENSION}", rand::random::<u64>())))?;
+        let name = format!("{}{OPEN_EXTENSION}", rand::random::<u64>());
+        let file = File::create_new(self.directory.join(name))?;
         Ok(OpenFile { file, started_ms: now_ms, bytes: 0 })
     }
 }
@@ -107,9 +116,11 @@ pub(super) fn sealed_files(directory: &Path) -> Vec<(Name, u64)> {
     all
 }
 
+/// The number and path of each file that is not sealed.
 pub(super) fn open_files(directory: &Path) -> Vec<(u64, PathBuf)> {
     let numbered = |(file, _): (String, u64)| {
-        Some((file.strip_suffix(OPEN_EXTENSION)?.parse().ok()?, directory.join(file)))
+        let number = file.strip_suffix(OPEN_EXTENSION)?.parse().ok()?;
+        Some((number, directory.join(file)))
     };
     disk::entries(directory).filter_map(numbered).collect()
 }

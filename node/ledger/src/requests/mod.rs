@@ -1,7 +1,7 @@
 //! The request log: one record for each request that this node has served, in bounded local files.
 //!
 //! ```text
-//! worker ─ record ─▶ buffer ─ 4 times a second ─▶ open file ─ when large or old ─▶ sealed file ─ when beyond a limit ─▶ deleted
+//! worker ─ record ─▶ buffer ─ 4 times a second ─▶ open file ─ large or old ─▶ sealed file ─ over a limit ─▶ deleted
 //! ```
 //!
 //! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
@@ -30,12 +30,12 @@ use crate::pseudonym::Pseudonymizer;
 use crate::{disk, threads};
 
 const SHARDS: usize = 8;
-/// About 20,000 records.
+/// The limit of one buffer, about 20,000 records.
 const MAX_SHARD_BYTES: usize = 4 << 20;
 /// The capacity that a buffer keeps after it was written.
 const MAX_SPARE_BYTES: usize = 512 << 10;
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
-/// Shorter than the timeout of a peer that waits for the result.
+/// The time limit of a search. It is shorter than the timeout of a peer that waits for the result.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The bounds of one node's log.
@@ -43,7 +43,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct Limits {
     /// Older records are not found.
     pub retention_ms: u64,
-    /// The size of all files.
+    /// The size limit for all files together.
     pub max_bytes: u64,
 }
 
@@ -53,18 +53,32 @@ pub struct RequestLog {
     pub is_on: bool,
     directory: PathBuf,
     limits: Limits,
+    /// The buffered rows. Workers use different shards, so that they rarely wait for each other.
     shards: [Mutex<Vec<u8>>; SHARDS],
-    /// With an empty buffer that replaces a shard's.
-    files: Mutex<(Files, Vec<u8>)>,
+    writer: Mutex<Writer>,
     dropped: AtomicU64,
+}
+
+/// What is needed to change the directory.
+struct Writer {
+    files: Files,
+    /// An empty buffer, which is swapped with a shard's full one.
+    spare: Vec<u8>,
 }
 
 impl RequestLog {
     /// Opens the log in a node's data directory.
     pub fn new(data: &Path, limits: Limits) -> Self {
         let directory = data.join("requests");
-        let files = Mutex::new((Files::new(directory.clone(), limits), Vec::new()));
-        Self { is_on: true, directory, limits, shards: Default::default(), files, dropped: AtomicU64::new(0) }
+        let writer = Mutex::new(Writer { files: Files::new(directory.clone(), limits), spare: Vec::new() });
+        Self {
+            is_on: true,
+            directory,
+            limits,
+            shards: Default::default(),
+            writer,
+            dropped: AtomicU64::new(0),
+        }
     }
 
     /// Starts its writer thread.
@@ -72,7 +86,8 @@ impl RequestLog {
         let log = Arc::new(self);
         let shared = Arc::clone(&log);
         let write = move || shared.write(clock::unix_ms()).map_err(|error| error.to_string());
-        threads::spawn_periodic("request log", WRITE_INTERVAL, write).map(|()| log)
+        threads::spawn_periodic("request log", WRITE_INTERVAL, write)?;
+        Ok(log)
     }
 
     /// Buffers a record.
@@ -92,11 +107,13 @@ impl RequestLog {
 
     /// Writes the buffered records, and applies the limits.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
-        let (files, spare) = &mut *lock(&self.files);
+        let Writer { files, spare } = &mut *lock(&self.writer);
         let mut result = Ok(());
         for shard in &self.shards {
             std::mem::swap(&mut *lock(shard), spare);
-            if let Some(Err(error)) = (!spare.is_empty()).then(|| files.append(spare, now_ms)) {
+            if !spare.is_empty()
+                && let Err(error) = files.append(spare, now_ms)
+            {
                 self.dropped.fetch_add(record::split(spare).count() as u64, Ordering::Relaxed);
                 result = Err(error);
             }
@@ -113,11 +130,13 @@ impl RequestLog {
         let mut page = Page::new(&search);
         let started = Instant::now();
         let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
+
         let (open, sealed_files): (Vec<_>, _) = {
-            let _nothing_is_sealed = lock(&self.files);
+            let _nothing_is_sealed = lock(&self.writer);
             let open = files::open_files(&self.directory).into_iter().map(|(_, path)| File::open(path));
             (open.collect(), files::sealed_files(&self.directory))
         };
+
         let mut note = |result: io::Result<()>| {
             if let Err(error) = disk::unless_deleted(result) {
                 incomplete = Some(format!("cannot read a file of the log: {error}"));
@@ -129,38 +148,40 @@ impl RequestLog {
         for (name, _) in sealed_files {
             if started.elapsed() > SEARCH_TIMEOUT {
                 return page.finish(Some("the search timed out: use a shorter time range".to_owned()));
-            } else if page.wants(name.first_ms, name.last_ms) {
-                note(
-                    SealedFile::open(&name.within(&self.directory))
-                        .and_then(|sealed_file| sealed_file.search(&mut page)),
-                );
+            }
+            if page.wants(name.first_ms, name.last_ms) {
+                let file = SealedFile::open(&name.within(&self.directory));
+                note(file.and_then(|file| file.search(&mut page)));
             }
         }
-        let incomplete =
-            incomplete.or_else(|| (!self.is_on).then(|| "it runs with --request-log off".to_owned()));
+
+        if incomplete.is_none() && !self.is_on {
+            incomplete = Some("it runs with --request-log off".to_owned());
+        }
         page.finish(incomplete)
     }
 
     /// Replaces a person's names. Returns the number of records that named them.
     pub fn pseudonymize(&self, names: &Pseudonymizer) -> io::Result<u64> {
         self.write(clock::unix_ms())?;
-        lock(&self.files).0.seal()?;
+        lock(&self.writer).files.seal()?;
         let mut changed = 0;
         for (name, _) in files::sealed_files(&self.directory) {
-            let _nothing_is_deleted = lock(&self.files);
-            changed += match self.rewrite(name, names) {
-                // It is unknown whom a damaged sealed file names.
+            let _nothing_is_deleted = lock(&self.writer);
+            match self.rewrite(name, names) {
+                // A damaged file is deleted, because it is unknown whom it names.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
                 {
-                    std::fs::remove_file(name.within(&self.directory)).map(|()| 0)?
+                    std::fs::remove_file(name.within(&self.directory))?;
                 }
-                result => disk::unless_deleted(result)?,
-            };
+                result => changed += disk::unless_deleted(result)?,
+            }
         }
         Ok(changed)
     }
 
+    /// Rewrites a sealed file if it may name the person. Returns the number of changed records.
     fn rewrite(&self, name: Name, names: &Pseudonymizer) -> io::Result<u64> {
         let sealed_file = SealedFile::open(&name.within(&self.directory))?;
         let mut is_named = false;
@@ -170,6 +191,7 @@ impl RequestLog {
         if !is_named {
             return Ok(0);
         }
+
         let mut rows = Vec::new();
         let mut changed = 0;
         for row in record::split(&sealed_file.rows()?) {
@@ -177,14 +199,17 @@ impl RequestLog {
             changed += u64::from(names.request(&mut request));
             request.write(&mut rows);
         }
-        sealed::write(&self.directory, name.number, record::split(&rows)).map(|()| changed)
+        sealed::write(&self.directory, name.number, record::split(&rows))?;
+        Ok(changed)
     }
 }
 
+/// Offers all rows of an open file, newest first.
 fn search_open(mut file: File, page: &mut Page<'_>) -> io::Result<()> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    files::rows(&bytes).collect::<Vec<_>>().into_iter().rev().try_for_each(|row| page.offer(row))
+    let rows: Vec<_> = files::rows(&bytes).collect();
+    rows.into_iter().rev().try_for_each(|row| page.offer(row))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

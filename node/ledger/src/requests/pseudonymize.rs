@@ -6,42 +6,33 @@ use crate::pseudonym::{ERASED, Pseudonymizer};
 impl Pseudonymizer {
     /// Changes a record of the request log. Returns whether it named the person.
     pub(crate) fn request(&self, request: &mut Request<'_>) -> bool {
-        let [is_own, is_key, is_end_user] =
-            self.roles([&request.consumer, &request.key, &request.user, &request.end_user]);
-        if !is_key && !is_end_user {
+        let roles = self.roles([&request.consumer, &request.key, &request.user, &request.end_user]);
+        if !roles.any() {
             return false;
         }
         let old = request.clone();
-        let Request {
-            consumer,
-            key,
-            user,
-            end_user,
-            session,
-            client,
-            message,
-            budget,
-            backend,
-            failed_attempts,
-            ..
-        } = request;
-        for (name, is_personal) in [(key, is_key), (user, is_own), (end_user, is_end_user), (session, true)] {
-            if is_personal {
-                *name = self.pseudonym(name).into();
-            }
+
+        if roles.is_consumer {
+            request.consumer = self.consumer_pseudonym(&old.consumer).into();
+            request.user = self.pseudonym(&old.user).into();
         }
-        if is_own {
-            *consumer = self.consumer_pseudonym(consumer).into();
+        if roles.owns_key {
+            request.key = self.pseudonym(&old.key).into();
         }
-        *budget = self.text(budget).into();
-        *message =
-            if backend.is_empty() || message.is_empty() { self.text(message) } else { ERASED.to_owned() }
-                .into();
-        for attempt in failed_attempts {
+        if roles.is_end_user {
+            request.end_user = self.pseudonym(&old.end_user).into();
+        }
+        request.session = self.pseudonym(&old.session).into();
+        request.budget = self.text(&old.budget).into();
+
+        let may_quote_prompt = !old.backend.is_empty() && !old.message.is_empty();
+        request.message = if may_quote_prompt { ERASED.into() } else { self.text(&old.message).into() };
+        for attempt in &mut request.failed_attempts {
             ERASED.clone_into(&mut attempt.message);
         }
-        *client = None;
+        request.client = None;
         request.has_content = false;
+
         *request != old
     }
 }

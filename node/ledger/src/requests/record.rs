@@ -1,7 +1,7 @@
 //! One request in the log, and its stored form.
 //!
-//! A row is the status as text, followed by a [`Request`], in postcard. Postcard has no field names, so a change to these
-//! types needs another `FORMAT` and a reader for this one.
+//! A row is the status as text, followed by a [`Request`], in postcard. Postcard has no field names, so a change to
+//! these types needs another `FORMAT` and a reader for this one.
 
 use std::borrow::Cow;
 use std::io;
@@ -141,10 +141,12 @@ pub(super) struct Keys<'a> {
 }
 
 impl Request<'_> {
-    /// Appends its row, after the row's length.
+    /// Appends the request's row to `rows`, preceded by the row's length.
     pub(super) fn write(&self, rows: &mut Vec<u8>) {
         let start = rows.len();
         let status = http::StatusCode::from_u16(self.status).unwrap_or_default();
+
+        // The length is filled in once it is known.
         rows.extend([0; size_of::<u32>()]);
         *rows =
             postcard::to_extend(&(status.as_str(), self), std::mem::take(rows)).expect("a row is plain data");
@@ -153,7 +155,8 @@ impl Request<'_> {
     }
 
     pub(super) fn read(row: &[u8]) -> io::Result<Self> {
-        Ok(postcard::from_bytes::<(&str, Self)>(row).map_err(damaged)?.1)
+        let (_status, request) = postcard::from_bytes::<(&str, Self)>(row).map_err(damaged)?;
+        Ok(request)
     }
 }
 
@@ -162,27 +165,28 @@ impl<'a> Keys<'a> {
         postcard::from_bytes(row).map_err(damaged)
     }
 
+    /// The value of each of [`COLUMNS`].
     pub(super) fn columns(&self) -> [&'a str; COLUMNS.len()] {
-        std::array::from_fn(|index| index.checked_sub(1).map_or(self.status, |index| self.names[index]))
+        std::array::from_fn(|index| if index == 0 { self.status } else { self.names[index - 1] })
     }
 
-    /// The order of the log.
+    /// The key that the log is sorted by.
     pub(super) const fn position(&self) -> (u64, &'a str) {
         (self.time_ms, self.request_id)
     }
 }
 
-/// Splits parts that each follow their length. An incomplete last one is left out.
+/// Splits length-prefixed parts. An incomplete last part is left out.
 pub(super) fn split(mut parts: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = parts.split_first_chunk()?;
-        let part;
-        (part, parts) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        let (part, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        parts = rest;
         Some(part)
     })
 }
 
-/// The opposite of [`split`].
+/// Appends a length-prefixed part, for [`split`] to read.
 pub(super) fn append(parts: &mut Vec<u8>, part: &[u8]) {
     parts.extend(u32::try_from(part.len()).expect("buffers are far smaller").to_le_bytes());
     parts.extend_from_slice(part);

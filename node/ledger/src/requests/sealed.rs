@@ -1,7 +1,11 @@
-//! A sealed part of the log: rows in order, with an index for each column.
+//! A sealed file of the request log: sorted rows, with an index for each column. From start to end, it has:
 //!
 //! ```text
-//! IDs: two hashes per row │ column: its distinct values, and each row's │ … │ block of rows │ … │ footer │ length │ FORMAT
+//! IDs        two hashes per row: of the gateway's and of the provider's request ID
+//! columns    for each column, its distinct values and the index of each row's value
+//! blocks     the rows
+//! footer     the positions of all these sections
+//! trailer    the footer's length, and FORMAT
 //! ```
 //!
 //! A search reads the columns that it filters by, and then only the blocks that have a match.
@@ -20,34 +24,58 @@ use super::search::Page;
 
 pub(super) const EXTENSION: &str = "segment";
 const BLOCK_ROWS: usize = 256;
-/// More than any section needs.
+/// Bounds the allocation for a damaged section. No intact section is this large.
 const MAX_SECTION_BYTES: usize = 256 << 20;
 const TRAILER_BYTES: u64 = 5;
 
-/// What a sealed file's name tells.
+/// The parts of a sealed file's name. Names are ordered by their newest row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) last_ms: u64,
     pub(super) first_ms: u64,
-    /// That of the open file which it was made from.
+    /// The number of the open file that the rows came from.
     pub(super) number: u64,
 }
 
-/// An offset and a length.
-type Section = (u64, usize);
+/// A range of bytes in the file.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Section {
+    offset: u64,
+    length: usize,
+}
+
+/// Up to `BLOCK_ROWS` rows that are compressed together.
+#[derive(Serialize, Deserialize)]
+struct Block {
+    section: Section,
+    first_ms: u64,
+    last_ms: u64,
+}
 
 #[derive(Serialize, Deserialize)]
 struct Footer {
     rows: usize,
     ids: Section,
     columns: Vec<Section>,
-    /// Each with the times of its first and last row.
-    blocks: Vec<(Section, u64, u64)>,
+    blocks: Vec<Block>,
 }
 
-/// The distinct values, and the index of each row's value.
-type Column<'a> = (Vec<&'a str>, Vec<usize>);
+/// A dictionary-encoded column.
+#[derive(Default, Serialize)]
+struct Column<'a> {
+    /// The distinct values.
+    values: Vec<&'a str>,
+    /// For each row, the index of its value.
+    indexes: Vec<usize>,
+}
 
+/// An encoded row, and the keys that were read from it.
+struct Row<'a> {
+    keys: Keys<'a>,
+    bytes: &'a [u8],
+}
+
+/// A sealed file that is open for reading.
 pub(super) struct SealedFile {
     file: File,
     footer: Footer,
@@ -71,51 +99,75 @@ pub(super) fn write<'r>(
     number: u64,
     rows: impl Iterator<Item = &'r [u8]>,
 ) -> io::Result<()> {
-    let mut rows = rows.map(|row| Ok((Keys::read(row)?, row))).collect::<io::Result<Vec<_>>>()?;
-    rows.sort_by(|(one, _), (other, _)| one.position().cmp(&other.position()));
-    let Some(((first, _), (last, _))) = rows.first().zip(rows.last()) else { return Ok(()) };
-    let ids = rows.iter().flat_map(|(keys, _)| [keys.request_id, keys.upstream_request_id]);
-    let mut bytes = ids.flat_map(hash).collect::<Vec<u8>>();
-    let mut compressor = Compressor::new(1)?;
-    compressor.include_checksum(true)?;
-    let mut footer =
-        Footer { rows: rows.len(), ids: (0, bytes.len()), columns: Vec::new(), blocks: Vec::new() };
-    let mut add = |plain: &[u8]| {
-        let offset = bytes.len() as u64;
-        let compressed = compressor.compress(plain)?;
-        bytes.extend_from_slice(&compressed);
-        io::Result::Ok((offset, compressed.len()))
-    };
-    for column in columns(rows.iter().map(|(keys, _)| keys)) {
-        footer.columns.push(add(&encode(&column))?);
-    }
-    let mut plain = Vec::new();
-    for block in rows.chunks(BLOCK_ROWS) {
-        plain.clear();
-        for (_, row) in block {
-            record::append(&mut plain, row);
-        }
-        footer.blocks.push((add(&plain)?, block[0].0.time_ms, block[block.len() - 1].0.time_ms));
-    }
-    let (_, length) = add(&encode(&footer))?;
-    bytes.extend(u32::try_from(length).map_err(damaged)?.to_le_bytes().into_iter().chain([FORMAT]));
+    let rows = rows.map(|bytes| Ok(Row { keys: Keys::read(bytes)?, bytes }));
+    let mut rows = rows.collect::<io::Result<Vec<_>>>()?;
+    rows.sort_by(|one, other| one.keys.position().cmp(&other.keys.position()));
+    let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(()) };
+    let name = Name { first_ms: first.keys.time_ms, last_ms: last.keys.time_ms, number };
+    let bytes = encode_file(&rows)?;
+
     let partial = directory.join("partial");
     let mut file = File::create(&partial)?;
-    file.write_all(&bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&partial)))?;
-    fs::rename(&partial, Name { first_ms: first.time_ms, last_ms: last.time_ms, number }.within(directory))?;
+    if let Err(error) = file.write_all(&bytes).and_then(|()| file.sync_all()) {
+        let _best_effort = fs::remove_file(&partial);
+        return Err(error);
+    }
+    fs::rename(&partial, name.within(directory))?;
     File::open(directory)?.sync_all()
 }
 
-fn columns<'a>(rows: impl Iterator<Item = &'a Keys<'a>>) -> impl Iterator<Item = Column<'a>> {
-    let mut all: [(Column<'a>, HashMap<&str, usize>); COLUMNS.len()] = Default::default();
-    for keys in rows {
-        for (((values, indexes), known), value) in all.iter_mut().zip(keys.columns()) {
-            let index = *known.entry(value).or_insert(values.len());
-            values.extend((index == values.len()).then_some(value));
-            indexes.push(index);
+fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
+    let ids = rows.iter().flat_map(|row| [row.keys.request_id, row.keys.upstream_request_id]);
+    let mut bytes: Vec<u8> = ids.flat_map(hash).collect();
+    let ids = Section { offset: 0, length: bytes.len() };
+    let mut footer = Footer { rows: rows.len(), ids, columns: Vec::new(), blocks: Vec::new() };
+
+    let mut compressor = Compressor::new(1)?;
+    compressor.include_checksum(true)?;
+    let mut add_section = |plain: &[u8]| -> io::Result<Section> {
+        let offset = bytes.len() as u64;
+        let compressed = compressor.compress(plain)?;
+        bytes.extend_from_slice(&compressed);
+        Ok(Section { offset, length: compressed.len() })
+    };
+
+    for column in columns(rows) {
+        footer.columns.push(add_section(&encode(&column))?);
+    }
+
+    let mut plain = Vec::new();
+    for block in rows.chunks(BLOCK_ROWS) {
+        plain.clear();
+        for row in block {
+            record::append(&mut plain, row.bytes);
+        }
+        footer.blocks.push(Block {
+            section: add_section(&plain)?,
+            first_ms: block[0].keys.time_ms,
+            last_ms: block[block.len() - 1].keys.time_ms,
+        });
+    }
+
+    let footer_length = add_section(&encode(&footer))?.length;
+    bytes.extend(u32::try_from(footer_length).map_err(damaged)?.to_le_bytes());
+    bytes.push(FORMAT);
+    Ok(bytes)
+}
+
+fn columns<'a>(rows: &[Row<'a>]) -> [Column<'a>; COLUMNS.len()] {
+    let mut columns: [Column<'a>; COLUMNS.len()] = Default::default();
+    let mut dictionaries: [HashMap<&str, usize>; COLUMNS.len()] = Default::default();
+    for row in rows {
+        for (number, value) in row.keys.columns().into_iter().enumerate() {
+            let column = &mut columns[number];
+            let index = *dictionaries[number].entry(value).or_insert(column.values.len());
+            if index == column.values.len() {
+                column.values.push(value);
+            }
+            column.indexes.push(index);
         }
     }
-    all.into_iter().map(|(column, _)| column)
+    columns
 }
 
 impl SealedFile {
@@ -126,7 +178,9 @@ impl SealedFile {
         file.read_exact_at(&mut trailer, end)?;
         let [length @ .., FORMAT] = trailer else { return Err(damaged("unknown format")) };
         let length = u32::from_le_bytes(length);
-        let footer = decompress(&file, (end.saturating_sub(length.into()), length as usize))?;
+
+        let section = Section { offset: end.saturating_sub(length.into()), length: length as usize };
+        let footer = decompress(&file, section)?;
         Ok(Self { footer: postcard::from_bytes(&footer).map_err(damaged)?, file })
     }
 
@@ -137,13 +191,13 @@ impl SealedFile {
         if let Some(id) = &search.id {
             let ids = read(&self.file, self.footer.ids)?;
             let wanted = hash(id);
-            for (is_candidate, pair) in candidates.iter_mut().zip(ids.as_chunks::<4>().0.as_chunks::<2>().0) {
+            let (hashes, _) = ids.as_chunks::<4>();
+            for (is_candidate, pair) in candidates.iter_mut().zip(hashes.chunks_exact(2)) {
                 *is_candidate = pair.contains(&wanted);
             }
         }
-        for (name, section) in
-            COLUMNS.into_iter().zip(&self.footer.columns).filter(|(name, _)| search.filters(name))
-        {
+
+        for (name, section) in self.columns().filter(|(name, _)| search.filters(name)) {
             if !candidates.contains(&true) {
                 return Ok(());
             }
@@ -158,15 +212,16 @@ impl SealedFile {
                 *is_candidate &= allowed.get(index) == Some(&true);
             }
         }
-        for (&(section, first_ms, last_ms), candidates) in
-            self.footer.blocks.iter().zip(candidates.chunks(BLOCK_ROWS)).rev()
-        {
-            if page.wants(first_ms, last_ms) && candidates.contains(&true) {
-                let block = decompress(&self.file, section)?;
-                record::split(&block)
-                    .zip(candidates)
-                    .filter(|(_, is)| **is)
-                    .try_for_each(|(row, _)| page.offer(row))?;
+
+        for (block, candidates) in self.footer.blocks.iter().zip(candidates.chunks(BLOCK_ROWS)).rev() {
+            if !page.wants(block.first_ms, block.last_ms) || !candidates.contains(&true) {
+                continue;
+            }
+            let rows = decompress(&self.file, block.section)?;
+            for (row, is_candidate) in record::split(&rows).zip(candidates) {
+                if *is_candidate {
+                    page.offer(row)?;
+                }
             }
         }
         Ok(())
@@ -174,30 +229,41 @@ impl SealedFile {
 
     /// Whether any value of a column passes `test`.
     pub(super) fn has(&self, column: &str, test: impl FnMut(&str) -> bool) -> io::Result<bool> {
-        let found = COLUMNS.into_iter().zip(&self.footer.columns).find(|(name, _)| *name == column);
-        let plain = decompress(&self.file, *found.ok_or_else(|| damaged("a column is missing"))?.1)?;
-        Ok(postcard::from_bytes::<Vec<&str>>(&plain).map_err(damaged)?.into_iter().any(test))
+        let Some((_, section)) = self.columns().find(|(name, _)| *name == column) else {
+            return Err(damaged("a column is missing"));
+        };
+        let plain = decompress(&self.file, *section)?;
+        let values: Vec<&str> = postcard::from_bytes(&plain).map_err(damaged)?;
+        Ok(values.into_iter().any(test))
     }
 
     /// All rows, for [`record::split`].
     pub(super) fn rows(&self) -> io::Result<Vec<u8>> {
-        let blocks = self.footer.blocks.iter().map(|(section, ..)| decompress(&self.file, *section));
-        Ok(blocks.collect::<io::Result<Vec<_>>>()?.concat())
+        let mut rows = Vec::new();
+        for block in &self.footer.blocks {
+            rows.extend(decompress(&self.file, block.section)?);
+        }
+        Ok(rows)
+    }
+
+    fn columns(&self) -> impl Iterator<Item = (&'static str, &Section)> {
+        COLUMNS.into_iter().zip(&self.footer.columns)
     }
 }
 
-fn read(file: &File, (offset, length): Section) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; length.min(MAX_SECTION_BYTES)];
-    file.read_exact_at(&mut bytes, offset).map(|()| bytes)
+fn read(file: &File, section: Section) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; section.length.min(MAX_SECTION_BYTES)];
+    file.read_exact_at(&mut bytes, section.offset)?;
+    Ok(bytes)
 }
 
 fn decompress(file: &File, section: Section) -> io::Result<Vec<u8>> {
     let compressed = read(file, section)?;
-    let size = zstd::zstd_safe::get_frame_content_size(&compressed)
-        .ok()
-        .flatten()
-        .and_then(|size| usize::try_from(size).ok());
-    zstd::bulk::decompress(&compressed, size.unwrap_or(0).min(MAX_SECTION_BYTES)).map_err(damaged)
+    let size = match zstd::zstd_safe::get_frame_content_size(&compressed) {
+        Ok(Some(size)) => usize::try_from(size).unwrap_or(0),
+        Ok(None) | Err(_) => 0,
+    };
+    zstd::bulk::decompress(&compressed, size.min(MAX_SECTION_BYTES)).map_err(damaged)
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {

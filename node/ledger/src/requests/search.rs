@@ -22,7 +22,7 @@ pub type Position = (u64, String);
 pub struct Search {
     /// The gateway's or the provider's ID.
     pub id: Option<String>,
-    /// The earliest end.
+    /// Only requests that ended at this time or later.
     pub since_ms: u64,
     /// Only requests before this position.
     pub before: Option<Position>,
@@ -37,15 +37,15 @@ pub struct Search {
 /// One node's newest matches.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Found {
-    /// Newest first.
+    /// The matches, newest first.
     pub requests: Vec<Request<'static>>,
-    /// Whether older ones match too.
+    /// Whether older requests match too.
     pub more: bool,
-    /// Why some may be missing.
+    /// Why some matches may be missing.
     pub incomplete: Option<String>,
 }
 
-/// The newest matches so far, and one more than the page needs.
+/// The newest matches so far. It keeps one more than the limit, which shows whether there is another page.
 pub(super) struct Page<'s> {
     pub(super) search: &'s Search,
     requests: BTreeMap<Position, Request<'static>>,
@@ -54,23 +54,32 @@ pub(super) struct Page<'s> {
 impl Search {
     /// Whether any criterion is about this column.
     pub(super) fn filters(&self, column: &str) -> bool {
-        self.filters.iter().any(|(name, _)| name == column) || self.is_incident && column == "kind"
+        self.filters.iter().any(|(name, _)| name == column) || (self.is_incident && column == "kind")
     }
 
+    /// Whether the criteria accept this value in a column.
     pub(super) fn allows(&self, column: &str, value: &str) -> bool {
-        let is_match =
-            if matches!(column, "consumer" | "route" | "backend") { matches_name } else { matches };
+        if self.is_incident && column == "kind" && value.is_empty() {
+            return false;
+        }
+        let has_namespace = matches!(column, "consumer" | "route" | "backend");
+        let is_match = if has_namespace { matches_name } else { matches };
         self.filters.iter().filter(|(name, _)| name == column).all(|(_, pattern)| is_match(pattern, value))
-            && !(self.is_incident && column == "kind" && value.is_empty())
     }
 
     fn matches(&self, keys: &Keys<'_>) -> bool {
-        self.id.as_deref().is_none_or(|id| [keys.request_id, keys.upstream_request_id].contains(&id))
-            && keys.time_ms >= self.since_ms
-            && self.before.as_ref().is_none_or(|(time_ms, id)| keys.position() < (*time_ms, id))
+        let has_id =
+            self.id.as_deref().is_none_or(|id| id == keys.request_id || id == keys.upstream_request_id);
+        let is_in_range = keys.time_ms >= self.since_ms
+            && self.before.as_ref().is_none_or(|(time_ms, id)| keys.position() < (*time_ms, id));
+        if !has_id || !is_in_range {
+            return false;
+        }
+
+        // A newer node may know more columns, and ignoring one would show too much.
+        let knows_all_columns = self.filters.iter().all(|(name, _)| COLUMNS.contains(&name.as_str()));
+        knows_all_columns
             && COLUMNS.into_iter().zip(keys.columns()).all(|(column, value)| self.allows(column, value))
-            // A newer node may know more columns, and ignoring one would show too much.
-            && self.filters.iter().all(|(name, _)| COLUMNS.contains(&&**name))
     }
 }
 
@@ -81,9 +90,12 @@ impl<'s> Page<'s> {
 
     /// Whether a request between these times could get onto the page.
     pub(super) fn wants(&self, first_ms: u64, last_ms: u64) -> bool {
-        let oldest = self.requests.first_key_value().filter(|_| self.requests.len() > self.search.limit);
-        last_ms >= oldest.map_or(self.search.since_ms, |((time_ms, _), _)| *time_ms)
-            && self.search.before.as_ref().is_none_or(|(time_ms, _)| first_ms <= *time_ms)
+        let is_full = self.requests.len() > self.search.limit;
+        let earliest_ms = match self.requests.keys().next() {
+            Some((oldest_ms, _)) if is_full => *oldest_ms,
+            _ => self.search.since_ms,
+        };
+        last_ms >= earliest_ms && self.search.before.as_ref().is_none_or(|(time_ms, _)| first_ms <= *time_ms)
     }
 
     /// Adds a row if it matches.
@@ -98,6 +110,7 @@ impl<'s> Page<'s> {
         Ok(())
     }
 
+    /// Returns the newest matches that fit into one response.
     pub(super) fn finish(self, incomplete: Option<String>) -> Found {
         let count = self.requests.len();
         let mut bytes = 0;
