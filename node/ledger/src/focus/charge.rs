@@ -1,5 +1,6 @@
-//! Tells what a row charges for. FOCUS has no column for the token type, so it is read from the clouds' descriptions, such
-//! as Azure's `gpt-4o-0806-Inp-glbl`, AWS's `USE1-NovaPro-output-tokens` and Google's `Gemini 2.5 Flash Input Text Caching`.
+//! Classifies a row: what does it charge for? FOCUS has no column for the token type, so the type is read from the
+//! clouds' descriptions, such as Azure's `gpt-4o-0806-Inp-glbl`, AWS's `USE1-NovaPro-output-tokens` and Google's
+//! `Gemini 2.5 Flash Input Text Caching`.
 
 use super::values::Decimals;
 use super::{Column, Record};
@@ -33,79 +34,167 @@ const FEES: [&str; 10] = [
     "guardrails",
     "customization",
 ];
+
+// The words and abbreviations that descriptions use for each token type.
 const WRITES: [&str; 4] = ["write", "writes", "creation", "wr"];
 const CACHES: [&str; 5] = ["cache", "cached", "caching", "cchd", "cd"];
 const OUTPUTS: [&str; 7] = ["output", "outp", "outpt", "opt", "out", "response", "completion"];
 const INPUTS: [&str; 6] = ["input", "inp", "inpt", "prompt", "embedding", "embeddings"];
+
+/// Units of usage that are not tokens.
 const OTHER_UNITS: [&str; 6] = ["second", "seconds", "minute", "minutes", "characters", "images"];
 /// No single token costs this many dollars, and a million tokens at AWS Marketplace cost more.
 const MIN_USD_PER_MILLION: f64 = 0.01;
 /// A discount or a markup changes a cost by less than this factor.
 const MAX_PRICE_FACTOR: f64 = 5.0;
 
-/// The provider, the category, the model's ID, the service, the description, the meter, the unit and the key.
-pub(super) type Values<'a> = [&'a str; 8];
+/// The values that identify a charge. Rows of one day with the same values are added up.
+#[derive(Clone, Copy)]
+pub(super) struct Charge<'a> {
+    pub(super) provider: &'a str,
+    category: &'a str,
+    model_id: &'a str,
+    service: &'a str,
+    description: &'a str,
+    meter: &'a str,
+    unit: &'a str,
+    /// The role, resource or account that was charged.
+    key: &'a str,
+}
+
+/// The sum of a charge's rows.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Total {
+    pub(super) quantity: f64,
+    pub(super) nano_usd: i64,
+}
+
+impl<'a> Charge<'a> {
+    pub(super) fn of(record: &Record<'a>) -> Self {
+        let provider = record.get(Column::Provider);
+
+        // A correction is for another period, and says nothing about prices.
+        let class = record.get(Column::ChargeClass);
+        let is_correction = class.eq_ignore_ascii_case("correction");
+        let category = if is_correction { class } else { record.get(Column::ChargeCategory) };
+
+        // At Azure, keys belong to a resource. Elsewhere a resource is a model.
+        let resource = if provider.starts_with("Microsoft") { record.get(Column::ResourceName) } else { "" };
+        let keys = [record.get(Column::Principal), resource, record.get(Column::SubAccountId)];
+
+        Self {
+            provider,
+            category,
+            model_id: model_id(record),
+            service: record.get(Column::ServiceName),
+            description: record.get(Column::ChargeDescription),
+            meter: record.get(Column::SkuMeter),
+            unit: record.get(Column::PricingUnit),
+            key: keys.into_iter().find(|key| !key.is_empty()).unwrap_or_default(),
+        }
+    }
+
+    /// The values as a list, for building a map key.
+    pub(super) const fn to_values(self) -> [&'a str; 8] {
+        let Self { provider, category, model_id, service, description, meter, unit, key } = self;
+        [provider, category, model_id, service, description, meter, unit, key]
+    }
+
+    /// The inverse of [`Charge::to_values`].
+    pub(super) const fn from_values(values: [&'a str; 8]) -> Self {
+        let [provider, category, model_id, service, description, meter, unit, key] = values;
+        Self { provider, category, model_id, service, description, meter, unit, key }
+    }
+
+    /// What the charge is for.
+    pub(super) fn item(&self) -> Item {
+        let text = self.words();
+        let has = |names: &[&str]| text.iter().any(|word| names.contains(&word.as_str()));
+        let is_usage = self.category.is_empty() || self.category.eq_ignore_ascii_case("usage");
+
+        if !is_usage || has(&FEES) {
+            Item::Fee
+        } else if has(&["grounding", "grounded"]) || (has(&["search"]) && has(&["web", "file", "fees"])) {
+            Item::Search
+        } else if has(&CACHES) && has(&WRITES) {
+            Item::CacheWrite
+        } else if has(&CACHES) {
+            Item::CachedInput
+        } else if has(&OUTPUTS) {
+            Item::Output
+        } else if has(&INPUTS) {
+            Item::Input
+        } else if !self.model_id.is_empty() || has(&OTHER_UNITS) || has(&["tokens"]) {
+            Item::OtherUsage
+        } else {
+            Item::Fee
+        }
+    }
+
+    /// Adds the charge to an invoice, as one line.
+    pub(super) fn add_to(&self, invoice: &mut Invoice, day: Day, total: Total) {
+        let item = self.item();
+        let is_named = item != Item::Fee && !self.model_id.is_empty();
+        let model = if is_named { self.model_id.to_owned() } else { self.full_description() };
+
+        let unit = words(self.unit);
+        let is_in_tokens = !unit.iter().any(|word| OTHER_UNITS.contains(&word.as_str()));
+        let tokens = if is_in_tokens { whole(total.quantity * unit_size(&unit, &self.words())) } else { 0 };
+
+        let key = self.key.to_owned();
+        invoice.keys.insert(key.clone(), ProviderKey { name: String::new(), identity: self.identity() });
+        invoice.lines.push(InvoiceLine {
+            day,
+            model,
+            is_description: !is_named,
+            key,
+            item,
+            tokens,
+            requests: 0,
+            nano_usd: total.nano_usd,
+        });
+    }
+
+    /// How the ledger identifies the key: Google's projects and Azure's resources by name, and AWS's roles by account.
+    fn identity(&self) -> Option<String> {
+        let name = match self.key.split(':').nth(4) {
+            Some(account) if self.key.starts_with("arn:") => account,
+            _ => self.key,
+        };
+        if name.is_empty() { None } else { Some(name.to_lowercase()) }
+    }
+
+    fn full_description(&self) -> String {
+        let mut parts = vec![self.service, self.description, self.meter];
+        parts.retain(|part| !part.is_empty());
+        parts.join(": ")
+    }
+
+    fn words(&self) -> Vec<String> {
+        words(&format!("{} {}", self.description, self.meter))
+    }
+}
 
 pub(super) fn is_ai_service(record: &Record<'_>) -> bool {
     let service = record.get(Column::ServiceName).to_ascii_lowercase();
     SERVICES.iter().any(|name| service.contains(name)) || !model_id(record).is_empty()
 }
 
-pub(super) fn values<'a>(record: &Record<'a>) -> Values<'a> {
-    let [provider, category, service, description, meter, unit] = [
-        Column::Provider,
-        Column::ChargeCategory,
-        Column::ServiceName,
-        Column::ChargeDescription,
-        Column::SkuMeter,
-        Column::PricingUnit,
-    ]
-    .map(|column| record.get(column));
-    // A correction is for another period, and says nothing about prices.
-    let category = Some(record.get(Column::ChargeClass))
-        .filter(|class| class.eq_ignore_ascii_case("correction"))
-        .unwrap_or(category);
-    // At Azure, keys belong to a resource. Elsewhere a resource is a model.
-    let resource = if provider.starts_with("Microsoft") { record.get(Column::ResourceName) } else { "" };
-    let key = [record.get(Column::Principal), resource, record.get(Column::SubAccountId)]
-        .into_iter()
-        .find(|key| !key.is_empty());
-    [provider, category, model_id(record), service, description, meter, unit, key.unwrap_or_default()]
-}
-
-/// FOCUS 1.4 has `ModelId` in the JSON object `SkuPriceDetails`.
+/// Reads `ModelId` from the JSON object `SkuPriceDetails`, where FOCUS 1.4 has it. Empty if it is missing.
 fn model_id<'a>(record: &Record<'a>) -> &'a str {
-    let after = record.get(Column::SkuPriceDetails).split_once("\"ModelId\"").map_or("", |(_, after)| after);
-    after
-        .trim_start_matches([' ', ':', '-', '>'])
-        .strip_prefix('"')
-        .and_then(|rest| rest.split('"').next())
-        .unwrap_or_default()
-}
-
-pub(super) fn is_tokens(record: &Record<'_>) -> bool {
-    item(values(record)).is_tokens()
-}
-
-fn item([_, category, model_id, _, description, meter, ..]: Values<'_>) -> Item {
-    let text = words(&format!("{description} {meter}"));
-    let has = |names: &[&str]| text.iter().any(|word| names.contains(&&**word));
-    let rules = [
-        (!(category.is_empty() || category.eq_ignore_ascii_case("usage")) || has(&FEES), Item::Fee),
-        (has(&["grounding", "grounded"]) || has(&["search"]) && has(&["web", "file", "fees"]), Item::Search),
-        (has(&CACHES) && has(&WRITES), Item::CacheWrite),
-        (has(&CACHES), Item::CachedInput),
-        (has(&OUTPUTS), Item::Output),
-        (has(&INPUTS), Item::Input),
-        (!model_id.is_empty() || has(&OTHER_UNITS) || has(&["tokens"]), Item::OtherUsage),
-    ];
-    rules.into_iter().find(|(applies, _)| *applies).map_or(Item::Fee, |(_, item)| item)
+    let Some((_, after_name)) = record.get(Column::SkuPriceDetails).split_once("\"ModelId\"") else {
+        return "";
+    };
+    let Some(value) = after_name.trim_start_matches([' ', ':', '-', '>']).strip_prefix('"') else {
+        return "";
+    };
+    value.split('"').next().unwrap_or_default()
 }
 
 /// Converts a row's `PricingQuantity` to the unit that the row names, if it counts blocks of that unit.
 ///
-/// Azure writes the unit `Units`, and the quantity "after accounting for pricing block size" (microsoft/finops-toolkit,
-/// `docs-mslearn/focus/mapping.md`).
+/// Azure writes the unit `Units`, and the quantity "after accounting for pricing block size"
+/// (microsoft/finops-toolkit, `docs-mslearn/focus/mapping.md`).
 pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals: Decimals) -> f64 {
     let mut positive = |column| decimals.parse(record.get(column)).filter(|number| *number > 0.0);
     let cost = positive(Column::BilledCost).unwrap_or(0.0);
@@ -121,47 +210,21 @@ pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals:
     if block <= 1.0 {
         return quantity;
     }
+
     // Some of Azure's exports divide the quantity by the block size twice. The cost and the price of a block reveal that.
     let price = positive(Column::ContractedUnitPrice).or_else(|| positive(Column::ListUnitPrice));
     let excess = price.map_or(1.0, |price| cost / price / quantity);
     let is_divided_twice =
         excess > MAX_PRICE_FACTOR && (block / MAX_PRICE_FACTOR..block * MAX_PRICE_FACTOR).contains(&excess);
     let blocks = if is_divided_twice { quantity * block } else { quantity };
+
     let text = words(&format!("{} {}", record.get(Column::ChargeDescription), record.get(Column::SkuMeter)));
     let unit_has_size = unit_size(&words(record.get(Column::PricingUnit)), &text) > 1.0;
     if unit_has_size { blocks } else { blocks * block }
 }
 
-/// Adds the sum of the rows that have the same values.
-pub(super) fn add(invoice: &mut Invoice, day: Day, values: Values<'_>, (quantity, nano_usd): (f64, i64)) {
-    let [_, _, model_id, service, description, meter, unit, key] = values;
-    let parts: Vec<&str> =
-        [service, description, meter].into_iter().filter(|part| !part.is_empty()).collect();
-    let text = words(&format!("{description} {meter}"));
-    let unit = words(unit);
-    let item = item(values);
-    let is_named = item != Item::Fee && !model_id.is_empty();
-    let is_in_tokens = !unit.iter().any(|word| OTHER_UNITS.contains(&&**word));
-    // Google's projects and Azure's resources are in the ledger by name, and AWS's roles by their account.
-    let identity = key.split(':').nth(4).filter(|_| key.starts_with("arn:")).unwrap_or(key).to_lowercase();
-    invoice.keys.insert(
-        key.to_owned(),
-        ProviderKey { name: String::new(), identity: Some(identity).filter(|name| !name.is_empty()) },
-    );
-    invoice.lines.push(InvoiceLine {
-        day,
-        model: if is_named { model_id.to_owned() } else { parts.join(": ") },
-        is_description: !is_named,
-        key: key.to_owned(),
-        item,
-        tokens: if is_in_tokens { whole(quantity * unit_size(&unit, &text)) } else { 0 },
-        requests: 0,
-        nano_usd,
-    });
-}
-
-/// The tokens in a unit such as `1K tokens` or `1,000,000 Units`. AWS Marketplace has the unit `Units`, and the size in the
-/// description.
+/// The tokens in a unit such as `1K tokens` or `1,000,000 Units`. AWS Marketplace has the unit `Units`, and states the
+/// size in the description, which is `text`.
 fn unit_size(unit: &[String], text: &[String]) -> f64 {
     let size = |word: &String| match &**word {
         "k" | "thousand" => Some(1e3),

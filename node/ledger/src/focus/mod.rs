@@ -17,20 +17,24 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use walkdir::WalkDir;
 
+use self::charge::{Charge, Total};
 use self::values::{Dates, Decimals};
 use crate::reconcile::invoice::{Day, Invoice, nano_usd, today};
 
 /// Max combinations of day, description and key.
 pub const MAX_CHARGES: usize = 100_000;
-/// A longer value is cut.
+/// A longer value is truncated.
 const MAX_VALUE_BYTES: usize = 160;
 /// Azure's costs can take 72 hours to appear, and those of the other clouds less.
 const OPEN_DAYS: Day = 3;
 /// The files that are read from a directory.
 const EXTENSIONS: [&str; 4] = ["csv", "tsv", "gz", "parquet"];
-/// The billing accounts that a report names.
+/// The max number of billing accounts that a report names.
 const MAX_ACCOUNTS: usize = 10;
+/// Separates the values of a charge in a map key.
 const SEPARATOR: char = '\u{1f}';
+const MIXED_SEPARATORS: &str = "earlier rows have numbers such as 1.234 that were read with another decimal \
+    separator; save the file without thousands separators";
 
 /// The columns that are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,7 +64,7 @@ enum Column {
     SubAccountId,
 }
 
-/// The names of each [`Column`], of which a file's first counts. The columns up to `Provider` are required.
+/// The names of each [`Column`], in order of preference. The columns up to `Provider` are required.
 const NAMES: [&[&str]; Column::SubAccountId as usize + 1] = [
     &["BilledCost"],
     &["BillingCurrency"],
@@ -112,17 +116,22 @@ pub struct Export {
 #[derive(Default)]
 struct Sums {
     providers: BTreeMap<String, Coverage>,
-    /// By the values that [`charge::add`] reads: the quantity and the cost in nano-dollars.
-    charges: HashMap<(Day, Box<str>), (f64, i64)>,
+    /// The totals by day and by the joined values of a [`Charge`].
+    charges: HashMap<(Day, Box<str>), Total>,
+    /// A reused buffer for joining those values.
     key: String,
-    dates: [Dates; 3],
+    charge_starts: Dates,
+    charge_ends: Dates,
+    period_ends: Dates,
     rows: u64,
     notes: BTreeSet<String>,
 }
 
+/// The days and billing accounts that one provider's rows cover.
 struct Coverage {
     first_day: Day,
     last_day: Day,
+    /// The end of the latest billing period.
     period_end: Day,
     accounts: BTreeSet<String>,
 }
@@ -135,23 +144,29 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<Export>, String> {
         let entry = entry.map_err(|error| error.to_string())?;
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().to_lowercase();
-        let is_export =
-            !name.starts_with('.') && EXTENSIONS.contains(&name.rsplit('.').next().unwrap_or_default());
-        if !entry.file_type().is_dir()
-            && (entry.depth() == 0 || is_export)
-            && seen.insert(path.canonicalize().unwrap_or_else(|_| path.to_owned()))
-        {
+        let extension = name.rsplit('.').next().unwrap_or_default();
+        let is_export = !name.starts_with('.') && EXTENSIONS.contains(&extension);
+        let is_named_by_user = entry.depth() == 0;
+        if entry.file_type().is_dir() || !(is_named_by_user || is_export) {
+            continue;
+        }
+
+        let is_new = seen.insert(path.canonicalize().unwrap_or_else(|_| path.to_owned()));
+        if is_new {
             read_file(path, &mut sums).map_err(|error| format!("{}: {error}", path.display()))?;
         }
     }
+
     if seen.is_empty() {
         return Err(format!("found no file that ends in .{}", EXTENSIONS.join(", .")));
-    } else if sums.charges.is_empty() {
+    }
+    if sums.charges.is_empty() {
         return Err(format!("none of the {} rows is a charge for an AI service", sums.rows));
     }
     Ok(sums.into_exports(today()))
 }
 
+/// Reads one file. Its first bytes decide the format.
 fn read_file(path: &Path, sums: &mut Sums) -> Result<(), String> {
     let mut file = File::open(path).map_err(|error| error.to_string())?;
     let mut start = Vec::new();
@@ -171,6 +186,11 @@ impl<'a> Record<'a> {
         let value = self.0[column as usize].trim();
         if value.eq_ignore_ascii_case("null") { "" } else { value }
     }
+
+    /// The error for a column with an unexpected value.
+    fn invalid(&self, column: Column, expected: &str) -> String {
+        format!("{}: expected {expected}, got `{}`", NAMES[column as usize][0], truncate(self.get(column)))
+    }
 }
 
 impl Sums {
@@ -181,92 +201,94 @@ impl Sums {
         };
         let positions = NAMES
             .map(|names| names.iter().find_map(|name| header.iter().position(|found| is_same(found, name))));
-        let missing = |columns: &[usize]| -> Vec<_> {
-            columns
-                .iter()
-                .filter(|index| positions[**index].is_none())
-                .map(|index| NAMES[*index][0])
-                .collect()
-        };
-        let required = missing(&(0..=Column::Provider as usize).collect::<Vec<_>>());
-        if !required.is_empty() {
-            return Err(format!("the header lacks the FOCUS column {}", required.join(", ")));
+
+        let required = 0..=Column::Provider as usize;
+        let missing: Vec<_> =
+            required.filter(|index| positions[*index].is_none()).map(|index| NAMES[index][0]).collect();
+        if !missing.is_empty() {
+            return Err(format!("the header lacks the FOCUS column {}", missing.join(", ")));
         }
-        let useful = [Column::ChargeDescription, Column::PricingQuantity, Column::PricingUnit]
-            .map(|column| column as usize);
-        self.notes.extend(
-            missing(&useful)
-                .iter()
-                .map(|name| format!("the export lacks the column {name}, so differences may be unexplained")),
-        );
+
+        for column in [Column::ChargeDescription, Column::PricingQuantity, Column::PricingUnit] {
+            if positions[column as usize].is_none() {
+                let name = NAMES[column as usize][0];
+                self.notes
+                    .insert(format!("the export lacks the column {name}, so differences may be unexplained"));
+            }
+        }
         Ok(positions)
     }
 
+    /// Adds a row. A row of another service than AI only extends the days that the export covers.
     fn add(&mut self, record: &Record<'_>, decimals: &mut Decimals) -> Result<(), String> {
-        use Column::{
-            BilledCost, BillingCurrency, BillingPeriodEnd, BillingPeriodStart, ChargePeriodStart,
-            PricingQuantity,
-        };
-        let invalid = |column: Column, expected: &str| {
-            format!("{}: expected {expected}, got `{}`", NAMES[column as usize][0], cut(record.get(column)))
-        };
-        let [starts, charge_ends, ends] = &mut self.dates;
-        let day = starts
-            .day(record.get(ChargePeriodStart), record.get(BillingPeriodStart))
-            .map_err(|expected| invalid(ChargePeriodStart, expected))?;
-        let period_end = ends.day(record.get(BillingPeriodEnd), record.get(BillingPeriodEnd)).unwrap_or(0);
-        let provider = cut(record.get(Column::Provider));
+        let period_start = record.get(Column::BillingPeriodStart);
+        let day = self.charge_starts.day(record.get(Column::ChargePeriodStart), period_start);
+        let day = day.map_err(|expected| record.invalid(Column::ChargePeriodStart, expected))?;
+        let period_end = record.get(Column::BillingPeriodEnd);
+        let period_end = self.period_ends.day(period_end, period_end).unwrap_or(0);
+
+        let provider = truncate(record.get(Column::Provider));
         if !self.providers.contains_key(provider) && self.providers.len() < MAX_CHARGES {
-            self.providers.insert(
-                provider.to_owned(),
-                Coverage { first_day: day, last_day: day, period_end, accounts: BTreeSet::new() },
-            );
+            let coverage = Coverage { first_day: day, last_day: day, period_end, accounts: BTreeSet::new() };
+            self.providers.insert(provider.to_owned(), coverage);
         }
-        let coverage = self
-            .providers
-            .get_mut(provider)
-            .ok_or_else(|| invalid(Column::Provider, "one of a few providers"))?;
+        let Some(coverage) = self.providers.get_mut(provider) else {
+            return Err(record.invalid(Column::Provider, "one of a few providers"));
+        };
         coverage.first_day = coverage.first_day.min(day);
         coverage.last_day = coverage.last_day.max(day);
         coverage.period_end = coverage.period_end.max(period_end);
         self.rows += 1;
-        let is_consistent =
-            [BilledCost, PricingQuantity].into_iter().all(|column| decimals.observe(record.get(column)));
-        if !is_consistent {
-            return Err("earlier rows have numbers such as 1.234 that were read with another decimal separator; save the file without thousands separators".to_owned());
+
+        for column in [Column::BilledCost, Column::PricingQuantity] {
+            if !decimals.observe(record.get(column)) {
+                return Err(MIXED_SEPARATORS.to_owned());
+            }
         }
         if !charge::is_ai_service(record) {
             return Ok(());
-        } else if !record.get(BillingCurrency).eq_ignore_ascii_case("USD") {
-            return Err(invalid(BillingCurrency, "USD, the ledger's currency"));
         }
-        let account = cut(record.get(Column::BillingAccountId));
+        if !record.get(Column::BillingCurrency).eq_ignore_ascii_case("USD") {
+            return Err(record.invalid(Column::BillingCurrency, "USD, the ledger's currency"));
+        }
+
+        let account = truncate(record.get(Column::BillingAccountId));
         if !account.is_empty()
             && !coverage.accounts.contains(account)
             && coverage.accounts.len() < MAX_ACCOUNTS
         {
             coverage.accounts.insert(account.to_owned());
         }
-        let cost = decimals
-            .parse(record.get(BilledCost))
-            .and_then(nano_usd)
-            .ok_or_else(|| invalid(BilledCost, "an amount"))?;
-        let quantity = Some(record.get(PricingQuantity))
-            .filter(|text| !text.is_empty())
-            .map_or(Some(0.0), |text| decimals.parse(text));
-        let quantity = quantity.ok_or_else(|| invalid(PricingQuantity, "a number"))?;
+        self.add_charge(record, day, decimals)
+    }
+
+    fn add_charge(&mut self, record: &Record<'_>, day: Day, decimals: &mut Decimals) -> Result<(), String> {
+        let cost = decimals.parse(record.get(Column::BilledCost)).and_then(nano_usd);
+        let cost = cost.ok_or_else(|| record.invalid(Column::BilledCost, "an amount"))?;
+        let quantity = match record.get(Column::PricingQuantity) {
+            "" => 0.0,
+            text => {
+                decimals.parse(text).ok_or_else(|| record.invalid(Column::PricingQuantity, "a number"))?
+            }
+        };
         let quantity = charge::in_pricing_units(record, quantity, *decimals);
-        let end = charge_ends.day(record.get(Column::ChargePeriodEnd), record.get(BillingPeriodStart));
-        if end.is_ok_and(|end| end > day + 1) && charge::is_tokens(record) {
+
+        let charge = Charge::of(record);
+        let end =
+            self.charge_ends.day(record.get(Column::ChargePeriodEnd), record.get(Column::BillingPeriodStart));
+        if end.is_ok_and(|end| end > day + 1) && charge.item().is_tokens() {
             return Err("the charge spans several days; export the costs by day or by hour".to_owned());
         }
+
         self.key.clear();
-        for value in charge::values(record) {
-            self.key.extend(cut(value).split(SEPARATOR));
+        for value in charge.to_values() {
+            self.key.extend(truncate(value).split(SEPARATOR));
             self.key.push(SEPARATOR);
         }
-        let sum = self.charges.entry((day, self.key.as_str().into())).or_default();
-        *sum = (sum.0 + quantity, sum.1.saturating_add(cost));
+        let total = self.charges.entry((day, self.key.as_str().into())).or_default();
+        total.quantity += quantity;
+        total.nano_usd = total.nano_usd.saturating_add(cost);
+
         if self.charges.len() > MAX_CHARGES {
             return Err(format!(
                 "more than {MAX_CHARGES} combinations of day, description and key; export a shorter period"
@@ -277,27 +299,32 @@ impl Sums {
 
     fn into_exports(self, today: Day) -> Vec<Export> {
         let mut invoices: BTreeMap<String, Invoice> = BTreeMap::new();
-        for ((day, key), sum) in self.charges {
+        for ((day, key), total) in self.charges {
             let mut values = key.split(SEPARATOR);
-            let values: charge::Values<'_> = std::array::from_fn(|_| values.next().unwrap_or_default());
-            charge::add(invoices.entry(values[0].to_owned()).or_default(), day, values, sum);
+            let charge = Charge::from_values(std::array::from_fn(|_| values.next().unwrap_or_default()));
+            let invoice = invoices.entry(charge.provider.to_owned()).or_default();
+            charge.add_to(invoice, day, total);
         }
-        let exports = self.providers.into_iter().filter_map(
-            |(provider, Coverage { first_day, last_day, period_end, accounts })| {
-                // An export that ends within its billing period was made before its last days were closed.
-                let is_partial = last_day + 1 < period_end;
-                let open_from =
-                    if is_partial { today.min(last_day + 1) } else { today }.saturating_sub(OPEN_DAYS);
-                let invoice = Invoice {
-                    open_from,
-                    notes: self.notes.iter().cloned().collect(),
-                    ..invoices.remove(&provider)?
-                };
-                let days = [first_day, period_end.min(today + 1).max(last_day + 1)];
-                Some(Export { provider, accounts: accounts.into_iter().collect(), days, invoice })
-            },
-        );
-        exports.collect()
+
+        let mut exports = Vec::new();
+        for (provider, Coverage { first_day, last_day, period_end, accounts }) in self.providers {
+            let Some(mut invoice) = invoices.remove(&provider) else { continue };
+
+            // An export that ends within its billing period was made before its last days were closed.
+            let is_partial = last_day + 1 < period_end;
+            let exported_on = if is_partial { today.min(last_day + 1) } else { today };
+            invoice.open_from = exported_on.saturating_sub(OPEN_DAYS);
+            invoice.notes = self.notes.iter().cloned().collect();
+
+            let end = period_end.min(today + 1).max(last_day + 1);
+            exports.push(Export {
+                provider,
+                accounts: accounts.into_iter().collect(),
+                days: [first_day, end],
+                invoice,
+            });
+        }
+        exports
     }
 }
 
@@ -322,7 +349,7 @@ impl Export {
     }
 }
 
-fn cut(value: &str) -> &str {
+fn truncate(value: &str) -> &str {
     &value[..value.floor_char_boundary(MAX_VALUE_BYTES)]
 }
 

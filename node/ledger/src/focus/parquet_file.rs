@@ -21,29 +21,35 @@ const TIMES: [Column; 4] = [
     Column::BillingPeriodEnd,
 ];
 
+/// Adds the rows of a file to `sums`.
 pub(super) fn read(file: File, sums: &mut Sums) -> Result<(), String> {
     let invalid = |error: ParquetError| error.to_string();
     let reader = SerializedFileReader::new(file).map_err(invalid)?;
     let schema = reader.metadata().file_metadata().schema();
     let fields = schema.get_fields();
     let positions = sums.positions(&fields.iter().map(|field| field.name()).collect::<Vec<_>>())?;
+
     let needed = positions.iter().flatten().map(|index| Arc::clone(&fields[*index])).collect();
     let projection = Type::group_type_builder(schema.name()).with_fields(needed).build().map_err(invalid)?;
+
     for (row, number) in reader.get_row_iter(Some(projection)).map_err(invalid)?.zip(1_u64..) {
         let row = row.map_err(invalid)?;
         let mut fields = row.get_column_iter().map(|(_, field)| field);
         let values: [Cow<'_, str>; _] = std::array::from_fn(|column| {
             let is_time = TIMES.iter().any(|time| *time as usize == column);
-            positions[column]
-                .and_then(|_| fields.next())
-                .map_or(Cow::Borrowed(""), |field| text(field, is_time))
+            // The projection has only the columns that exist, in the order of `positions`.
+            let field = if positions[column].is_some() { fields.next() } else { None };
+            field.map_or(Cow::Borrowed(""), |field| text(field, is_time))
         });
-        sums.add(&Record(values.each_ref().map(|value| &**value)), &mut { Decimals::POINT })
-            .map_err(|error| format!("row {number}: {error}"))?;
+
+        let record = Record(values.each_ref().map(|value| &**value));
+        let mut decimals = Decimals::POINT;
+        sums.add(&record, &mut decimals).map_err(|error| format!("row {number}: {error}"))?;
     }
     Ok(())
 }
 
+/// Formats a field as a CSV file would have it.
 #[expect(clippy::wildcard_enum_match_arm, reason = "numbers and maps print as they are read")]
 fn text(field: &Field, is_time: bool) -> Cow<'_, str> {
     let time = |seconds: i64| {

@@ -1,4 +1,4 @@
-//! Reads numbers and dates, also as a spreadsheet has saved them.
+//! Reads numbers and dates, including the local formats in which spreadsheets save them.
 
 use std::borrow::Cow;
 
@@ -8,35 +8,42 @@ use jiff::tz::Offset;
 
 use crate::reconcile::invoice::{Day, day_of};
 
+// What an error says was expected.
 const A_DATE: &str = "a date such as 2026-11-23 or 2026-11-23T14:00:00Z";
 const AMBIGUOUS: &str = "a date whose day and month can be told apart, or the column BillingPeriodStart";
 
-/// Reads the numbers of one file. `1.234` and `1,234` can each be a thousand or about one, which other numbers tell.
+/// Reads the numbers of one file. `1.234` and `1,234` can each be about a thousand or about one, so the
+/// decimal separator is learned from the file's other numbers.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Decimals {
     /// The file's decimal separator, once it is known.
     known: Option<char>,
-    /// The one that a number was read with before that.
+    /// The separator that was assumed for an ambiguous number, while none was known.
     assumed: Option<char>,
 }
 
 impl Decimals {
-    /// For files that need the comma between their fields, and for typed ones.
+    /// A decimal point, for comma-separated files and for Parquet.
     pub(super) const POINT: Self = Self { known: Some('.'), assumed: None };
 
     /// Learns the separator from a number. Returns false if it shows that earlier ones were misread.
     pub(super) fn observe(&mut self, text: &str) -> bool {
-        self.known = self.known.or_else(|| Self::separator(&plain(text).1));
+        if self.known.is_none() {
+            let (_sign, text) = strip_formatting(text);
+            self.known = Self::separator(&text);
+        }
         self.known.zip(self.assumed).is_none_or(|(known, assumed)| known == assumed)
     }
 
     pub(super) fn parse(&mut self, text: &str) -> Option<f64> {
-        let (sign, text) = plain(text);
+        let (sign, text) = strip_formatting(text);
         let last = text.chars().rfind(|c| matches!(c, ',' | '.'));
-        let point = Self::separator(&text)
-            .or(self.known)
-            .or_else(|| last.map(|last| *self.assumed.get_or_insert(last)))
-            .unwrap_or('.');
+        let point = match (Self::separator(&text).or(self.known), last) {
+            (Some(point), _) => point,
+            (None, Some(last)) => *self.assumed.get_or_insert(last),
+            (None, None) => '.',
+        };
+
         let (whole, fraction) = text.split_once(point).unwrap_or((&text, ""));
         let group = other(point);
         let number = if point == '.' && !whole.contains(group) {
@@ -64,6 +71,7 @@ const fn other(separator: char) -> char {
     if separator == '.' { ',' } else { '.' }
 }
 
+/// Whether `separator` can be a thousands separator in `text`.
 fn are_thousands(text: &str, separator: char) -> bool {
     let mut groups = text.trim_start_matches('-').split(separator);
     groups.next().is_some_and(|first| (1..=3).contains(&first.len()) && !first.starts_with('0'))
@@ -71,7 +79,7 @@ fn are_thousands(text: &str, separator: char) -> bool {
 }
 
 /// The sign that parentheses give, and the text without a currency symbol and spaces.
-fn plain(text: &str) -> (f64, Cow<'_, str>) {
+fn strip_formatting(text: &str) -> (f64, Cow<'_, str>) {
     if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".,-+".contains(&byte)) {
         return (1.0, text.into());
     }
@@ -81,27 +89,39 @@ fn plain(text: &str) -> (f64, Cow<'_, str>) {
     (if inner.is_some() { -1.0 } else { 1.0 }, text.into())
 }
 
-/// Reads the dates of one column. Neighboring rows mostly have the same.
+/// Reads the dates of one column. It caches the last one, because neighboring rows mostly have the same date.
 #[derive(Default)]
-pub(super) struct Dates(Option<(String, Day)>);
+pub(super) struct Dates {
+    last: Option<(String, Day)>,
+}
 
 impl Dates {
     /// The UTC day of a time. `first_of_month` tells `3/4/2026` from `4/3/2026`. An error is what was expected.
     pub(super) fn day(&mut self, text: &str, first_of_month: &str) -> Result<Day, &'static str> {
-        if let Some((_, day)) = self.0.as_ref().filter(|(known, _)| known == text) {
+        if let Some((last_text, day)) = &self.last
+            && last_text == text
+        {
             return Ok(*day);
         }
-        let plain = text.trim_end_matches(" UTC");
-        let at = plain.parse::<Timestamp>().or_else(|_| {
-            let local = plain
-                .parse::<DateTime>()
-                .or_else(|_| local_date(plain, first_of_month).map(DateTime::from))?;
-            Offset::UTC.to_timestamp(local).map_err(|_| A_DATE)
-        })?;
-        Ok(self.0.insert((text.to_owned(), day_of(at))).1)
+
+        let time = text.trim_end_matches(" UTC");
+        let at = if let Ok(at) = time.parse::<Timestamp>() {
+            at
+        } else {
+            let local = match time.parse::<DateTime>() {
+                Ok(local) => local,
+                Err(_) => local_date(time, first_of_month)?.into(),
+            };
+            Offset::UTC.to_timestamp(local).map_err(|_| A_DATE)?
+        };
+
+        let day = day_of(at);
+        self.last = Some((text.to_owned(), day));
+        Ok(day)
     }
 }
 
+/// Parses a date in a local format. Of two readings, it takes the one in the month of `first_of_month`.
 fn local_date(text: &str, first_of_month: &str) -> Result<Date, &'static str> {
     match readings(text)[..] {
         [] => Err(A_DATE),
@@ -125,8 +145,8 @@ fn readings(text: &str) -> Vec<Date> {
         _ => Vec::new(),
     };
     let date = |(year, month, day): (i16, i16, i16)| {
-        Date::new(if year < 100 { year + 2000 } else { year }, month.try_into().ok()?, day.try_into().ok()?)
-            .ok()
+        let year = if year < 100 { year + 2000 } else { year };
+        Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok()
     };
     orders.into_iter().filter_map(date).filter(|date| date.year() >= 1970).collect()
 }

@@ -20,25 +20,28 @@ const NO_KEY: &str = "(no key)";
 /// Both sides of one day and model.
 #[derive(Debug, Default)]
 pub(super) struct Pair {
+    /// What the ledger has recorded.
     pub(super) ours: Metered,
     /// What the provider has billed to keys that may be the gateway's.
     pub(super) theirs: Billed,
     pub(super) line: ReportLine,
 }
 
+/// The provider's side of one day and model.
 #[derive(Debug, Default)]
 pub(super) struct Billed {
     pub(super) nano_usd: PerType<i64>,
     pub(super) tokens: PerType<u64>,
+    /// The charges that belong to no token type.
     other_nano_usd: i64,
     requests: u64,
     keys: BTreeSet<String>,
 }
 
-/// By model and day.
+/// All pairs, by model and day.
 pub(super) type Pairs = BTreeMap<(String, Day), Pair>;
 
-/// `list_prices` values the token types that the provider has not billed at all.
+/// Compares both sides. `list_prices` values the token types that the provider has not billed at all.
 pub(super) fn compare(
     recorded: &Recorded,
     invoice: &Invoice,
@@ -47,11 +50,13 @@ pub(super) fn compare(
     let pair = |ours: &Metered| Pair { ours: ours.clone(), ..Pair::default() };
     let mut pairs: Pairs =
         recorded.usage.iter().map(|((day, model), ours)| ((model.clone(), *day), pair(ours))).collect();
+
     let families: BTreeSet<&str> =
         recorded.usage.keys().map(|(_, model)| &**model).filter(|model| *model != SEARCH).collect();
     let finder = Finder::new(families.into_iter());
     let is_foreign = foreign_keys(recorded, invoice);
     let mut names: BTreeMap<&str, String> = BTreeMap::new();
+
     for line @ InvoiceLine { day, model, key, item, nano_usd, .. } in &invoice.lines {
         let find = || {
             if line.is_description { finder.find(model).unwrap_or(model).to_owned() } else { family(model) }
@@ -63,6 +68,7 @@ pub(super) fn compare(
                 names.entry(model).or_insert_with(find).clone()
             }
         };
+
         let Pair { theirs, line: report, .. } = pairs.entry((model, *day)).or_default();
         report.amounts.provider_nano_usd += nano_usd;
         if *item == Item::Fee {
@@ -71,16 +77,20 @@ pub(super) fn compare(
             report.add_bypass(label(invoice, key), *nano_usd);
         } else {
             theirs.add(line);
-            theirs.keys.extend((*nano_usd != 0).then(|| label(invoice, key)));
+            if *nano_usd != 0 {
+                theirs.keys.insert(label(invoice, key));
+            }
         }
     }
+
     let mut excesses = BTreeMap::new();
     for ((model, day), pair) in &mut pairs {
         pair.line.day = date_of(*day).to_string();
         pair.line.model = model.clone();
         pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
         if invoice.is_skewed && *day >= invoice.open_from {
-            (pair.theirs.tokens, pair.theirs.requests) = Default::default();
+            pair.theirs.tokens = [0; _];
+            pair.theirs.requests = 0;
         }
         let excess = pair.split(&list_prices(&pair.ours), *day >= invoice.open_from);
         excesses.insert((model.clone(), *day), excess);
@@ -90,7 +100,7 @@ pub(super) fn compare(
     pairs
 }
 
-/// Tells the keys that the gateway certainly has not used. That takes knowing each key that it has used.
+/// Returns a test for the keys that the gateway has certainly not used. That requires knowing every key that it used.
 fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&str) -> bool + use<'a> {
     let identity = |key: &str| invoice.keys.get(key).and_then(|key| key.identity.clone());
     let billed: BTreeSet<_> = invoice
@@ -101,21 +111,25 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
         .collect();
     let is_found = |own: &Option<String>| own.as_ref().is_some_and(|own| billed.contains(own));
     let are_all_found = recorded.identities.iter().all(is_found);
-    // A key that shows other characters is none of ours, whether or not ours have been billed.
+
+    // An API key with another identity is not the gateway's, whether or not the gateway's keys have been billed.
     let is_key =
         |identity: &Option<String>| identity.as_ref().is_some_and(|identity| identity.starts_with("key-"));
     let are_all_keys = recorded.identities.iter().all(is_key);
     move |key| {
         let identity = identity(key);
-        (are_all_found || are_all_keys && is_key(&identity)) && !recorded.identities.contains(&identity)
+        (are_all_found || (are_all_keys && is_key(&identity))) && !recorded.identities.contains(&identity)
     }
 }
 
+/// How a report names a provider's key.
 fn label(invoice: &Invoice, key: &str) -> String {
-    match invoice.keys.get(key).filter(|known| !known.name.is_empty()) {
-        _ if key.is_empty() => NO_KEY.to_owned(),
-        Some(known) => format!("{key} ({})", known.name),
-        None => key.to_owned(),
+    if key.is_empty() {
+        return NO_KEY.to_owned();
+    }
+    match invoice.keys.get(key) {
+        Some(known) if !known.name.is_empty() => format!("{key} ({})", known.name),
+        _ => key.to_owned(),
     }
 }
 
@@ -123,9 +137,9 @@ fn label(invoice: &Invoice, key: &str) -> String {
 fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
     for (key, mut excess) in excesses.into_iter().filter(|(_, excess)| *excess > 0) {
         let mut delayed = 0;
-        for (_, earlier) in
-            pairs.range_mut((key.0.clone(), key.1.saturating_sub(MAX_DELAY_DAYS))..key.clone())
-        {
+        let (model, day) = &key;
+        let earliest = (model.clone(), day.saturating_sub(MAX_DELAY_DAYS));
+        for (_, earlier) in pairs.range_mut(earliest..key.clone()) {
             let Causes { unexplained, open, timing, .. } = &mut earlier.line.amounts.difference_nano_usd;
             for missing in [unexplained, open] {
                 let moved = (-*missing).clamp(0, excess);
@@ -154,9 +168,12 @@ impl ReportLine {
 impl Billed {
     fn add(&mut self, InvoiceLine { item, tokens, requests, nano_usd, .. }: &InvoiceLine) {
         self.requests = self.requests.saturating_add(*requests);
-        *self.nano_usd.get_mut(*item as usize).unwrap_or(&mut self.other_nano_usd) += nano_usd;
-        if let Some(sum) = self.tokens.get_mut(*item as usize) {
-            *sum = sum.saturating_add(*tokens);
+        if item.is_tokens() {
+            let index = *item as usize;
+            self.nano_usd[index] += nano_usd;
+            self.tokens[index] = self.tokens[index].saturating_add(*tokens);
+        } else {
+            self.other_nano_usd += nano_usd;
         }
     }
 
@@ -193,14 +210,18 @@ impl Pair {
         let billed = theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd;
         let causes = &mut line.amounts.difference_nano_usd;
         let has_estimates = ours.estimated_tokens != [0; _];
+
+        // The value of the ledger's tokens at the provider's prices, and the estimated part of that value.
         let (worth, estimated) = if theirs.has_prices() {
             (theirs.value(ours.tokens, list), theirs.value(ours.estimated_tokens, list))
         } else {
-            let [part, all] = [ours.estimated_tokens, ours.tokens]
-                .map(|tokens| tokens.into_iter().fold(0, u64::saturating_add));
+            let part = ours.estimated_tokens.into_iter().fold(0, u64::saturating_add);
+            let all = ours.tokens.into_iter().fold(0, u64::saturating_add);
             (ours.nano_usd, scale(ours.nano_usd, part, all))
         };
         causes.price = worth.saturating_sub(ours.nano_usd);
+
+        // The rest of the difference is one in quantity. It is negative if the ledger has more than the invoice.
         let quantity = billed.saturating_sub(worth);
         let has_all_requests = billed != 0 && theirs.requests > 0 && theirs.requests >= ours.requests;
         if quantity < 0 && is_open && !has_all_requests {
@@ -208,7 +229,11 @@ impl Pair {
         } else if line.model == SEARCH {
             // The ledger has no count of searches.
             line.is_approximate = ours.nano_usd != 0 && quantity != 0;
-            *(if ours.nano_usd == 0 { &mut causes.fees } else { &mut causes.price }) += quantity;
+            if ours.nano_usd == 0 {
+                causes.fees += quantity;
+            } else {
+                causes.price += quantity;
+            }
         } else if quantity < 0 {
             causes.estimates = quantity.max(-estimated.max(0));
             causes.unexplained = quantity - causes.estimates;
@@ -225,12 +250,10 @@ impl Pair {
             return quantity - causes.estimates;
         } else if theirs.has_prices() || ours.tokens == [0; _] || theirs.requests > ours.requests {
             return quantity;
+        } else if is_open && theirs.requests == 0 && theirs.other_nano_usd == 0 {
+            causes.open = quantity;
         } else {
-            *(if is_open && theirs.requests == 0 && theirs.other_nano_usd == 0 {
-                &mut causes.open
-            } else {
-                &mut causes.unexplained
-            }) = quantity;
+            causes.unexplained = quantity;
         }
         0
     }

@@ -1,4 +1,4 @@
-//! Writes the PriceList that gives the provider's prices.
+//! Suggests a PriceList that corrects the ledger's prices to those that the provider has billed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tollgate_ratelimit::price::{NANO_USD, PerMillion};
 
 use super::compare::{Pair, Pairs, scale};
 use super::invoice::{Day, PerType, date_of, format_dollars};
-use super::recorded::Metered;
+use super::recorded::{Metered, Source};
 
 /// The token types, as a PriceList names them.
 const FIELDS: PerType<&str> = ["input", "cachedInput", "cacheCreationInput", "output"];
@@ -31,14 +31,38 @@ struct Sample {
     billed_tokens: PerType<u64>,
 }
 
+/// What a model's price needs.
+enum Change {
+    /// The current price is already the provider's.
+    None,
+    /// An entry with these price fields.
+    Entry(Value),
+    /// The right price cannot be derived.
+    Unknown,
+}
+
+/// The price that the provider has billed for one token type.
+struct BilledPrice {
+    /// The index of the token type.
+    index: usize,
+    price: i64,
+}
+
 /// The price that applies today to the usage.
 pub(super) fn current_price(snapshot: &Snapshot, usage: &Metered, today: Day) -> Option<Arc<Price>> {
-    usage.sources.iter().find_map(|[backend, sent, billed]| {
+    usage.sources.iter().find_map(|Source { backend, sent_model, billed_model }| {
         let backend = snapshot.backends.iter().find(|known| known.name.to_string() == *backend)?;
-        Some(snapshot.quota.prices.find_for_response(backend, (sent, billed), OwnPrices::Use, today)?.price)
+        let found = snapshot.quota.prices.find_for_response(
+            backend,
+            (sent_model, billed_model),
+            OwnPrices::Use,
+            today,
+        )?;
+        Some(found.price)
     })
 }
 
+/// The price of each token type, without tiers. All are 0 if there is no price.
 pub(super) fn base_prices(price: Option<&Price>) -> PerType<PerMillion> {
     let rates = price.map(|price| price.prices.rates).unwrap_or_default();
     [
@@ -49,7 +73,7 @@ pub(super) fn base_prices(price: Option<&Price>) -> PerType<PerMillion> {
     ]
 }
 
-/// The YAML, or `None` if no price needs a change. Adds a note for each model whose prices cannot be derived.
+/// Returns the PriceList as YAML, or `None` if no price needs a change. Adds a note for each model that gets no entry.
 pub(super) fn price_list(
     name: &str,
     pairs: &Pairs,
@@ -60,43 +84,48 @@ pub(super) fn price_list(
     for ((model, day), pair) in pairs {
         let cost = pair.ours.nano_usd;
         let difference = pair.line.amounts.difference_nano_usd.price;
-        // The ledger rounds each request.
-        if pair.theirs.has_prices()
-            && difference.unsigned_abs() > (cost.unsigned_abs() / TOLERANCE).max(pair.ours.requests)
-        {
+        // The ledger rounds the cost of each request.
+        let tolerance = (cost.unsigned_abs() / TOLERANCE).max(pair.ours.requests);
+        if pair.theirs.has_prices() && difference.unsigned_abs() > tolerance {
             samples.entry(model).or_default().add(*day, pair);
         }
     }
+
     let exists = |name: &&String| snapshot.backends.iter().any(|known| known.name.to_string() == **name);
     let mut entries = Vec::new();
     for (model, sample) in &samples {
-        let names = |index: usize| {
-            sample.ours.sources.iter().map(move |names| &names[index]).collect::<BTreeSet<_>>().into_iter()
-        };
-        let backends: Vec<_> = names(0).filter(exists).take(MAX_NAMES).collect();
-        let models: Vec<_> = names(1).filter(|name| !name.contains('*')).take(MAX_NAMES).collect();
+        let sources = &sample.ours.sources;
+        let backends: BTreeSet<_> = sources.iter().map(|source| &source.backend).collect();
+        let backends: Vec<_> = backends.into_iter().filter(exists).take(MAX_NAMES).collect();
+        let models: BTreeSet<_> = sources.iter().map(|source| &source.sent_model).collect();
+        let models: Vec<_> = models.into_iter().filter(|name| !name.contains('*')).take(MAX_NAMES).collect();
+
         let price = current_price(snapshot, &sample.ours, today);
         match sample.change(price.as_deref()) {
-            Some(Value::Null) => notes.push(format!("{model}: today's base price is already the provider's")),
-            Some(mut entry) if !backends.is_empty() && !models.is_empty() => {
+            Change::None => notes.push(format!("{model}: today's base price is already the provider's")),
+            Change::Entry(mut entry) if !backends.is_empty() && !models.is_empty() => {
                 entry["backends"] = json!(backends);
                 entry["models"] = json!(models);
                 entry["notBefore"] = json!(sample.first_day.map(|day| date_of(day).to_string()));
                 entries.push(format!("  - {entry}\n"));
             }
-            _ => notes
+            Change::Entry(_) | Change::Unknown => notes
                 .push(format!("{model}: no PriceList is suggested, because its usage had several prices")),
         }
     }
+    if entries.is_empty() {
+        return None;
+    }
+
     let name: Vec<_> =
         name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let name = name.join("-").to_ascii_lowercase();
-    // Its name differs from that of an earlier correction, which it would otherwise replace.
+    // The hash keeps this list from replacing an earlier correction of the same account.
     let hash = hex::encode(&digest(&SHA256, entries.concat().as_bytes()).as_ref()[..4]);
     let head = format!(
         "apiVersion: tollgate.dev/v1alpha1\nkind: PriceList\nmetadata: {{name: reconciled-{name}-{hash}}}\nspec:\n  prices:\n"
     );
-    (!entries.is_empty()).then(|| head + &entries.concat())
+    Some(head + &entries.concat())
 }
 
 impl Sample {
@@ -112,68 +141,96 @@ impl Sample {
         }
     }
 
-    /// The price fields of the entry. Null if the current price is right, and `None` if the right one is unknown.
-    fn change(&self, price: Option<&Price>) -> Option<Value> {
+    /// Compares the provider's prices with `price`, which is the current one.
+    fn change(&self, price: Option<&Price>) -> Change {
         let known = price.filter(|price| !price.is_provisional());
         let list = base_prices(known).map(|price| i64::try_from(price).unwrap_or(i64::MAX));
-        let billed = (0..FIELDS.len())
-            .filter(|index| self.billed_tokens[*index] > 0 && self.billed_nano_usd[*index] > 0)
-            .map(|index| {
-                (index, rounded(scale(self.billed_nano_usd[index], 1_000_000, self.billed_tokens[index])))
-            });
-        let billed: Vec<(usize, i64)> = billed.collect();
-        let differing =
-            || billed.iter().filter(|(index, price)| known.is_none() || !is_near(*price, list[*index]));
-        if differing().next().is_none() {
-            return Some(Value::Null);
+        let billed = self.billed_prices();
+        let differing: Vec<_> =
+            billed.iter().filter(|one| known.is_none() || !is_near(one.price, list[one.index])).collect();
+        if differing.is_empty() {
+            return Change::None;
         }
+
+        // The provider's amount divided by the ledger's, in billionths.
         let cost = self.ours.nano_usd;
         let factor = scale(cost.saturating_add(self.difference), NANO_USD, cost.unsigned_abs());
-        let at_list = list
-            .iter()
-            .zip(self.ours.tokens)
-            .map(|(price, tokens)| scale(*price, tokens, 1_000_000))
-            .fold(0, i64::saturating_add);
         // Batches, long prompts and service tiers make the provider's prices averages.
-        let is_mixed = known.is_some() && !is_near(at_list, cost);
-        let is_even = billed.len() > 1
-            && billed
-                .iter()
-                .all(|(index, price)| is_near(*price, scale(list[*index], factor.unsigned_abs(), NANO_USD)));
-        let has_list_price = known.is_some_and(|price| price.origin == PriceOrigin::Catalog);
-        if has_list_price && (is_mixed || is_even) && (1..1_000_000_000).contains(&factor) {
-            let percent = scale(1_000_000_000 - factor, 1, 10_000) * 1_000_000;
-            return Some(json!({"discountPercent": format_dollars(percent)}));
-        }
-        if let Some(rates) =
-            known.filter(|_| has_list_price && is_mixed && factor > 0).map(|price| price.prices.rates)
+        let is_mixed = known.is_some() && !is_near(self.cost_at(list), cost);
+        let has_same_factor =
+            |one: &BilledPrice| is_near(one.price, scale(list[one.index], factor.unsigned_abs(), NANO_USD));
+        let is_even = billed.len() > 1 && billed.iter().all(has_same_factor);
+
+        if let Some(catalog) = known
+            && catalog.origin == PriceOrigin::Catalog
         {
-            let all = [
-                Some(rates.input),
-                rates.cached_input,
-                rates.cache_creation_input,
-                Some(rates.output),
-                rates.hour_cache_input,
-            ];
-            let scaled = |(name, price): (&str, Option<PerMillion>)| {
-                Some((name.to_owned(), json!(format_dollars(rounded(scale(factor, price?, NANO_USD))))))
-            };
-            let prices: Map<_, _> =
-                FIELDS.into_iter().chain(["hourCacheInput"]).zip(all).filter_map(scaled).collect();
-            return Some(json!({"inherit": true, "perMillionTokens": prices}));
-        }
-        let prices: Map<_, _> = differing()
-            .map(|(index, price)| (FIELDS[*index].to_owned(), json!(format_dollars(*price))))
-            .collect();
-        let is_valid = !is_mixed && (known.is_some() || prices.contains_key("input"));
-        is_valid.then(|| {
-            if known.is_some() {
-                json!({"inherit": true, "perMillionTokens": prices})
-            } else {
-                json!({"perMillionTokens": prices})
+            let is_discount = (1..1_000_000_000).contains(&factor);
+            if is_discount && (is_mixed || is_even) {
+                let percent = scale(1_000_000_000 - factor, 1, 10_000) * 1_000_000;
+                return Change::Entry(json!({"discountPercent": format_dollars(percent)}));
             }
-        })
+            if is_mixed && factor > 0 {
+                let prices = scaled_prices(catalog, factor);
+                return Change::Entry(json!({"inherit": true, "perMillionTokens": prices}));
+            }
+        }
+        if is_mixed {
+            return Change::Unknown;
+        }
+
+        let mut prices = Map::new();
+        for BilledPrice { index, price } in differing {
+            prices.insert(FIELDS[*index].to_owned(), json!(format_dollars(*price)));
+        }
+        if known.is_some() {
+            Change::Entry(json!({"inherit": true, "perMillionTokens": prices}))
+        } else if prices.contains_key("input") {
+            Change::Entry(json!({"perMillionTokens": prices}))
+        } else {
+            Change::Unknown
+        }
     }
+
+    /// The provider's price for each token type that it has billed.
+    fn billed_prices(&self) -> Vec<BilledPrice> {
+        let mut prices = Vec::new();
+        for (index, (nano_usd, tokens)) in
+            self.billed_nano_usd.into_iter().zip(self.billed_tokens).enumerate()
+        {
+            if tokens > 0 && nano_usd > 0 {
+                prices.push(BilledPrice { index, price: rounded(scale(nano_usd, 1_000_000, tokens)) });
+            }
+        }
+        prices
+    }
+
+    /// What the ledger's tokens cost at these prices.
+    fn cost_at(&self, prices: PerType<i64>) -> i64 {
+        let costs =
+            prices.into_iter().zip(self.ours.tokens).map(|(price, tokens)| scale(price, tokens, 1_000_000));
+        costs.fold(0, i64::saturating_add)
+    }
+}
+
+/// All token prices of `price`, multiplied by `factor` billionths.
+fn scaled_prices(price: &Price, factor: i64) -> Map<String, Value> {
+    let rates = price.prices.rates;
+    let fields = [
+        ("input", Some(rates.input)),
+        ("cachedInput", rates.cached_input),
+        ("cacheCreationInput", rates.cache_creation_input),
+        ("output", Some(rates.output)),
+        ("hourCacheInput", rates.hour_cache_input),
+    ];
+
+    let mut prices = Map::new();
+    for (name, rate) in fields {
+        if let Some(rate) = rate {
+            let scaled = rounded(scale(factor, rate, NANO_USD));
+            prices.insert(name.to_owned(), json!(format_dollars(scaled)));
+        }
+    }
+    prices
 }
 
 fn rounded(price: i64) -> i64 {

@@ -1,5 +1,5 @@
-//! The leader's daily comparison. Nothing is replicated, so a new leader compares again. It may then repeat an alert, with
-//! the same ID.
+//! The leader's daily comparison. Nothing is replicated, so a new leader compares again. It may then repeat an
+//! alert, with the same ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,15 +21,16 @@ use crate::{outbound, threads};
 const INTERVAL: Duration = Duration::from_secs(2);
 /// This many closed days are compared, in case the provider corrects them.
 const CHECKED_DAYS: Day = 7;
+/// The delay before a failed comparison is repeated.
 const RETRY_MS: u64 = 15 * 60_000;
 
 /// The latest comparison of an account.
 pub struct Check {
     account: BillingAccount,
     day: Day,
-    /// When it was made.
+    /// When the comparison was made, in Unix milliseconds.
     pub at_ms: u64,
-    /// Its result.
+    /// The result.
     pub report: AccountReport,
 }
 
@@ -37,6 +38,7 @@ pub struct Check {
 #[derive(Default)]
 pub struct Checks(Mutex<BTreeMap<String, Arc<Check>>>);
 
+/// The state of the comparison thread.
 struct Checker {
     archiver: Arc<Archiver>,
     webhook: Option<Arc<Webhook>>,
@@ -45,7 +47,7 @@ struct Checker {
     sent: BTreeSet<String>,
 }
 
-/// Starts the thread.
+/// Starts the comparison thread. `snapshot` returns the current configuration.
 pub fn start(
     archiver: Arc<Archiver>,
     webhook: Option<Arc<Webhook>>,
@@ -58,12 +60,12 @@ pub fn start(
 }
 
 impl Checks {
-    /// All of them.
+    /// The latest comparison of each account.
     pub fn all(&self) -> Vec<Arc<Check>> {
         self.lock().values().cloned().collect()
     }
 
-    /// The time and the totals of each.
+    /// The time and the report of each comparison, without its lines.
     pub fn summaries(&self) -> Vec<(u64, AccountReport)> {
         let summary = |check: &Arc<Check>| {
             let totals = |all: &Comparison| Comparison {
@@ -72,13 +74,8 @@ impl Checks {
                 notes: all.notes.clone(),
                 ..Comparison::default()
             };
-            (
-                check.at_ms,
-                AccountReport {
-                    comparison: check.report.comparison.as_ref().map(totals),
-                    ..check.report.clone()
-                },
-            )
+            let comparison = check.report.comparison.as_ref().map(totals);
+            (check.at_ms, AccountReport { comparison, ..check.report.clone() })
         };
         self.all().iter().map(summary).collect()
     }
@@ -94,6 +91,7 @@ impl Checker {
         let accounts =
             || snapshot.billing_accounts.iter().filter(|account| is_leader && account.daily.is_some());
         self.checks.lock().retain(|_, check| accounts().any(|account| *account == check.account));
+
         for account in accounts() {
             let name = account.name.to_string();
             let day = today();
@@ -104,6 +102,7 @@ impl Checker {
             if self.checks.lock().get(&name).is_some_and(is_current) {
                 continue;
             }
+
             let reconciler = Reconciler { archiver: &self.archiver, snapshot };
             let end = fetch::open_from(account.provider);
             let report = outbound::runtime()?
@@ -116,7 +115,13 @@ impl Checker {
             }
             self.checks.lock().insert(name, Arc::new(Check { account: account.clone(), day, at_ms, report }));
         }
-        let Some(webhook) = self.webhook.as_ref().filter(|_| is_leader) else { return Ok(()) };
+
+        if is_leader { self.send_alerts() } else { Ok(()) }
+    }
+
+    /// Delivers the alerts that this node has not delivered yet.
+    fn send_alerts(&mut self) -> Result<(), String> {
+        let Some(webhook) = &self.webhook else { return Ok(()) };
         let cluster = self.archiver.setup.cluster.with_state(State::cluster_id);
         for alert in self.checks.all().iter().flat_map(|check| check.alerts(cluster)) {
             let id = alert["id"].as_str().unwrap_or_default();
@@ -130,14 +135,19 @@ impl Checker {
 }
 
 impl Check {
-    /// One for a failure, or one for each day that is past the threshold.
+    /// Builds one alert for a failed comparison, or one for each day whose difference exceeds the threshold.
     fn alerts(&self, cluster: [u8; 16]) -> Vec<Value> {
         let AccountReport { account, error, comparison, .. } = &self.report;
         let alert = |kind: &str, day: &str, text: String| {
-            let id = hex::encode(
-                &digest(&SHA256, format!("{cluster:?} {kind} {account} {day}").as_bytes()).as_ref()[..16],
-            );
-            json!({"id": id, "type": kind, "account": account, "day": day, "at_ms": self.at_ms, "text": Webhook::plain_text(&text)})
+            let hash = digest(&SHA256, format!("{cluster:?} {kind} {account} {day}").as_bytes());
+            json!({
+                "id": hex::encode(&hash.as_ref()[..16]),
+                "type": kind,
+                "account": account,
+                "day": day,
+                "at_ms": self.at_ms,
+                "text": Webhook::plain_text(&text),
+            })
         };
         let Some((comparison, threshold)) = comparison.as_ref().zip(self.account.daily) else {
             let text = format!(
@@ -146,14 +156,16 @@ impl Check {
             );
             return vec![alert("reconciliation_failed", &date_of(self.day).to_string(), text)];
         };
+
         let days = comparison.lines.chunk_by(|one, other| one.day == other.day);
-        let alerts = days.filter(|lines| is_past(threshold, lines)).map(|lines| {
+        let alerts = days.filter(|lines| exceeds(threshold, lines)).map(|lines| {
             let day = &lines[0].day;
             let amounts = Amounts::sum(lines.iter().map(|line| line.amounts));
             let causes = amounts.difference_nano_usd.named().into_iter().filter(|(_, amount)| *amount != 0);
             let causes: Vec<_> =
                 causes.map(|(cause, amount)| format!("{cause} {}", format_dollars(amount))).collect();
-            let [provider, ledger] = [amounts.provider_nano_usd, amounts.ledger_nano_usd].map(format_dollars);
+            let provider = format_dollars(amounts.provider_nano_usd);
+            let ledger = format_dollars(amounts.ledger_nano_usd);
             let text = format!(
                 "On {day}, {account} billed {provider} USD and the ledger has {ledger} USD ({}).",
                 causes.join(", ")
@@ -166,8 +178,10 @@ impl Check {
     }
 }
 
+/// Whether a day's difference exceeds both the amount and the percentage of the threshold.
+///
 /// Differences count without their signs, so that two faults cannot hide each other.
-fn is_past(Threshold { nano_percent, nano_usd }: Threshold, lines: &[ReportLine]) -> bool {
+fn exceeds(Threshold { nano_percent, nano_usd }: Threshold, lines: &[ReportLine]) -> bool {
     let causes = lines
         .iter()
         .flat_map(|line| Causes { open: 0, timing: 0, ..line.amounts.difference_nano_usd }.named());

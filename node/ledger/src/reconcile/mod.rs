@@ -24,15 +24,15 @@ use self::recorded::Recorded;
 use self::report::{AccountReport, Amounts, Comparison};
 use crate::archiver::Archiver;
 
-/// The longest period.
+/// The longest period that can be compared.
 pub const MAX_DAYS: Day = 400;
 
-/// The ledger, and the configuration that tells its backends and prices.
+/// Compares invoices with the ledger.
 #[derive(Clone, Copy)]
 pub struct Reconciler<'a> {
-    /// Has the ledger.
+    /// Gives access to the ledger.
     pub archiver: &'a Archiver,
-    /// The current configuration.
+    /// The current configuration, for its backends and prices.
     pub snapshot: &'a Snapshot,
 }
 
@@ -63,16 +63,18 @@ impl Reconciler<'_> {
     ) -> Result<Comparison, String> {
         let Self { archiver, snapshot } = self;
         invoice.lines.retain(|line| days.contains(&line.day));
-        let segment =
+        let gross =
             invoice.lines.iter().map(|line| line.nano_usd.unsigned_abs()).fold(0, u64::saturating_add);
-        if segment > compare::MAX_NANO_USD.unsigned_abs() {
+        if gross > compare::MAX_NANO_USD.unsigned_abs() {
             return Err("the charges add up to more than a billion dollars".to_owned());
         }
+
         let recorded = Recorded::read(archiver, snapshot, scope, days)?;
         let today = today();
         let list_prices =
             |usage: &_| correction::base_prices(correction::current_price(snapshot, usage, today).as_deref());
         let pairs = compare::compare(&recorded, &invoice, list_prices);
+
         let mut notes = invoice.notes;
         if recorded.usage.is_empty() && !snapshot.backends.iter().any(|backend| scope.covers(backend)) {
             notes.push(
@@ -80,6 +82,7 @@ impl Reconciler<'_> {
             );
         }
         let price_list = correction::price_list(name, &pairs, (snapshot, today), &mut notes);
+
         let mut lines: Vec<_> = pairs.into_values().map(|pair| pair.line).collect();
         lines.sort_by(|one, other| one.day.cmp(&other.day));
         Ok(Comparison {

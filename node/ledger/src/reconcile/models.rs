@@ -1,6 +1,6 @@
 //! Matches the names that providers' reports use for models with those in the ledger.
 
-/// Words that make a name that of another model.
+/// Words that distinguish a model from its relatives: `gpt-5-mini` is not `gpt-5`.
 const VARIANTS: [&str; 16] = [
     "mini",
     "nano",
@@ -27,15 +27,20 @@ const OMITTED: [&str; 3] = ["instruct", "preview", "exp"];
 pub(super) fn family(model: &str) -> String {
     let lower_case = model.to_ascii_lowercase();
     let mut name = lower_case.rsplit('/').next().unwrap_or_default();
-    while let Some((_, rest)) =
-        name.split_once('.').filter(|(prefix, _)| !prefix.contains(|c: char| c.is_ascii_digit()))
+
+    // Remove prefixes such as `us.anthropic.`. A dot after a digit belongs to a version.
+    while let Some((prefix, rest)) = name.split_once('.')
+        && !prefix.contains(|c: char| c.is_ascii_digit())
     {
         name = rest;
     }
     name = name.split('@').next().unwrap_or_default();
+
+    // Remove suffixes of these shapes, in which 9 stands for any digit.
     for shape in ["-v9:9", "-9999-99-99", "-99999999", "-latest"] {
         let start = name.len().saturating_sub(shape.len());
-        let fits = |(byte, expected): (u8, u8)| byte == expected || expected == b'9' && byte.is_ascii_digit();
+        let fits =
+            |(byte, expected): (u8, u8)| byte == expected || (expected == b'9' && byte.is_ascii_digit());
         if start > 0 && name.get(start..).is_some_and(|end| end.bytes().zip(shape.bytes()).all(fits)) {
             name = &name[..start];
         }
@@ -52,9 +57,9 @@ pub(crate) fn words(text: &str) -> Vec<String> {
             let continues = last.is_alphanumeric()
                 && last.is_numeric() == next.is_numeric()
                 && !(last.is_lowercase() && next.is_uppercase());
-            match words.last_mut().filter(|_| continues) {
-                Some(word) => word.extend(next.to_lowercase()),
-                None => words.push(next.to_lowercase().collect()),
+            match words.last_mut() {
+                Some(word) if continues => word.extend(next.to_lowercase()),
+                _ => words.push(next.to_lowercase().collect()),
             }
         }
         last = next;
@@ -63,7 +68,10 @@ pub(crate) fn words(text: &str) -> Vec<String> {
 }
 
 /// Finds models in descriptions such as `Claude Sonnet 4.5 (Amazon Bedrock Edition)`.
-pub(super) struct Finder<'a>(Vec<(&'a str, Vec<String>)>);
+pub(super) struct Finder<'a> {
+    /// Each family and the words of its name, longest name first.
+    families: Vec<(&'a str, Vec<String>)>,
+}
 
 impl<'a> Finder<'a> {
     pub(super) fn new(families: impl Iterator<Item = &'a str>) -> Self {
@@ -74,37 +82,41 @@ impl<'a> Finder<'a> {
             .filter(|(_, words)| !words.is_empty())
             .collect();
         all.sort_by_key(|(_, words)| std::cmp::Reverse(words.len()));
-        Self(all)
+        Self { families: all }
     }
 
     /// The family with the longest name that the description has.
     pub(super) fn find(&self, description: &str) -> Option<&'a str> {
         let text = words(description);
-        self.0.iter().find(|(_, name)| is_named(name, &text)).map(|(family, _)| *family)
+        self.families.iter().find(|(_, name)| is_named(name, &text)).map(|(family, _)| *family)
     }
 }
 
-/// The words may be in another order, as in `Claude 4.5 Sonnet`, but not the numbers.
+/// Whether `text` names this model. The words may be in another order, as in `Claude 4.5 Sonnet`, but not the numbers.
 fn is_named(name: &[String], text: &[String]) -> bool {
     let is_number = |word: &&String| word.bytes().all(|byte| byte.is_ascii_digit());
     let is_same = |part: &[String]| {
         name.iter().all(|word| part.contains(word))
             && part.iter().filter(is_number).eq(name.iter().filter(is_number))
     };
-    let goes_on = |end: usize| {
-        text.get(end).is_some_and(|next| {
-            next == "o" || next.len() <= 2 && is_number(&next) && is_number(&&text[end - 1])
-        })
+    // Whether the text continues the name after `end`, as `gpt-4o` and `gpt-4.1` continue `gpt-4`.
+    let is_continued = |end: usize| {
+        let Some(next) = text.get(end) else { return false };
+        let is_minor_version = next.len() <= 2 && is_number(&next) && is_number(&&text[end - 1]);
+        next == "o" || is_minor_version
     };
-    let mut ends = text
-        .windows(name.len())
-        .zip(name.len()..)
-        .filter(|(part, _)| is_same(part))
-        .map(|(_, end)| end)
-        .peekable();
-    ends.peek().is_some()
-        && !ends.any(goes_on)
-        && text.iter().all(|word| !VARIANTS.contains(&&**word) || name.contains(word))
+
+    let mut is_found = false;
+    for (start, part) in text.windows(name.len()).enumerate() {
+        if is_same(part) {
+            if is_continued(start + name.len()) {
+                return false;
+            }
+            is_found = true;
+        }
+    }
+    let is_other_variant = text.iter().any(|word| VARIANTS.contains(&word.as_str()) && !name.contains(word));
+    is_found && !is_other_variant
 }
 
 #[cfg(test)]

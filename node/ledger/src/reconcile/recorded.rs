@@ -13,6 +13,7 @@ use super::report::TeamUsage;
 use crate::archiver::Archiver;
 use crate::query::{Field, Period, Query};
 
+/// The columns that the query groups by.
 const COLUMNS: [Column; 7] = [
     Column::Team,
     Column::Backend,
@@ -42,11 +43,19 @@ pub(super) struct Metered {
     /// The parts that the provider did not report.
     pub(super) estimated_requests: u64,
     pub(super) estimated_tokens: PerType<u64>,
-    /// Each backend, with the model that was sent to it and the model that it billed.
-    pub(super) sources: BTreeSet<[String; 3]>,
+    pub(super) sources: BTreeSet<Source>,
+}
+
+/// A backend and the model names that some usage had there.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Source {
+    pub(super) backend: String,
+    pub(super) sent_model: String,
+    pub(super) billed_model: String,
 }
 
 impl Recorded {
+    /// Queries the ledger for the usage of the backends in `scope`.
     pub(super) fn read(
         archiver: &Archiver,
         snapshot: &Snapshot,
@@ -67,6 +76,7 @@ impl Recorded {
                 date_of(hour.div_ceil(24))
             ));
         }
+
         let backends: BTreeMap<String, &Backend> =
             snapshot.backends.iter().map(|one| (one.name.to_string(), &**one)).collect();
         let mut recorded = Self::default();
@@ -74,25 +84,39 @@ impl Recorded {
             let mut values = line.values();
             let [team, backend, account, requested, sent, billed, source] =
                 COLUMNS.map(|_| values.next().unwrap_or_default());
-            let (prefix, identity) =
-                account.split_once(':').map_or((account, None), |(name, rest)| (name, Some(rest)));
+
+            // An account is `vendor` or `vendor:identity`.
+            let (mut vendor, identity) = match account.split_once(':') {
+                Some((vendor, identity)) => (vendor, Some(identity)),
+                None => (account, None),
+            };
             let known = backends.get(backend);
-            let row = line.counters.row();
-            let day = line.hours.0 / 24;
-            let vendor =
-                known.and_then(|backend| backend.vendor()).filter(|_| prefix.is_empty()).unwrap_or(prefix);
+            if vendor.is_empty() {
+                vendor = known.and_then(|backend| backend.vendor()).unwrap_or_default();
+            }
             if !scope.covers_name(backend, vendor) || identity == Some(CLIENT_IDENTITY) {
                 continue;
             }
+
             // Older rows lack the columns that are empty here.
             let sent = if sent.is_empty() { requested } else { sent };
             let billed = if billed.is_empty() { sent } else { billed };
+
+            let row = line.counters.row();
+            let (first_hour, _) = line.hours;
+            let day = first_hour / 24;
             let metered = recorded.usage.entry((day, family(billed))).or_default();
             metered.add(&row, source != PriceSource::Provisioned.name());
-            metered.sources.insert([backend, sent, billed].map(str::to_owned));
+            metered.sources.insert(Source {
+                backend: backend.to_owned(),
+                sent_model: sent.to_owned(),
+                billed_model: billed.to_owned(),
+            });
+
             let of_team = recorded.teams.entry(team.to_owned()).or_default();
             of_team.nano_usd = of_team.nano_usd.saturating_add(row.cost_nano_usd);
             of_team.tokens = of_team.tokens.saturating_add(row.usage.total);
+
             recorded.identities.extend(match (identity, known) {
                 (None, Some(backend)) => backend.identities(),
                 _ => vec![identity.map(str::to_owned)],
@@ -111,12 +135,14 @@ impl Metered {
         }
         self.requests += row.requests;
         self.estimated_requests += row.estimated_requests + row.unknown_requests;
-        for (sums, usage) in [
-            (&mut self.tokens, row.usage),
-            (&mut self.estimated_tokens, row.estimated_usage.plus(row.unknown_usage)),
-        ] {
-            sums.iter_mut().zip(by_type(usage)).for_each(|(sum, count)| *sum = sum.saturating_add(count));
-        }
+        add_tokens(&mut self.tokens, row.usage);
+        add_tokens(&mut self.estimated_tokens, row.estimated_usage.plus(row.unknown_usage));
+    }
+}
+
+fn add_tokens(sums: &mut PerType<u64>, usage: Usage) {
+    for (sum, count) in sums.iter_mut().zip(by_type(usage)) {
+        *sum = sum.saturating_add(count);
     }
 }
 

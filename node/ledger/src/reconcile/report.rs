@@ -99,11 +99,10 @@ pub struct Causes {
 impl AccountReport {
     /// The report of a comparison, or of its failure.
     pub fn new(account: &str, days: &Range<Day>, result: Result<Comparison, String>) -> Self {
-        let [since, until] = [days.start, days.end].map(|day| date_of(day).to_string());
         Self {
             account: account.to_owned(),
-            since,
-            until,
+            since: date_of(days.start).to_string(),
+            until: date_of(days.end).to_string(),
             error: result.as_ref().err().cloned(),
             comparison: result.ok(),
         }

@@ -66,6 +66,7 @@ struct Key {
     partial_key_hint: Option<String>,
 }
 
+/// Adds the account's costs, usage and keys to `invoice`.
 pub(super) async fn read(
     account: &BillingAccount,
     days: &Range<Day>,
@@ -78,36 +79,20 @@ pub(super) async fn read(
     ];
     let client = Client::new(account, &headers)?;
     for first in days.clone().step_by(MAX_DAYS as usize) {
-        let parameters = |groups: &[&str]| -> Parameters {
-            let [start, end] = [first, days.end.min(first + MAX_DAYS)].map(|day| start_of(day).to_string());
-            // The default order, by amount, can change between pages.
-            let fixed =
-                [("beta", "true"), ("time_bucket_width", "1d"), ("order_by", "time"), ("limit", "1000")];
-            let others = fixed.into_iter().chain(groups.iter().map(|group| ("group_by[]", *group)));
-            [("starting_at", start), ("ending_at", end)]
-                .into_iter()
-                .chain(others.map(|(name, value)| (name, value.to_owned())))
-                .collect()
-        };
-        let by_type = parameters(&["model", "api_key_id", "cost_type", "token_type"]);
+        let period = first..days.end.min(first + MAX_DAYS);
+        let by_type = parameters(&period, &["model", "api_key_id", "cost_type", "token_type"]);
         let costs = client.list::<CostRow>("/v1/organizations/analytics/cost", &by_type, "page").await?;
-        let usage = client
-            .list::<UsageRow>(
-                "/v1/organizations/analytics/usage",
-                &parameters(&["model", "api_key_id"]),
-                "page",
-            )
-            .await?;
-        invoice.open_from = [costs.refreshed_at, usage.refreshed_at]
-            .into_iter()
-            .flatten()
-            .map(day_of)
-            .fold(invoice.open_from, Day::min);
-        let gap = costs
-            .refreshed_at
-            .zip(usage.refreshed_at)
-            .map(|(one, other)| one.duration_since(other).unsigned_abs());
-        invoice.is_skewed |= gap.is_none_or(|gap| gap > MAX_SKEW);
+        let by_model = parameters(&period, &["model", "api_key_id"]);
+        let usage = client.list::<UsageRow>("/v1/organizations/analytics/usage", &by_model, "page").await?;
+
+        for refreshed_at in [costs.refreshed_at, usage.refreshed_at].into_iter().flatten() {
+            invoice.open_from = invoice.open_from.min(day_of(refreshed_at));
+        }
+        invoice.is_skewed |= match (costs.refreshed_at, usage.refreshed_at) {
+            (Some(costs_at), Some(usage_at)) => costs_at.duration_since(usage_at).unsigned_abs() > MAX_SKEW,
+            _ => true,
+        };
+
         for row in costs.rows {
             invoice.lines.push(row.line()?);
         }
@@ -121,16 +106,33 @@ pub(super) async fn read(
             invoice.lines.extend(token_lines(group.line(&starting_at)?, usage.requests.unwrap_or(0), tokens));
         }
     }
-    match client
-        .list::<Key>("/v1/organizations/api_keys", &vec![("limit", "1000".to_owned())], "after_id")
-        .await
-    {
-        Ok(keys) => invoice.keys.extend(keys.rows.into_iter().map(|Key { id, name, partial_key_hint }| {
-            (id, ProviderKey { name, identity: partial_key_hint.as_deref().and_then(key_identity) })
-        })),
+
+    let page_size = vec![("limit", "1000".to_owned())];
+    match client.list::<Key>("/v1/organizations/api_keys", &page_size, "after_id").await {
+        Ok(keys) => {
+            for Key { id, name, partial_key_hint } in keys.rows {
+                let identity = partial_key_hint.as_deref().and_then(key_identity);
+                invoice.keys.insert(id, ProviderKey { name, identity });
+            }
+        }
         Err(error) => invoice.notes.push(without_keys(&error)),
     }
     Ok(invoice)
+}
+
+/// The query parameters of a daily report that is grouped by `groups`.
+fn parameters(days: &Range<Day>, groups: &[&str]) -> Parameters {
+    let mut parameters = vec![
+        ("starting_at", start_of(days.start).to_string()),
+        ("ending_at", start_of(days.end).to_string()),
+        ("beta", "true".to_owned()),
+        ("time_bucket_width", "1d".to_owned()),
+        // The default order, by amount, can change between pages.
+        ("order_by", "time".to_owned()),
+        ("limit", "1000".to_owned()),
+    ];
+    parameters.extend(groups.iter().map(|group| ("group_by[]", (*group).to_owned())));
+    parameters
 }
 
 impl Group {
@@ -150,6 +152,7 @@ impl CostRow {
         check_currency(currency)?;
         let nano_usd = amount.parse::<f64>().ok().and_then(|cents| nano_usd(cents / 100.0));
         let nano_usd = nano_usd.ok_or_else(|| format!("the cost report has the amount `{amount}`"))?;
+
         let cost_type = self.group.cost_type.as_deref().unwrap_or("(no cost type)");
         let item = match (cost_type, self.group.token_type.as_deref().unwrap_or_default()) {
             ("web_search", _) => Item::Search,

@@ -15,11 +15,11 @@ use tollgate_crds::{BillingAccount, Egress, ReportProvider};
 
 use super::invoice::{Day, Invoice, InvoiceLine, Item, PerType, today};
 
-/// For all requests of one account, with their retries.
+/// The time limit for all requests of one account, including their retries.
 const TOTAL_TIMEOUT: Duration = Duration::from_mins(4);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const MAX_ATTEMPTS: u32 = 6;
-/// The pause after a failure that states none. It doubles each time.
+/// The delay before a retry, unless the response has `Retry-After`. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAGE_BYTES: usize = 64 << 20;
 const MAX_ROWS: usize = 1_000_000;
@@ -50,11 +50,13 @@ struct Rows<T> {
     refreshed_at: Option<jiff::Timestamp>,
 }
 
-/// The first day that a provider may not have closed. Anthropic's reports lag by up to a day, and OpenAI states no delay.
+/// The first day that a provider may not have closed.
+/// Anthropic's reports lag by up to a day, and OpenAI states no delay.
 pub(super) fn open_from(provider: ReportProvider) -> Day {
     today().saturating_sub(if provider == ReportProvider::Anthropic { 1 } else { 2 })
 }
 
+/// Fetches an account's charges. An error never contains the admin key.
 pub(super) async fn invoice(account: &BillingAccount, days: &Range<Day>) -> Result<Invoice, String> {
     let invoice = Invoice { open_from: open_from(account.provider), ..Invoice::default() };
     let read = async {
@@ -88,7 +90,7 @@ impl<'a> Client<'a> {
         Ok(Self { account, headers: headers.iter().map(header).collect::<Result<_, _>>()? })
     }
 
-    /// Reads all pages. `cursor` is the parameter that selects one.
+    /// Reads all pages. `cursor` is the name of the parameter that selects a page.
     async fn list<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -107,19 +109,24 @@ impl<'a> Client<'a> {
             let body = self.get(path, &query).await.map_err(|error| format!("GET {path}: {error}"))?;
             let page: Page<T> = serde_json::from_slice(&body)
                 .map_err(|error| redact(self.account, &format!("GET {path}: invalid response: {error}")))?;
+
             all.rows.extend(page.data);
-            all.refreshed_at = all
-                .refreshed_at
-                .into_iter()
-                .chain(page.data_refreshed_at.and_then(|at| at.parse().ok()))
-                .min();
+            if let Some(Ok(refreshed_at)) =
+                page.data_refreshed_at.as_deref().map(str::parse::<jiff::Timestamp>)
+            {
+                let earliest = all.refreshed_at.unwrap_or(refreshed_at).min(refreshed_at);
+                all.refreshed_at = Some(earliest);
+            }
+
             if !page.has_more.unwrap_or(page.next.is_some()) {
                 return Ok(all);
             }
-            next = page.next.or(page.last_id).filter(|next| seen.insert(next.clone()));
-            if next.is_none() {
+            next = page.next.or(page.last_id);
+            let is_new = next.as_ref().is_some_and(|next| seen.insert(next.clone()));
+            if !is_new {
                 return Err(format!("GET {path}: the response has more pages, but no new cursor"));
-            } else if all.rows.len() > MAX_ROWS {
+            }
+            if all.rows.len() > MAX_ROWS {
                 return Err(format!("GET {path}: more than {MAX_ROWS} rows; try a shorter period"));
             }
         }
@@ -160,6 +167,7 @@ impl<'a> Client<'a> {
             .map_err(|error| error.to_string())
     }
 
+    /// The status and the error message of a failed response.
     fn describe(&self, response: &Response<Bytes>) -> String {
         let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let message = body["error"]["message"].as_str().or(body["error"].as_str()).unwrap_or_default();
@@ -169,7 +177,9 @@ impl<'a> Client<'a> {
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    Duration::try_from_secs_f64(headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?).ok()
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+    let seconds = text.trim().parse().ok()?;
+    Duration::try_from_secs_f64(seconds).ok()
 }
 
 fn check_currency(currency: &str) -> Result<(), String> {
@@ -180,7 +190,7 @@ fn check_currency(currency: &str) -> Result<(), String> {
     }
 }
 
-/// The lines of one row of a usage report.
+/// Splits a row of a usage report into one line per token type. Only the first line counts the requests.
 fn token_lines(line: InvoiceLine, requests: u64, tokens: PerType<u64>) -> impl Iterator<Item = InvoiceLine> {
     let items = [(Item::Input, requests), (Item::CachedInput, 0), (Item::CacheWrite, 0), (Item::Output, 0)];
     items.into_iter().zip(tokens).map(move |((item, requests), tokens)| InvoiceLine {

@@ -14,6 +14,7 @@ use crate::reconcile::models::{family, words};
 
 const DAYS_PER_PAGE: &str = "7";
 
+/// One day of a report.
 #[derive(Deserialize)]
 struct Bucket<T> {
     start_time: i64,
@@ -32,7 +33,7 @@ struct Cost {
     quantity_unit: Option<String>,
 }
 
-/// In dollars. Some responses have the number as a string.
+/// An amount in dollars. Some responses have the number as a string.
 #[derive(Deserialize)]
 struct Amount {
     value: serde_json::Value,
@@ -58,6 +59,7 @@ struct Key {
     redacted_value: String,
 }
 
+/// Adds the account's costs, usage and keys to `invoice`.
 pub(super) async fn read(
     account: &BillingAccount,
     days: &Range<Day>,
@@ -65,68 +67,86 @@ pub(super) async fn read(
 ) -> Result<Invoice, String> {
     let client =
         Client::new(account, &[("authorization", &format!("Bearer {}", account.admin_key.expose()))])?;
-    let parameters = |groups: &[&str]| -> Parameters {
-        let [start, end] = [days.start, days.end].map(|day| start_of(day).as_second().to_string());
-        let period = [
-            ("start_time", start),
-            ("end_time", end),
-            ("bucket_width", "1d".to_owned()),
-            ("limit", DAYS_PER_PAGE.to_owned()),
-        ];
-        period.into_iter().chain(groups.iter().map(|group| ("group_by[]", (*group).to_owned()))).collect()
-    };
+
     let mut projects = BTreeSet::new();
-    let by_item = parameters(&["project_id", "api_key_id", "line_item"]);
-    for (day, cost) in
-        by_day(client.list::<Bucket<Cost>>("/v1/organization/costs", &by_item, "page").await?.rows)
-    {
-        projects.extend(cost.project_id.clone().filter(|_| cost.api_key_id.is_some()));
+    let by_item = parameters(days, &["project_id", "api_key_id", "line_item"]);
+    let costs = client.list::<Bucket<Cost>>("/v1/organization/costs", &by_item, "page").await?;
+    for (day, cost) in by_day(costs.rows) {
+        if cost.api_key_id.is_some() {
+            projects.extend(cost.project_id.clone());
+        }
         invoice.lines.push(cost.line(day)?);
     }
-    // A cost and its own quantity are equally recent, so the usage report counts only where that is missing.
-    let is_tokens = |line: &&InvoiceLine| line.item.is_tokens() && line.nano_usd != 0;
-    invoice.is_skewed = invoice.lines.iter().filter(is_tokens).any(|line| line.tokens == 0);
-    let counted: BTreeSet<_> = invoice
-        .lines
-        .iter()
-        .filter(|line| line.tokens > 0)
-        .map(|line| (line.day, family(&line.model)))
-        .collect();
-    for path in ["/v1/organization/usage/completions", "/v1/organization/usage/embeddings"] {
-        for (day, usage) in by_day(
-            client.list::<Bucket<Usage>>(path, &parameters(&["api_key_id", "model"]), "page").await?.rows,
-        ) {
-            let is_counted = counted.contains(&(day, family(usage.model.as_deref().unwrap_or_default())));
-            invoice.lines.extend(
-                usage
-                    .lines(day)
-                    .map(|line| InvoiceLine { tokens: if is_counted { 0 } else { line.tokens }, ..line }),
-            );
-        }
+
+    add_usage(&client, days, &mut invoice).await?;
+    if let Err(error) = add_keys(&client, &projects, &mut invoice).await {
+        invoice.notes.push(without_keys(&error));
     }
-    for project in projects
-        .iter()
-        .filter(|id| id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte)))
-    {
-        let all = vec![
-            ("limit", "100".to_owned()),
-            ("status", "all".to_owned()),
-            ("owner_project_access", "any".to_owned()),
-        ];
-        match client
-            .list::<Key>(&format!("/v1/organization/projects/{project}/api_keys"), &all, "after")
-            .await
-        {
-            Ok(keys) => invoice.keys.extend(keys.rows.into_iter().map(|Key { id, name, redacted_value }| {
-                (id, ProviderKey { name: name.unwrap_or_default(), identity: key_identity(&redacted_value) })
-            })),
-            Err(error) => {
-                invoice.notes.push(without_keys(&error));
-                break;
+    Ok(invoice)
+}
+
+/// Adds the usage reports to an invoice that has the costs. A cost and its own quantity are equally recent, so the
+/// tokens of a usage report count only where the costs have no quantity.
+async fn add_usage(client: &Client<'_>, days: &Range<Day>, invoice: &mut Invoice) -> Result<(), String> {
+    let lacks_quantity = |line: &InvoiceLine| line.item.is_tokens() && line.nano_usd != 0 && line.tokens == 0;
+    invoice.is_skewed = invoice.lines.iter().any(lacks_quantity);
+    let with_quantity = invoice.lines.iter().filter(|line| line.tokens > 0);
+    let counted: BTreeSet<_> = with_quantity.map(|line| (line.day, family(&line.model))).collect();
+
+    let by_model = parameters(days, &["api_key_id", "model"]);
+    for path in ["/v1/organization/usage/completions", "/v1/organization/usage/embeddings"] {
+        let report = client.list::<Bucket<Usage>>(path, &by_model, "page").await?;
+        for (day, usage) in by_day(report.rows) {
+            let is_counted = counted.contains(&(day, family(usage.model.as_deref().unwrap_or_default())));
+            for mut line in usage.lines(day) {
+                if is_counted {
+                    line.tokens = 0;
+                }
+                invoice.lines.push(line);
             }
         }
     }
-    Ok(invoice)
+    Ok(())
+}
+
+/// Adds the API keys of these projects.
+async fn add_keys(
+    client: &Client<'_>,
+    projects: &BTreeSet<String>,
+    invoice: &mut Invoice,
+) -> Result<(), String> {
+    let all_keys = vec![
+        ("limit", "100".to_owned()),
+        ("status", "all".to_owned()),
+        ("owner_project_access", "any".to_owned()),
+    ];
+    for project in projects {
+        let is_safe_in_path =
+            project.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+        if !is_safe_in_path {
+            continue;
+        }
+
+        let path = format!("/v1/organization/projects/{project}/api_keys");
+        let keys = client.list::<Key>(&path, &all_keys, "after").await?;
+        for Key { id, name, redacted_value } in keys.rows {
+            let key = ProviderKey { name: name.unwrap_or_default(), identity: key_identity(&redacted_value) };
+            invoice.keys.insert(id, key);
+        }
+    }
+    Ok(())
+}
+
+/// The query parameters of a daily report that is grouped by `groups`.
+fn parameters(days: &Range<Day>, groups: &[&str]) -> Parameters {
+    let mut parameters = vec![
+        ("start_time", start_of(days.start).as_second().to_string()),
+        ("end_time", start_of(days.end).as_second().to_string()),
+        ("bucket_width", "1d".to_owned()),
+        ("limit", DAYS_PER_PAGE.to_owned()),
+    ];
+    parameters.extend(groups.iter().map(|group| ("group_by[]", (*group).to_owned())));
+    parameters
 }
 
 fn by_day<T>(buckets: Vec<Bucket<T>>) -> impl Iterator<Item = (Day, T)> {
@@ -138,19 +158,25 @@ fn by_day<T>(buckets: Vec<Bucket<T>>) -> impl Iterator<Item = (Day, T)> {
 impl Cost {
     fn line(self, day: Day) -> Result<InvoiceLine, String> {
         let Amount { value, currency } = &self.amount;
-        currency.as_deref().map(check_currency).transpose()?;
+        if let Some(currency) = currency {
+            check_currency(currency)?;
+        }
         let dollars = value.as_f64().or_else(|| value.as_str()?.parse().ok());
         let nano_usd =
             dollars.and_then(nano_usd).ok_or_else(|| format!("the cost report has the amount {value}"))?;
+
         // A line item looks like `gpt-5, input_tokens`.
         let line_item = self.line_item.as_deref().unwrap_or("(no line item)");
-        let (named, detail) =
-            line_item.split_once(", ").map_or((None, ""), |(model, detail)| (Some(model), detail));
+        let (named, detail) = match line_item.split_once(", ") {
+            Some((model, detail)) => (Some(model), detail),
+            None => (None, ""),
+        };
         let all = words(line_item);
         let detail = words(self.token_type.as_deref().unwrap_or(detail));
         let has = |words: &[String], word: &str| words.iter().any(|one| one == word);
         let unit = self.quantity_unit.as_deref().unwrap_or("tokens");
         let model = self.model.as_deref().or(named).map(|model| model.rsplit(" | ").next().unwrap_or(model));
+
         let item = match model {
             _ if has(&all, "search") && has(&all, "calls") => Item::Search,
             // Capacity that is bought in advance, and training, also name a model.
@@ -163,10 +189,13 @@ impl Cost {
             Some(model) if has(&detail, "input") || model.contains("embedding") => Item::Input,
             Some(_) => Item::OtherUsage,
         };
-        let tokens = whole(self.quantity.unwrap_or(0.0) * if unit == "1000_tokens" { 1e3 } else { 1.0 });
+
+        let tokens_per_unit = if unit == "1000_tokens" { 1e3 } else { 1.0 };
+        let tokens = whole(self.quantity.unwrap_or(0.0) * tokens_per_unit);
+        let name = if item == Item::Fee { line_item } else { model.unwrap_or(line_item) };
         Ok(InvoiceLine {
             day,
-            model: model.filter(|_| item != Item::Fee).unwrap_or(line_item).to_owned(),
+            model: name.to_owned(),
             key: self.api_key_id.unwrap_or_default(),
             item,
             tokens: if item.is_tokens() { tokens } else { 0 },
@@ -178,19 +207,17 @@ impl Cost {
 
 impl Usage {
     fn lines(self, day: Day) -> impl Iterator<Item = InvoiceLine> {
-        let [cached, written, output] =
-            [self.input_cached_tokens, self.input_cache_write_tokens, self.output_tokens]
-                .map(Option::unwrap_or_default);
+        let cached = self.input_cached_tokens.unwrap_or(0);
+        let written = self.input_cache_write_tokens.unwrap_or(0);
+        let uncached = self.input_tokens.saturating_sub(cached).saturating_sub(written);
+        let output = self.output_tokens.unwrap_or(0);
+
         let line = InvoiceLine {
             day,
             model: self.model.unwrap_or_default(),
             key: self.api_key_id.unwrap_or_default(),
             ..InvoiceLine::default()
         };
-        super::token_lines(
-            line,
-            self.num_model_requests,
-            [self.input_tokens.saturating_sub(cached).saturating_sub(written), cached, written, output],
-        )
+        super::token_lines(line, self.num_model_requests, [uncached, cached, written, output])
     }
 }
