@@ -3,7 +3,7 @@
 //! ```text
 //! ledger/volumes/<digest>.parquet     committed segments only, so that external tools can sum the whole directory
 //! ledger/volumes/<digest>.damaged     a damaged segment, kept until a good copy replaces it
-//! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `segments`
+//! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `volumes`
 //! ledger/summaries/<digest>.parquet   derived locally from one segment, rebuilt if missing or damaged
 //! ledger/rollups/<digest>.parquet     derived locally from a month's segments, rebuilt if missing or damaged
 //! ```
@@ -103,7 +103,7 @@ impl Directory {
         self.write_atomically(PARTIAL, &self.path(OFFERED, digest), |mut file| file.write_all(bytes))
     }
 
-    /// Moves a committed segment from `offered` to `segments`, verifies it and writes its summary.
+    /// Moves a committed segment from `offered` to `volumes`, verifies it and writes its summary.
     pub fn commit(&self, digest: Digest) -> io::Result<()> {
         if !self.segment(digest).exists() {
             rename(&self.path(OFFERED, digest), &self.segment(digest))?;

@@ -73,9 +73,10 @@ impl Refusals {
         let left = allowed.saturating_sub(spent);
         // A top-up, or requests that were paid since, make the refusals obsolete.
         let is_current = left.abs_diff(self.left) <= allowed / EMPTY_DIVISOR;
-        left <= allowed / EMPTY_DIVISOR
-            || left < self.smallest && self.smallest <= allowed / SMALL_DIVISOR
-            || is_current && self.count >= MIN_REFUSALS
+        let is_nearly_empty = left <= allowed / EMPTY_DIVISOR;
+        let refused_small_request = left < self.smallest && self.smallest <= allowed / SMALL_DIVISOR;
+        let keeps_refusing = is_current && self.count >= MIN_REFUSALS;
+        is_nearly_empty || refused_small_request || keeps_refusing
     }
 }
 

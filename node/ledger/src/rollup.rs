@@ -10,8 +10,10 @@ use tollgate_cluster::state::archive::{Digest, Segment};
 use crate::query::Period;
 use crate::verify::digest;
 
-/// The maximum number of hours that a time zone is behind and ahead of UTC.
-const MAX_ZONE_OFFSETS: (u32, u32) = (12, 14);
+/// The maximum number of hours that a time zone is behind UTC.
+const MAX_HOURS_BEHIND: u32 = 12;
+/// The maximum number of hours that a time zone is ahead of UTC.
+const MAX_HOURS_AHEAD: u32 = 14;
 /// The number of rows summed at a time (smaller in tests). A month with fewer rows needs no rollup.
 pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
 const WEEK_HOURS: u32 = 7 * 24;
@@ -31,12 +33,13 @@ pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
     for segment in segments {
         let (first, end) = Period::Month.bounds(segment.first_hour, &TimeZone::UTC);
-        let first = first.saturating_add(MAX_ZONE_OFFSETS.0);
-        let end = end.saturating_sub(MAX_ZONE_OFFSETS.1);
+        let first = first.saturating_add(MAX_HOURS_BEHIND);
+        let end = end.saturating_sub(MAX_HOURS_AHEAD);
         let end = if end < newest {
             end
         } else {
-            first + newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS * WEEK_HOURS
+            let complete_weeks = newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS;
+            first + complete_weeks * WEEK_HOURS
         };
         if first <= segment.first_hour && segment.end_hour <= end {
             let (rows, digests) = months.entry((first, end)).or_default();
@@ -44,6 +47,7 @@ pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
             digests.insert(segment.digest);
         }
     }
+
     let large = months.into_iter().filter(|(_, (rows, _))| *rows >= PART_ROWS as u64);
     let name = |segments: &BTreeSet<Digest>| {
         digest(&segments.iter().flat_map(|segment| segment.0).collect::<Vec<_>>())

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
+use tollgate_cluster::state::State;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_ratelimit::time::HOUR_MS;
@@ -28,18 +29,19 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const SLEEP_FACTOR: u32 = 20;
 /// The usual hour is the average of the hours with any spend within this many.
 const HISTORY_HOURS: u32 = 7 * 24;
-/// The sessions that an alert lists.
+/// The number of sessions that an alert lists.
 const MAX_SESSIONS: usize = 5;
 
 /// When an alert is sent.
 #[derive(Clone, Copy, Debug)]
 pub struct SpikeRule {
-    /// The hour's spend must be more than this many times the usual one,
+    /// The hour's spend must be more than this many times the usual spend.
     pub factor: u32,
-    /// and at least this.
+    /// The hour's spend must also reach this amount.
     pub min_nano_usd: Amount,
 }
 
+/// The state of the alert thread.
 struct Watcher {
     cluster: Cluster,
     archiver: Arc<Archiver>,
@@ -48,6 +50,7 @@ struct Watcher {
     sessions: Arc<SessionSpend>,
     /// The hour that `usual` is for.
     hour: u32,
+    /// Caches the usual hourly spend of each subject.
     usual: BTreeMap<Subject, Amount>,
 }
 
@@ -73,9 +76,11 @@ impl Watcher {
         }
         let hour = clock::unix_hour(clock::unix_ms());
         let started = Instant::now();
-        if std::mem::replace(&mut self.hour, hour) != hour {
+        if self.hour != hour {
+            self.hour = hour;
             self.usual.clear();
         }
+
         let group_by = [Column::Team, Column::User, Column::Consumer].map(Field::Column).into();
         let mut spent: BTreeMap<Subject, Amount> = BTreeMap::new();
         for line in self.run(Query { hours: (hour, hour + 1), group_by, ..Query::default() })? {
@@ -85,11 +90,12 @@ impl Watcher {
             }
         }
         let delay = (started.elapsed() * SLEEP_FACTOR).min(Duration::from_mins(1));
+
         spent.retain(|subject, spent| *spent >= self.rule.min_nano_usd && !self.sessions.is_alerted(subject));
         for (subject, spent) in spent {
             let usual = self.usual(&subject)?;
             if spent > usual.saturating_mul(self.rule.factor.into()) {
-                self.webhook.deliver(&self.body(&subject, (spent, usual))?)?;
+                self.webhook.deliver(&self.body(&subject, spent, usual)?)?;
                 self.sessions.set_alerted(subject.clone());
                 self.cluster.broadcast::<Value>(&LedgerRequest::Alerted(subject))?;
             }
@@ -98,6 +104,7 @@ impl Watcher {
         Ok(())
     }
 
+    /// The subject's average spend in the hours of the last week in which it spent anything.
     fn usual(&mut self, subject: &Subject) -> Result<Amount, String> {
         if let Some(usual) = self.usual.get(subject) {
             return Ok(*usual);
@@ -122,53 +129,62 @@ impl Watcher {
         result.map(|result| result.lines).map_err(|error| error.to_string())
     }
 
-    fn body(&self, subject: &Subject, (spent, usual): (Amount, Amount)) -> Result<Value, String> {
-        let others =
-            self.cluster.broadcast::<Vec<(String, Amount)>>(&LedgerRequest::Sessions(subject.clone()))?;
+    /// The subject's most expensive sessions, added up over all nodes.
+    fn top_sessions(&self, subject: &Subject) -> Result<Vec<(String, Amount)>, String> {
+        let request = LedgerRequest::Sessions(subject.clone());
+        let peers = self.cluster.broadcast::<Vec<(String, Amount)>>(&request)?;
+        let remote = peers.into_iter().flat_map(|peer| peer.response.unwrap_or_default());
+
         let mut sums: BTreeMap<String, Amount> = BTreeMap::new();
-        for (session, spent) in others
-            .into_iter()
-            .filter_map(|peer| peer.response.ok())
-            .flatten()
-            .chain(self.sessions.of(subject))
-        {
+        for (session, spent) in remote.chain(self.sessions.of(subject)) {
             *sums.entry(session).or_default() += spent;
         }
-        let sessions = largest(sums.into_iter().collect(), MAX_SESSIONS);
+        Ok(largest(sums.into_iter().collect(), MAX_SESSIONS))
+    }
+
+    /// The JSON body of an alert.
+    fn body(&self, subject: &Subject, spent: Amount, usual: Amount) -> Result<Value, String> {
+        let sessions = self.top_sessions(subject)?;
         let (column, name) = subject.column();
         let name = format!("{}={name}", column.name());
-        let top = sessions
-            .first()
-            .map(|(session, spent)| format!(". Session {session} has spent {}", format_usd(*spent)));
+
         let usually = if usual == 0 {
             "and nothing in the week before".to_owned()
         } else {
             format!("against {} in its usual hour", format_usd(usual))
         };
-        let text = format!(
-            "{name} has spent {} in this hour, {usually}{}",
-            format_usd(spent),
-            top.unwrap_or_default()
-        );
-        let cluster =
-            u128::from_be_bytes(self.cluster.with_state(tollgate_cluster::state::State::cluster_id));
-        let hash = u64::from_be_bytes(
-            *digest(&SHA256, name.as_bytes()).as_ref().first_chunk().expect("a digest has 32 bytes"),
-        );
+        let top = match sessions.first() {
+            Some((session, spent)) => format!(". Session {session} has spent {}", format_usd(*spent)),
+            None => String::new(),
+        };
+        let text = format!("{name} has spent {} in this hour, {usually}{top}", format_usd(spent));
+
+        let cluster = u128::from_be_bytes(self.cluster.with_state(State::cluster_id));
+        let hash = hex::encode(&digest(&SHA256, name.as_bytes()).as_ref()[..8]);
         let sessions: Vec<_> =
             sessions.iter().map(|(session, spent)| json!({"session": session, "spent": spent})).collect();
         Ok(json!({
-            "id": format!("{cluster:032x}-spike-{}-{hash:016x}", self.hour), "type": "spend_spike",
-            "text": Webhook::plain_text(&text), "at_ms": clock::unix_ms(), "since_ms": u64::from(self.hour) * HOUR_MS,
-            "for": name, "counts": "cost", "spent": spent, "usual": usual, "sessions": sessions,
+            "id": format!("{cluster:032x}-spike-{}-{hash}", self.hour),
+            "type": "spend_spike",
+            "text": Webhook::plain_text(&text),
+            "at_ms": clock::unix_ms(),
+            "since_ms": u64::from(self.hour) * HOUR_MS,
+            "for": name,
+            "counts": "cost",
+            "spent": spent,
+            "usual": usual,
+            "sessions": sessions,
         }))
     }
 }
 
 /// The average of the amounts that are not 0.
 fn average(amounts: impl Iterator<Item = Amount>) -> Amount {
-    let (sum, count) = amounts
-        .filter(|amount| *amount > 0)
-        .fold((0, 0), |(sum, count): (Amount, u64), amount| (sum.saturating_add(amount), count + 1));
+    let mut sum: Amount = 0;
+    let mut count = 0;
+    for amount in amounts.filter(|amount| *amount > 0) {
+        sum = sum.saturating_add(amount);
+        count += 1;
+    }
     sum.checked_div(count).unwrap_or(0)
 }

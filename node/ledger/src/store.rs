@@ -32,8 +32,8 @@ pub(crate) struct Store {
 impl Store {
     /// Like `open`, but creates a missing directory with the permissions `mode`.
     pub(crate) fn create(location: &str, mode: u32) -> Result<Self, String> {
-        if let Some(directory) =
-            directory_of(location).filter(|directory| !std::path::Path::new(directory).is_file())
+        if let Some(directory) = directory_of(location)
+            && !std::path::Path::new(directory).is_file()
         {
             let created = DirBuilder::new().recursive(true).mode(mode).create(directory);
             created.map_err(|error| format!("{directory}: {error}"))?;

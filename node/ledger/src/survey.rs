@@ -38,7 +38,7 @@ pub struct BucketUsage {
 }
 
 impl BucketUsage {
-    /// Builds the status from the ledger's view of a bucket.
+    /// Builds the status from the quota state's view of a bucket.
     pub fn from_view(budget: &Arc<Budget>, view: &BucketView) -> Self {
         let (spent, allowed) = match &budget.window {
             Window::Rolling(_) => (view.missing, view.limit.capacity),
@@ -65,7 +65,8 @@ impl BucketUsage {
         matches!(self.budget.window, Window::Rolling(_)) || self.window.end.since(self.window.start) < HOUR_MS
     }
 
-    /// Whether the bucket gets warnings and a spending history. Those of sessions would outlast them.
+    /// Whether the bucket gets warnings and a spending history. A session's bucket gets neither, because they would
+    /// outlast the session.
     pub(crate) fn is_watched(&self) -> bool {
         !self.is_rate_limit() && self.budget.idle_ms().is_none()
     }
@@ -89,7 +90,10 @@ impl BucketUsage {
     /// everything was spent in that hour. This holds only while all buckets are sampled.
     fn forecast_at(&self, now: Timestamp, burn: &SpendHistory, samples_all: bool) -> Option<Forecast> {
         let project = |history: &SpendHistory| history.forecast(self.window, (now, self.spent), self.allowed);
-        let sampled = project(burn).filter(|_| !self.is_rate_limit())?;
+        if self.is_rate_limit() {
+            return None;
+        }
+        let sampled = project(burn)?;
         let hour_ago = Timestamp(now.0.saturating_sub(HOUR_MS)).max(self.window.start);
         if burn.points().first().is_some_and(|(at, _)| *at <= hour_ago) {
             return Some(sampled);
@@ -126,8 +130,9 @@ pub fn for_each(cluster: &Cluster, mut visit: impl FnMut(BucketUsage)) {
     let mut next = Some(0);
     while let Some(offset) = next {
         let (views, budgets) = cluster.with_state(|state| {
-            let mut views;
-            (views, next) = state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS));
+            let (mut views, next_offset) =
+                state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS));
+            next = next_offset;
             views.retain(|view| view.window.start <= now && now < view.window.end);
             let mut budgets = BTreeMap::new();
             for id in views.iter().map(|view| view.name.budget) {
@@ -150,7 +155,8 @@ pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<
     for_each(cluster, |usage| {
         visit(&usage);
         let max = if usage.is_rate_limit() { MAX_RATE_LIMITS_PER_BUDGET } else { MAX_SAMPLED_BUCKETS };
-        let kept = budgets.entry(usage.bucket.1.budget).or_default();
+        let (_, name) = &usage.bucket;
+        let kept = budgets.entry(name.budget).or_default();
         kept.insert(
             kept.partition_point(|bucket| bucket.spent_millionths() >= usage.spent_millionths()),
             usage,

@@ -32,14 +32,16 @@ pub fn spawn_periodic(
         let mut delay = interval;
         loop {
             std::thread::sleep(delay);
-            let failure = tick().err();
-            if let Some(error) =
-                failure.as_ref().filter(|_| logged.is_none_or(|at| at.elapsed() > LOG_INTERVAL))
-            {
-                logged = Some(Instant::now());
-                tracing::warn!("{name}: {error}");
+            match tick() {
+                Ok(()) => delay = interval,
+                Err(error) => {
+                    if logged.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
+                        logged = Some(Instant::now());
+                        tracing::warn!("{name}: {error}");
+                    }
+                    delay = (delay * 2).min(MAX_BACKOFF);
+                }
             }
-            delay = if failure.is_some() { (delay * 2).min(MAX_BACKOFF) } else { interval };
         }
     };
     let started = std::thread::Builder::new().name(name.to_owned()).spawn(run);

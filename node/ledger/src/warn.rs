@@ -77,13 +77,14 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     Ok(())
 }
 
+/// Records the buckets that this node's refusals show to be used up.
 fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(), String> {
     let mut levels = Vec::new();
     for (name, refusals) in exhausted.recent() {
         levels.extend(cluster.with_state(|state| {
-            let ledger = state.quota();
-            let budget = ledger.budget_by_id(name.budget)?;
-            let view = ledger.bucket(&name, budget.window.span_at(ledger.now())?.start)?;
+            let quota = state.quota();
+            let budget = quota.budget_by_id(name.budget)?;
+            let view = quota.bucket(&name, budget.window.span_at(quota.now())?.start)?;
             let usage = BucketUsage::from_view(&Arc::new(budget.clone()), &view);
             let level = level(&usage).filter(|level| level.percent >= THRESHOLDS[1])?;
             let percent = u8::try_from(usage.spent_millionths() / 10_000 + 1).unwrap_or(100).min(100);
@@ -96,6 +97,8 @@ fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
             levels.retain(|level| warnings.is_new_exhaustion(level));
             return (!levels.is_empty()).then_some(Record::Exhausted(levels));
         }
+
+        // An older data format has no such record, so the buckets are reported as 100 % used.
         let mut levels: Vec<_> = levels.into_iter().map(|level| Level { percent: 100, ..level }).collect();
         levels.retain(|level| warnings.is_change(level));
         (!levels.is_empty()).then_some(Record::Levels(levels))
@@ -103,6 +106,7 @@ fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     record.map_or(Ok(()), |record| cluster.record(record))
 }
 
+/// The highest threshold that a bucket has reached, unless the bucket gets no warnings.
 fn level(usage: &BucketUsage) -> Option<Level> {
     let BucketUsage { bucket, spent, allowed, .. } = usage;
     let reached =
@@ -125,7 +129,10 @@ fn deliver(cluster: &Cluster, webhook: &Webhook) -> Result<(), String> {
     };
     while cluster.node().is_leader() && next().is_some() {
         cluster.catch_up()?;
-        let Some((id, body)) = next().filter(|_| cluster.node().is_leader()) else { break };
+        let Some((id, body)) = next() else { break };
+        if !cluster.node().is_leader() {
+            break;
+        }
         webhook.deliver(&body)?;
         cluster.record(Record::Delivered(id))?;
     }
@@ -138,16 +145,23 @@ fn webhook_body(state: &State, Warning { id: (index, position), at, level }: &Wa
     let name = budget.map_or("(deleted)", |budget| &budget.name);
     let subject = bucket.key.describe(budget.map_or(&[], |budget| &budget.per));
     let is_money = budget.is_some_and(|budget| budget.unit == Unit::Cost);
-    let [used, of] =
-        [spent, allowed].map(|amount| if is_money { format_usd(*amount) } else { amount.to_string() });
+    let format_amount = |amount: u64| if is_money { format_usd(amount) } else { amount.to_string() };
+    let used = format_amount(*spent);
+    let of = format_amount(*allowed);
     let remark = if *percent == 100 && spent < allowed { ", and refuses requests" } else { "" };
     let text = Webhook::plain_text(&format!(
         "Budget {name} for {subject} has reached {percent} %: {used} of {of}{remark}"
     ));
     json!({
         "id": format!("{:032x}-{index}-{position}", u128::from_be_bytes(state.cluster_id())),
-        "text": text, "at_ms": at.0, "budget": name, "for": subject, "percent": percent,
-        "counts": budget.map(|budget| budget.unit.name()), "spent": spent, "allowed": allowed,
+        "text": text,
+        "at_ms": at.0,
+        "budget": name,
+        "for": subject,
+        "percent": percent,
+        "counts": budget.map(|budget| budget.unit.name()),
+        "spent": spent,
+        "allowed": allowed,
         "until_ms": (*end < Span::ALWAYS.end).then_some(end.0),
     })
 }

@@ -33,7 +33,9 @@ pub struct Webhook {
 impl Webhook {
     /// Validates the secrets. An error never contains one.
     pub fn new(endpoint: JsonEndpoint, secrets: Option<Secrets>) -> Result<Self, String> {
-        secrets.as_ref().map(Secrets::keys).transpose()?;
+        if let Some(secrets) = &secrets {
+            secrets.keys()?;
+        }
         Ok(Self { endpoint, secrets })
     }
 

@@ -26,6 +26,7 @@ pub(super) struct Closer {
 }
 
 impl Closer {
+    /// Takes the next step: seals the table, writes and offers its segment, or commits the segment.
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
         let ArchiverSetup { cluster, directory, consumers, .. } = setup;
         if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
@@ -35,19 +36,23 @@ impl Closer {
         if archive.retention.advanced(cluster.with_state(|state| state.quota().now())).is_some() {
             cluster.record(Record::Expire)?;
         }
+
         let number = archive.committed();
         let step = |step| cluster.record(Record::Segment(number, step));
         let Some(closing) = archive.closing else {
             let is_due = cluster.with_state(|state| self.is_due(state.quota().rows(), state.quota().now()));
             return if is_due { step(Step::Seal) } else { Ok(()) };
         };
-        if let Some(segment) = closing.offered.filter(|segment| directory.verify(segment.digest).is_ok()) {
+        if let Some(segment) = closing.offered
+            && directory.verify(segment.digest).is_ok()
+        {
             if is_on_quorum(cluster, &segment)? {
                 step(Step::Commit(segment.digest))?;
                 tracing::info!(rows = segment.rows, "segment {} is closed", segment.digest);
             }
             return Ok(());
         }
+
         let Some(consumers) = consumers() else { return Ok(()) };
         let (segment, bytes) = run_low_priority(|| segment::write(&closing.rows, number, &consumers))?;
         directory.offer(segment.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;

@@ -25,24 +25,28 @@ pub(super) struct Fetcher {
     scanned: usize,
     /// Indexes of the missing segments. The newest are fetched first, because most queries read them.
     missing: BTreeSet<usize>,
-    /// The index of the segment that was verified last, and the time of that check.
-    last_check: (usize, Instant),
+    /// The index of the segment that was verified last.
+    verified_index: usize,
+    verified_at: Instant,
     /// The directory's count of damaged files at the last tick.
     damaged_count: u64,
-    /// The numbers of expired and of replaced segments whose files were deleted.
-    deleted: (usize, usize),
+    /// The number of expired segments whose files were deleted.
+    deleted_expired: usize,
+    /// The number of replaced segments whose files were deleted.
+    deleted_replaced: usize,
 }
 
 impl Fetcher {
     pub(super) fn new(setup: &ArchiverSetup) -> Self {
-        let checked = (rand::random::<u16>().into(), Instant::now());
         Self {
             is_lazy: setup.is_lazy,
             scanned: 0,
             missing: BTreeSet::new(),
-            last_check: checked,
+            verified_index: rand::random::<u16>().into(),
+            verified_at: Instant::now(),
             damaged_count: 0,
-            deleted: (0, 0),
+            deleted_expired: 0,
+            deleted_replaced: 0,
         }
     }
 
@@ -58,6 +62,7 @@ impl Fetcher {
         if self.is_lazy {
             return deleted;
         }
+
         let segments = &archive.segments;
         let started = Instant::now();
         let mut outcome = archive.offered().map_or(Ok(()), |segment| fetch(setup, &segment)).and(deleted);
@@ -66,10 +71,12 @@ impl Fetcher {
                 outcome = fetch(setup, &replacement.new).and(outcome);
             }
         }
-        if self.last_check.1.elapsed() >= CHECK_INTERVAL && !segments.is_empty() {
-            self.last_check = ((self.last_check.0 + 1) % segments.len(), started);
+
+        if self.verified_at.elapsed() >= CHECK_INTERVAL && !segments.is_empty() {
+            self.verified_index = (self.verified_index + 1) % segments.len();
+            self.verified_at = started;
             self.scanned = 0;
-            let digest = segments[self.last_check.0].digest;
+            let digest = segments[self.verified_index].digest;
             if directory.find(digest).is_some()
                 && let Err(error) = directory.verify(digest)
             {
@@ -77,11 +84,13 @@ impl Fetcher {
             }
             directory.prune_checksums();
         }
+
         let damaged_count = directory.damaged_count();
         if damaged_count != self.damaged_count {
             self.damaged_count = damaged_count;
             self.scanned = 0;
         }
+
         // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.missing.is_empty() {
             let is_present =
@@ -90,6 +99,7 @@ impl Fetcher {
                 .extend((self.scanned..segments.len()).filter(|index| !is_present(segments[*index].digest)));
             self.scanned = segments.len();
         }
+
         let has_work = !self.missing.is_empty();
         while started.elapsed() < MAX_TICK_DURATION
             && let Some(index) = self.missing.pop_last()
@@ -106,11 +116,16 @@ impl Fetcher {
         outcome
     }
 
-    /// Starts with the first such segment after a restart, because this node may have been down meanwhile.
+    /// Deletes the files of expired and replaced segments. After a restart, it starts again with the first,
+    /// because this node may have been down meanwhile.
     fn delete_obsolete(&mut self, directory: &Directory, archive: &Archive) -> Result<(), String> {
-        let expired = archive.expired.iter().skip(self.deleted.0).map(|digest| (*digest, "ledger retention"));
-        let replaced =
-            archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced segment"));
+        let expired =
+            archive.expired.iter().skip(self.deleted_expired).map(|digest| (*digest, "ledger retention"));
+        let replaced = archive
+            .replaced
+            .iter()
+            .skip(self.deleted_replaced)
+            .map(|one| (one.old.digest, "replaced segment"));
         for (digest, reason) in expired.chain(replaced) {
             // The list of segments has changed.
             self.missing = BTreeSet::new();
@@ -119,7 +134,8 @@ impl Fetcher {
                 .delete(digest, reason)
                 .map_err(|error| format!("{reason}: cannot delete {digest}: {error}"))?;
         }
-        self.deleted = (archive.expired.len(), archive.replaced.len());
+        self.deleted_expired = archive.expired.len();
+        self.deleted_replaced = archive.replaced.len();
         Ok(())
     }
 }
@@ -171,6 +187,7 @@ pub(super) fn download(cluster: &Cluster, segment: &Segment) -> Option<Vec<u8>> 
     others.sort_by_cached_key(|(id, member)| {
         (!peers.borrow().contains_key(id), member.region != local.member().region)
     });
+
     for (id, member) in others {
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < segment.bytes {

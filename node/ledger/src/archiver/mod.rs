@@ -68,10 +68,10 @@ impl Archiver {
                 fetcher.rescan();
             }
             let _writing = shared.writing.lock().unwrap_or_else(PoisonError::into_inner);
-            closer
-                .tick(&shared.setup)
-                .and(close::commit_replacements(&shared.setup))
-                .and(fetcher.tick(&shared.setup))
+            let close_result = closer.tick(&shared.setup);
+            let replace_result = close::commit_replacements(&shared.setup);
+            let fetch_result = fetcher.tick(&shared.setup);
+            close_result.and(replace_result).and(fetch_result)
         })?;
         rollups::start(Arc::clone(&archiver))?;
         Ok(archiver)
@@ -129,7 +129,8 @@ impl Archiver {
         let offset = index.saturating_mul(PART_BYTES) as u64;
         self.setup.directory.read_chunk(digest, offset, PART_BYTES).ok().or_else(|| {
             let segment = self.archive().segments.iter().find(|segment| segment.digest == digest).copied()?;
-            Some(part_of(&Bytes::from(fetch::download(&self.setup.cluster, &segment)?), index))
+            let whole = fetch::download(&self.setup.cluster, &segment)?;
+            Some(part_of(&Bytes::from(whole), index))
         })
     }
 

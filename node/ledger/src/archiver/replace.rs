@@ -68,7 +68,7 @@ impl Archiver {
             let (new, content) = run_low_priority(|| {
                 self.setup
                     .directory
-                    .read_segment(old.digest, |file| Ok(segment::rewrite((&old, file), names, &sizes)?))
+                    .read_segment(old.digest, |file| Ok(segment::rewrite(&old, file, names, &sizes)?))
             })?;
             bytes += content.len();
             copies.push((Replacement { old, new }, content));
@@ -122,6 +122,7 @@ impl Archiver {
         found
     }
 
+    /// Offers the rewritten segments, and waits until the leader has committed them.
     fn replace(&self, copies: &[(Replacement, Vec<u8>)]) -> Result<(), String> {
         let cluster = &self.setup.cluster;
         let offered = copies.iter().map(|(one, _)| *one).collect::<Vec<_>>();
@@ -137,6 +138,7 @@ impl Archiver {
             cluster.record(Record::OfferReplacements(offered.clone()))?;
             cluster.catch_up()?;
         }
+
         let deadline = Instant::now() + CLOSE_TIMEOUT;
         while offered.iter().any(|one| self.archive().replacing.contains(one)) {
             if Instant::now() >= deadline {

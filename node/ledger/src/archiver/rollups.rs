@@ -21,7 +21,7 @@ pub(super) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
         let archive = archiver.archive();
         let mut all = rollup::expected(&archive.segments);
         // No query covers all of a month that has begun to expire.
-        all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);
+        all.retain(|Rollup { hours: (first_hour, _), .. }| archive.retention.first_hour <= *first_hour);
         directory.retain_rollups(&all);
         for rollup in all.iter().rev().filter(|rollup| is_due(rollup, directory)) {
             if !failed.contains(&rollup.name) {

@@ -46,8 +46,8 @@ impl Query {
     /// incomplete.
     fn attempt(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let first_hour = archiver.archive().retention.first_hour;
-        let query = Self { hours: (self.hours.0.max(first_hour), self.hours.1), ..self.clone() };
-        let expired_before = (self.hours.0 < first_hour).then_some(first_hour);
+        let query = Self { hours: (self.first_hour().max(first_hour), self.end_hour()), ..self.clone() };
+        let expired_before = (self.first_hour() < first_hour).then_some(first_hour);
         Ok(QueryResult { expired_before, ..query.run_unexpired(archiver)? })
     }
 
@@ -90,7 +90,7 @@ impl Query {
                 break read;
             }
         };
-        if self.hours.0 < retention.first_hour {
+        if self.first_hour() < retention.first_hour {
             return Err(LedgerQueryError::Interrupted(
                 "a segment in the time range has just expired".to_owned(),
             ));
@@ -99,6 +99,7 @@ impl Query {
             let mut cursor = Cursor::default();
             while sums.add(&closing.rows.entries(&mut cursor, CHUNK_ROWS), &consumers) {}
         }
+
         let rollups = rollup::expected(&segments);
         let mut segments: Vec<Segment> = segments
             .iter()
@@ -106,7 +107,9 @@ impl Query {
             .copied()
             .collect();
         let missing = archiver.wait_for_segments(segments.clone());
-        if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
+        if let Some(first) = missing.first()
+            && !self.allow_partial
+        {
             let cause = if setup.directory.is_damaged(first.digest) { ", which is damaged" } else { "" };
             return Err(LedgerQueryError::Unavailable(format!(
                 "this node lacks {} segments in the time range, such as {}{cause}: retry later, query another node, or accept a partial result with partial=true (--partial)",
@@ -115,8 +118,9 @@ impl Query {
             )));
         }
         segments.retain(|segment| !missing.contains(segment));
+
         let result = run_low_priority(|| {
-            let added = self.add_files(&setup.directory, (&rollups, segments), &mut sums);
+            let added = self.add_files(&setup.directory, &rollups, segments, &mut sums);
             Ok::<_, String>(added.map(|()| QueryResult {
                 is_coarse: sums.is_coarse,
                 lines: sums.lines().collect(),
@@ -127,10 +131,12 @@ impl Query {
         result.map_err(LedgerQueryError::Unavailable)?
     }
 
+    /// Adds the rows of `segments`, reading a rollup instead where one fits the query.
     fn add_files(
         &self,
         directory: &Directory,
-        (rollups, mut segments): (&[Rollup], Vec<Segment>),
+        rollups: &[Rollup],
+        mut segments: Vec<Segment>,
         sums: &mut Sums<'_>,
     ) -> Result<(), LedgerQueryError> {
         let started = Instant::now();
@@ -140,6 +146,7 @@ impl Query {
             }
             Ok(())
         };
+
         // After a failed read the sums are useless, but the query goes on to find all damaged files in one attempt.
         let mut failure = None;
         for rollup in rollups.iter().filter(|rollup| self.can_use_rollup(rollup)) {
@@ -197,8 +204,11 @@ impl Query {
     /// Whether the query can use a rollup. It can if it uses columns that identify callers, covers the rollup's whole
     /// range and does not split that range into periods.
     fn can_use_rollup(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
-        let fits_one_period = self.period.is_none_or(|period| *end <= period.bounds(*first, &self.zone).1);
-        self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && fits_one_period
+        let fits_one_period = self.period.is_none_or(|period| {
+            let (_, period_end) = period.bounds(*first, &self.zone);
+            *end <= period_end
+        });
+        self.is_personal() && self.first_hour() <= *first && *end <= self.end_hour() && fits_one_period
     }
 }
 

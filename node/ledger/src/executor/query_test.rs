@@ -1,6 +1,5 @@
 //! A table, its segment and the segment's summary return the same query results.
 
-use jiff::tz::TimeZone;
 use tollgate_ratelimit::quota_state::rows::{Change, Retention, Rows};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
@@ -183,7 +182,7 @@ fn rollup_queries_match_segment_queries() {
         let query = Query { hours, group_by, period, zone: time::zone(zone).unwrap(), ..Query::default() };
         let [with, without] = [&rollups[..], &[]].map(|rollups| {
             let mut sums = Sums::new(&query);
-            query.add_files(&directory, (rollups, segments.to_vec()), &mut sums).unwrap();
+            query.add_files(&directory, rollups, segments.to_vec(), &mut sums).unwrap();
             sums.lines().collect::<Vec<_>>()
         });
         assert!(with == without && query.can_use_rollup(&rollups[0]) == is_taken, "{query:?}");
@@ -219,7 +218,7 @@ fn small_segment(data: &std::path::Path) -> (Directory, Segment) {
 fn requests_by(field: &str, directory: &Directory, segment: Segment) -> Option<u64> {
     let query = Query { group_by: vec![Field::parse(field).unwrap()], ..Query::default() };
     let mut sums = Sums::new(&query);
-    query.add_files(directory, (&[], vec![segment]), &mut sums).ok()?;
+    query.add_files(directory, &[], vec![segment], &mut sums).ok()?;
     Some(sums.lines().map(|line| line.counters.row().requests).sum())
 }
 

@@ -27,7 +27,8 @@ pub struct Filter {
 
 /// Whether a row with these tags was charged a fallback price.
 pub(crate) fn is_provisional(tags: &str) -> bool {
-    tag_value(tags, PROVISIONAL_TAG.0) == PROVISIONAL_TAG.1
+    let (name, value) = PROVISIONAL_TAG;
+    tag_value(tags, name) == value
 }
 
 fn tag_value<'a>(tags: &'a str, name: &str) -> &'a str {
@@ -100,6 +101,8 @@ impl Filter {
         if column == Column::Tags || spans(min, max) {
             return true;
         }
+
+        // The pattern may omit the namespace. If both bounds have the same one, compare without it.
         let namespace = min.iter().position(|byte| *byte == b'/').map(|slash| &min[..=slash]);
         let shared = namespace.filter(|namespace| max.starts_with(namespace)).map(<[u8]>::len);
         column.has_namespace() && shared.is_none_or(|skip| spans(&min[skip..], &max[skip..]))

@@ -81,7 +81,20 @@ impl Default for Query {
 }
 
 impl Query {
+    /// The start of the time range (inclusive).
+    pub(crate) const fn first_hour(&self) -> u32 {
+        let (first, _) = self.hours;
+        first
+    }
+
+    /// The end of the time range (exclusive).
+    pub(crate) const fn end_hour(&self) -> u32 {
+        let (_, end) = self.hours;
+        end
+    }
+
+    /// Whether any of these hours is in the time range.
     pub(crate) const fn overlaps(&self, (first, end): (u32, u32)) -> bool {
-        self.hours.0 < end && first < self.hours.1
+        self.first_hour() < end && first < self.end_hour()
     }
 }

@@ -97,12 +97,15 @@ impl<'q> Sums<'q> {
         if !query.overlaps((first, end)) {
             return false;
         }
-        *is_coarse |= first < query.hours.0 || query.hours.1 < end;
+        *is_coarse |= first < query.first_hour() || query.end_hour() < end;
         let hours = query.period.map_or((0, 0), |period| {
-            let bounds = *periods.entry(first).or_insert_with(|| period.bounds(first, &query.zone));
-            *is_coarse |= end > bounds.1;
-            if end > bounds.1 { (first, end) } else { bounds }
+            let (period_start, period_end) =
+                *periods.entry(first).or_insert_with(|| period.bounds(first, &query.zone));
+            let exceeds_period = end > period_end;
+            *is_coarse |= exceeds_period;
+            if exceeds_period { (first, end) } else { (period_start, period_end) }
         });
+
         let from = buffer.len();
         for field in &query.group_by {
             buffer.extend_from_slice(field.value(texts[field.column() as usize]).as_bytes());
@@ -120,9 +123,12 @@ impl<'q> Sums<'q> {
     /// so that the misses overlap.
     pub(crate) fn resolve_staged(&mut self) -> Vec<usize> {
         let Self { headers, values, line_index, hasher, staged, buffer, .. } = self;
+
+        // These three steps only load the lines into the cache.
         let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| line_index.find(*hash, |_| true)).collect();
         let starts: Vec<usize> = likely.into_iter().map(|index| headers[*index].values.start).collect();
         black_box(starts.into_iter().filter_map(|start| values.get(start)).fold(0, |all, byte| all ^ byte));
+
         let lines = staged.drain(..).map(|(hash, row)| {
             let text = &buffer[row.values.clone()];
             if let Some(index) = line_index.find(hash, |index| {
@@ -159,24 +165,29 @@ impl<'q> Sums<'q> {
     /// The lines, ordered by group values and then by time. With `top`, the most expensive group comes first.
     pub(crate) fn lines(&self) -> impl Iterator<Item = Line> {
         let mut order: Vec<usize> = (0..self.count()).collect();
-        order.sort_by(|left, right| self.compare(*left, *right)); // A stable sort exploits the runs from sorted segments.
+        // A stable sort exploits the runs from sorted segments.
+        order.sort_by(|left, right| self.compare(*left, *right));
         if let Some(top) = self.query.top {
             let mut groups: Vec<&[usize]> =
                 order.chunk_by(|left, next| self.values(*left) == self.values(*next)).collect();
-            groups.sort_by_cached_key(|group| {
-                Reverse(group.iter().map(|line| self.counters(*line).row()).fold(
-                    (0, 0),
-                    |(cost, tokens), row| {
-                        (row.cost_nano_usd.saturating_add(cost), row.usage.total.saturating_add(tokens))
-                    },
-                ))
-            });
+            groups.sort_by_cached_key(|group| Reverse(self.cost_and_tokens(group)));
             order = groups.into_iter().take(top).flatten().copied().collect();
         }
         order.into_iter().map(|index| {
             let LineHeader { hours, last_hour, .. } = self.headers[index];
             Line { values: self.values(index).into(), hours, last_hour, counters: self.counters(index) }
         })
+    }
+
+    fn cost_and_tokens(&self, lines: &[usize]) -> (u64, u64) {
+        let mut cost: u64 = 0;
+        let mut tokens: u64 = 0;
+        for line in lines {
+            let row = self.counters(*line).row();
+            cost = cost.saturating_add(row.cost_nano_usd);
+            tokens = tokens.saturating_add(row.usage.total);
+        }
+        (cost, tokens)
     }
 
     fn compare(&self, left: usize, right: usize) -> Ordering {

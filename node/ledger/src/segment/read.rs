@@ -41,14 +41,15 @@ pub(crate) fn scan_callers(
             break; // The calling function aborts the query.
         }
         let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(min, max)| {
-            from.is_some_and(|from| max < from.0.data()) || until.is_some_and(|until| until.0.data() < min)
+            from.is_some_and(|(consumer, _)| max < consumer.data())
+                || until.is_some_and(|(consumer, _)| consumer.data() < min)
         });
         if is_outside || !query.filters.iter().all(|filter| may_match(filter, group, file)) {
             continue;
         }
         let mut rows: Vec<usize> = (0..usize::try_from(group.num_rows())?).collect();
         let group = reader.get_row_group(index)?;
-        if from.or(until).is_some() {
+        if from.is_some() || until.is_some() {
             let all = callers_of(&*group)?;
             rows.retain(|row| {
                 from.is_none_or(|from| *from <= all[*row]) && until.is_none_or(|until| all[*row] < *until)
@@ -104,12 +105,14 @@ fn add_row_group(
             return Ok(());
         }
     }
+
     let columns =
         query.group_by.iter().map(|field| Ok((field.column() as usize, read_text(group, field.column())?)));
     let columns = columns.collect::<Result<Vec<_>>>()?;
     let start = read_column::<Int64Type>(group, START_COLUMN)?;
     let until = read_column::<Int64Type>(group, UNTIL_COLUMN)?;
     let hour = |ms: i64| u32::try_from(ms / HOUR_MS).unwrap_or_default();
+
     let mut texts = ColumnValues::default();
     let mut lines: Vec<(usize, usize)> = Vec::with_capacity(rows.len());
     for batch in rows.chunks(STAGED_ROWS) {
@@ -122,6 +125,8 @@ fn add_row_group(
         let staged: Vec<usize> = staged.collect();
         lines.extend(staged.into_iter().zip(sums.resolve_staged()));
     }
+
+    // Skip the counters that are 0 in the whole row group.
     let zero = &0_i64.to_le_bytes()[..];
     let counters = (0..COUNTER_NAMES.len()).filter(|index| {
         !lines.is_empty()

@@ -23,7 +23,8 @@ pub(crate) fn count_changes(file: &VerifiedFile, names: &mut Pseudonymizer) -> R
 
 /// Returns the copy of `old`. Its size is none of `taken_sizes`, because an export tells versions apart by their size.
 pub(crate) fn rewrite(
-    (old, file): (&Segment, &VerifiedFile),
+    old: &Segment,
+    file: &VerifiedFile,
     names: &mut Pseudonymizer,
     taken_sizes: &[u64],
 ) -> Result<(Segment, Vec<u8>)> {
@@ -35,10 +36,13 @@ pub(crate) fn rewrite(
         read_column::<Int64Type>,
     )?;
     replace_names(&mut texts, names);
+
     let consumers = &texts[Column::Consumer as usize];
     // Sorted again, because the old position would reveal how the consumer's name begins.
     let mut order: Vec<usize> = (0..consumers.len()).collect();
     order.sort_by_key(|row| consumers[*row].data());
+
+    // The label is padded until the file has a new size.
     let mut label = old.digest.to_string();
     loop {
         let mut output = new_writer(Vec::new(), Some(("tollgate.replaces", label.clone())))?;

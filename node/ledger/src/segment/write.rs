@@ -72,9 +72,12 @@ pub(crate) fn rollup(segments: &[VerifiedFile], part_rows: usize, output: &File)
     for segment in segments {
         samples.extend(sample_callers(segment, part_rows.div_ceil(SAMPLES_PER_PART))?);
     }
-    samples.sort_by(|one, other| (one.0.data(), one.1.data()).cmp(&(other.0.data(), other.1.data())));
+    samples.sort_by(|(consumer, end_user), (other_consumer, other_end_user)| {
+        (consumer.data(), end_user.data()).cmp(&(other_consumer.data(), other_end_user.data()))
+    });
     let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_PER_PART).skip(1).map(Some).chain([None]).collect();
     ends.dedup();
+
     let query = Query { group_by: Column::ALL.map(Field::Column).to_vec(), ..Query::default() };
     let mut file = new_writer(output, None)?;
     let mut from = None;
@@ -128,6 +131,7 @@ pub(super) fn new_writer<W: Write + Send>(
     let schema = parse_message_type(&format!(
         "message ledger {{ {texts} {times} required int64 prices; {counters} {later} }}"
     ))?;
+
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_statistics_enabled(EnabledStatistics::Chunk)
@@ -160,8 +164,14 @@ fn write_row_group(
         })
     };
     write_texts(&mut group, &Column::ALL[..START_COLUMN])?;
-    write_column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.0) * HOUR_MS))?;
-    write_column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.1) * HOUR_MS))?;
+    write_column::<Int64Type>(
+        &mut group,
+        rows.iter().map(|FlatRow { hours: (start, _), .. }| i64::from(*start) * HOUR_MS),
+    )?;
+    write_column::<Int64Type>(
+        &mut group,
+        rows.iter().map(|FlatRow { hours: (_, until), .. }| i64::from(*until) * HOUR_MS),
+    )?;
     write_column::<Int64Type>(&mut group, prices)?;
     for index in 0..COUNTER_NAMES.len() {
         write_column::<Int64Type>(&mut group, rows.iter().map(|row| row.counters.0[index]))?;
