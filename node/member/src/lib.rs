@@ -23,7 +23,9 @@ use crate::usage_stats::UsageStatsRegistry;
 
 /// The cluster node, its wallet and the runtime that runs them.
 pub struct Member {
+    /// The running node.
     pub node: Node,
+    /// The node's leases, which admit requests.
     pub wallet: Arc<Wallets>,
     /// Usage statistics of past responses.
     pub usage_stats: UsageStatsRegistry,
@@ -83,14 +85,17 @@ impl Member {
         self.node.quorum_problem().or_else(|| {
             // Gossip does not see a partition that is one-way or blocks only TCP.
             let silence = self.wallet.leader_silence().saturating_sub(elapsed);
-            let is_long = silence
-                > LEADER_TIMEOUT.0 + (LEADER_TIMEOUT.1 * self.node.round_trip()).max(self.wallet.latency());
-            is_long.then(|| match self.wallet.current().flushing_for() {
-                flush if flush > silence / 2 => {
-                    format!("the disk is too slow: a flush has taken {} s", flush.as_secs())
-                }
-                _ => format!("the leader has not responded for {} s", silence.as_secs()),
-            })
+            let latency = (LEADER_TIMEOUT_ROUND_TRIPS * self.node.round_trip()).max(self.wallet.latency());
+            if silence <= LEADER_TIMEOUT + latency {
+                return None;
+            }
+
+            let flush = self.wallet.current().flushing_for();
+            if flush > silence / 2 {
+                Some(format!("the disk is too slow: a flush has taken {} s", flush.as_secs()))
+            } else {
+                Some(format!("the leader has not responded for {} s", silence.as_secs()))
+            }
         })
     }
 
@@ -123,7 +128,8 @@ impl Member {
     /// Returns a failure that only a restart can repair. Returns `None` while the disk is full, because a restart would
     /// fail and the node is more useful running.
     pub fn restart_reason(&self) -> Option<String> {
-        self.node.failure().filter(|_| has_disk_space(&self.data))
+        let failure = self.node.failure()?;
+        has_disk_space(&self.data).then_some(failure)
     }
 
     /// Waits until `restart_reason` returns a failure.
@@ -138,9 +144,9 @@ impl Member {
 
     /// Announces through gossip that this node accepts no more requests.
     pub fn announce_draining(&self) {
-        let duty =
+        let state =
             if *self.leave_requested.borrow() { ServingState::Leaving } else { ServingState::Draining };
-        self.node.gossip().announce_serving_state(duty);
+        self.node.gossip().announce_serving_state(state);
     }
 
     /// Reports outstanding usage, transfers leadership and stops the node. Other references to this `Member` remain
@@ -201,7 +207,8 @@ pub const REMOVED_MARKER: &str = "removed";
 const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
 /// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.
 /// The sum is longer than most leader elections.
-const LEADER_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT_ROUND_TRIPS: u32 = 5;
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Timeout for each step of leaving: losing the vote, and being removed.

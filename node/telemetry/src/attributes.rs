@@ -6,8 +6,10 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName};
 use tollgate_upstream::credentials::is_credential;
 
-/// What spans and the access log get unless their own variable is set.
+/// The mapping for spans and the access log, unless their own variable is set.
 const DEFAULT_MAPPING: &str = "agent-session-id:session.id";
+/// The variable that applies to all signals.
+const SHARED_VARIABLE: &str = "OTEL_AIGW_REQUEST_HEADER_ATTRIBUTES";
 const MAX_VALUE_BYTES: usize = 256;
 
 /// Where an attribute is recorded.
@@ -26,47 +28,53 @@ pub(crate) struct Mapping {
     pub(crate) attribute: String,
 }
 
-/// All mappings.
+/// The mappings of all signals.
 #[derive(Debug, Default)]
 pub struct HeaderAttributes(Vec<Arc<Mapping>>);
 
-/// The values of one request.
+/// The values of the mapped headers in one request.
 #[derive(Clone, Default)]
 pub(crate) struct Attributes(Vec<(Arc<Mapping>, Box<str>)>);
 
 impl HeaderAttributes {
     /// Reads the variables. An invalid entry is logged and skipped.
     pub fn from_variables(variable: &dyn Fn(&str) -> Option<String>) -> Self {
-        let mut all: Vec<Arc<Mapping>> = Vec::new();
+        let mut attributes = Self::default();
         let signals = [
-            (Signal::Metrics, "METRICS_", ""),
-            (Signal::Span, "SPAN_", DEFAULT_MAPPING),
-            (Signal::Log, "LOG_", DEFAULT_MAPPING),
+            (Signal::Metrics, "OTEL_AIGW_METRICS_REQUEST_HEADER_ATTRIBUTES", ""),
+            (Signal::Span, "OTEL_AIGW_SPAN_REQUEST_HEADER_ATTRIBUTES", DEFAULT_MAPPING),
+            (Signal::Log, "OTEL_AIGW_LOG_REQUEST_HEADER_ATTRIBUTES", DEFAULT_MAPPING),
         ];
-        for (signal, infix, default) in signals {
-            for (infix, default) in [("", ""), (infix, default)] {
-                let name = format!("OTEL_AIGW_{infix}REQUEST_HEADER_ATTRIBUTES");
-                let list = variable(&name).unwrap_or_else(|| default.to_owned());
-                for entry in list.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-                    match Mapping::parse(signal, entry) {
-                        Ok(new) => {
-                            let is_same =
-                                |old: &Mapping| old.header == new.header || old.label() == new.label();
-                            all.retain(|old| old.signal != signal || !is_same(old));
-                            all.push(Arc::new(new));
-                        }
-                        Err(reason) => tracing::warn!("{name}: ignoring `{entry}`: {reason}"),
-                    }
-                }
-            }
+        for (signal, own_variable, default) in signals {
+            let shared = variable(SHARED_VARIABLE).unwrap_or_default();
+            attributes.add_list(signal, SHARED_VARIABLE, &shared);
+
+            let own = variable(own_variable).unwrap_or_else(|| default.to_owned());
+            attributes.add_list(signal, own_variable, &own);
         }
-        Self(all)
+        attributes
     }
 
+    /// Adds the mappings of one variable. Each replaces an earlier one that has the same header or label.
+    fn add_list(&mut self, signal: Signal, variable: &str, list: &str) {
+        for entry in list.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+            match Mapping::parse(signal, entry) {
+                Ok(new) => {
+                    let is_same = |old: &Mapping| old.header == new.header || old.label() == new.label();
+                    self.0.retain(|old| old.signal != signal || !is_same(old));
+                    self.0.push(Arc::new(new));
+                }
+                Err(reason) => tracing::warn!("{variable}: ignoring `{entry}`: {reason}"),
+            }
+        }
+    }
+
+    /// The mappings of one signal.
     pub(crate) fn of(&self, signal: Signal) -> impl Iterator<Item = &Mapping> {
         self.0.iter().map(|mapping| &**mapping).filter(move |mapping| mapping.signal == signal)
     }
 
+    /// Copies the mapped headers of a request, truncating long values.
     pub(crate) fn read(&self, headers: &HeaderMap) -> Attributes {
         let found = self.0.iter().filter_map(|mapping| {
             let value = std::str::from_utf8(headers.get(&mapping.header)?.as_bytes()).ok()?;

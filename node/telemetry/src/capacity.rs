@@ -22,7 +22,9 @@ pub enum Outcome {
 
 /// Counts a request as waiting, and records its outcome when it is dropped.
 pub struct Waiting {
-    names: (Arc<str>, Arc<str>, &'static str),
+    capacity: Arc<str>,
+    class: Arc<str>,
+    limit: &'static str,
     since: Instant,
     gauge: Gauge,
     pub outcome: Outcome,
@@ -33,16 +35,21 @@ impl Waiting {
         let gauge =
             gauge!(CAPACITY_WAITING, "capacity" => Arc::clone(capacity), "class" => Arc::clone(class));
         gauge.increment(1);
-        let names = (Arc::clone(capacity), Arc::clone(class), *limit);
-        Self { names, since: Instant::now(), gauge, outcome: Outcome::Cancelled }
+        Self {
+            capacity: Arc::clone(capacity),
+            class: Arc::clone(class),
+            limit,
+            since: Instant::now(),
+            gauge,
+            outcome: Outcome::Cancelled,
+        }
     }
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
         self.gauge.decrement(1);
-        let (capacity, class, limit) = &self.names;
-        record(capacity, class, self.outcome, Some((limit, self.since.elapsed())));
+        record(&self.capacity, &self.class, self.outcome, Some((self.limit, self.since.elapsed())));
     }
 }
 
@@ -63,6 +70,12 @@ pub fn record(
     let (limit, waited) = wait.unwrap_or_default();
     histogram!(CAPACITY_WAIT, "capacity" => Arc::clone(capacity), "class" => Arc::clone(class))
         .record(waited);
-    counter!(CAPACITY_REQUESTS, "capacity" => Arc::clone(capacity), "class" => Arc::clone(class), "outcome" => outcome, "limit" => limit)
-        .increment(1);
+    let requests = counter!(
+        CAPACITY_REQUESTS,
+        "capacity" => Arc::clone(capacity),
+        "class" => Arc::clone(class),
+        "outcome" => outcome,
+        "limit" => limit,
+    );
+    requests.increment(1);
 }

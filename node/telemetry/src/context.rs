@@ -107,7 +107,7 @@ pub struct RequestContext {
     pub api_key: Option<Arc<str>>,
     /// The consumer and its agent session, if anything depends on sessions.
     pub session: Option<Arc<str>>,
-    /// The same for the request log alone, if nothing else depends on sessions.
+    /// Like `session`, but set only for the request log, when nothing else depends on sessions.
     pub named_session: Option<Arc<str>>,
     /// The user that a trusted application acts for, if it was read.
     pub end_user: Option<String>,
@@ -250,7 +250,10 @@ impl RequestContext {
 
     /// The backend whose response or error the client gets.
     pub fn backend(&self) -> Option<&Backend> {
-        self.backend_of(self.candidate).filter(|_| self.attempts > 0)
+        if self.attempts == 0 {
+            return None;
+        }
+        self.backend_of(self.candidate)
     }
 
     /// The backend of one of the rule's candidates.
@@ -358,7 +361,10 @@ impl RequestContext {
 /// A provider's error in one line.
 pub fn provider_error(ApiError { message, code, .. }: &ApiError) -> String {
     let line = truncate(message).split_whitespace().collect::<Vec<_>>().join(" ");
-    code.as_ref().map_or_else(|| line.clone(), |code| format!("{line} ({})", truncate(code)))
+    match code {
+        Some(code) => format!("{line} ({})", truncate(code)),
+        None => line,
+    }
 }
 
 /// Returns the upstream's request ID from its response headers.

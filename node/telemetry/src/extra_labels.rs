@@ -36,12 +36,20 @@ enum Source {
 /// The extra labels, and the label sets that have them.
 #[derive(Default)]
 pub struct ExtraLabels {
+    /// The name of each label, and where its value comes from.
     sources: Vec<(String, Source)>,
-    /// The values beyond the limit.
+    /// The value `_other` for every label, which requests beyond the limit get.
     others: String,
     hasher: DefaultHashBuilder,
-    /// The hashes of the label sets, and how many each consumer has added.
-    admitted: Mutex<(HashSet<u64>, HashMap<String, usize>)>,
+    admitted: Mutex<Admitted>,
+}
+
+/// The label sets that count toward the limit.
+#[derive(Default)]
+struct Admitted {
+    hashes: HashSet<u64>,
+    /// How many label sets each consumer has added.
+    by_consumer: HashMap<String, usize>,
 }
 
 impl ExtraLabels {
@@ -99,7 +107,9 @@ impl ExtraLabels {
         if values.len() == self.sources.len() {
             return values.into(); // All are empty.
         }
-        let (sets, by_consumer) = &mut *self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
+
+        let Admitted { hashes: sets, by_consumer } =
+            &mut *self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
         let name = context.consumer.as_ref().map_or("", Consumer::name);
         let mut has_room = |values: &str, is_chosen_by_client: bool| {
             let hash = self.hasher.hash_one((other, values));
@@ -107,11 +117,11 @@ impl ExtraLabels {
                 return true;
             }
             let held = by_consumer.get(name).copied().unwrap_or(0);
-            if sets.len() >= MAX_LABEL_SETS
-                || (is_chosen_by_client
-                    && held > 0
-                    && !is_fair_share(held + 1, MAX_LABEL_SETS - sets.len() - 1))
-            {
+            if sets.len() >= MAX_LABEL_SETS {
+                return false;
+            }
+            let free = MAX_LABEL_SETS - sets.len() - 1;
+            if is_chosen_by_client && held > 0 && !is_fair_share(held + 1, free) {
                 return false;
             }
             by_consumer.insert(name.to_owned(), held + 1);
@@ -120,6 +130,8 @@ impl ExtraLabels {
         if has_room(values, true) {
             return values.into();
         }
+
+        // Try again with only the identity labels.
         let mut identity = String::new();
         for ((_, source), value) in self.sources.iter().zip(values.split(END)) {
             identity.push_str(if matches!(source, Source::Identity(_)) { value } else { "_other" });

@@ -81,19 +81,23 @@ impl Telemetry {
                 }
             });
         }
-        if let (Some(table), Some(session), Some(cost)) =
-            (&self.sessions, &context.session, context.cost_nano_usd)
-        {
-            let consumer = context.consumer.as_ref();
-            let known = consumer.and_then(Consumer::authenticated);
-            let team = known.and_then(|one| one.team.as_deref());
-            let user = known.and_then(|one| one.user.as_deref());
-            let names = [team, user, consumer.map(Consumer::name)].map(Option::unwrap_or_default);
-            table.record(Spender { session, names }, cost);
-        }
+        self.record_session_spend(context);
         if let (Some(traces), Some(ids)) = (&self.traces, &context.span) {
             traces.record(ids, context);
         }
+    }
+
+    fn record_session_spend(&self, context: &RequestContext) {
+        let Some(table) = &self.sessions else { return };
+        let Some(session) = &context.session else { return };
+        let Some(cost) = context.cost_nano_usd else { return };
+
+        let consumer = context.consumer.as_ref();
+        let known = consumer.and_then(Consumer::authenticated);
+        let team = known.and_then(|known| known.team.as_deref()).unwrap_or_default();
+        let user = known.and_then(|known| known.user.as_deref()).unwrap_or_default();
+        let consumer = consumer.map_or("", Consumer::name);
+        table.record(Spender { session, names: [team, user, consumer] }, cost);
     }
 
     /// Flushes all buffered records.

@@ -35,10 +35,18 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     line.field("reply_bytes", &context.reply_bytes);
     write_routing(&mut line, context);
     line.optional("budget", context.budget.as_deref());
-    let session = context.session.as_deref().and_then(|session| Some(session.rsplit_once('/')?.1));
-    line.optional("session", session.filter(|id| *id != NO_SESSION));
-    context.capacity_wait.as_ref().inspect(|wait| write_wait(&mut line, wait));
-    line.optional("guardrails", Some(context.guardrails.all()).filter(|all| !all.is_empty()));
+    if let Some(session) = &context.session
+        && let Some((_consumer, id)) = session.rsplit_once('/')
+        && id != NO_SESSION
+    {
+        line.field("session", id);
+    }
+    if let Some(wait) = &context.capacity_wait {
+        write_wait(&mut line, wait);
+    }
+    if !context.guardrails.all().is_empty() {
+        line.field("guardrails", context.guardrails.all());
+    }
     line.optional("upstream_request_id", context.upstream_request_id.as_deref());
     line.optional("client_retry", context.client_retry.as_deref());
     if let Some((usage, certainty)) = context.usage {
@@ -80,7 +88,9 @@ fn write_routing(line: &mut Line<'_>, context: &RequestContext) {
     line.resource("gateway", &rule.gateway);
     line.resource("route", &rule.route);
     line.optional("rule", rule.name.as_deref());
-    if let Some(candidate) = rule.candidates.get(context.candidate).filter(|_| context.attempts > 0) {
+    if context.attempts > 0
+        && let Some(candidate) = rule.candidates.get(context.candidate)
+    {
         line.resource("backend", &candidate.backend.name);
         line.field("attempts", &context.attempts);
     }
@@ -94,7 +104,9 @@ fn write_wait(line: &mut Line<'_>, wait: &CapacityWait) {
     line.field("capacity_limit", wait.limit);
     if let Some((class, owner)) = &wait.behind {
         line.field("capacity_behind_class", &**class);
-        line.optional("capacity_behind", Some(&**owner).filter(|owner| !owner.is_empty()));
+        if !owner.is_empty() {
+            line.field("capacity_behind", &**owner);
+        }
     }
 }
 
@@ -145,7 +157,7 @@ impl Line<'_> {
         self.unescaped(name, &[&resource.namespace, slash, &resource.name]);
     }
 
-    /// `Display` would take as long as a third of the line.
+    /// Writes an IPv4 address octet by octet, because `Display` would take a third of the time for the whole line.
     fn address(&mut self, name: &'static str, address: SocketAddr) {
         let SocketAddr::V4(address) = address else { return self.field(name, &address) };
         self.name(name);

@@ -26,24 +26,30 @@ impl MetricNames {
         for metric in text.split_inclusive("\n\n") {
             let name = metric.split(' ').nth(2).unwrap_or_default(); // After `# HELP` or `# TYPE`.
             let has_twin = WITH_SECONDS.contains(&name);
-            let unwanted = if has_twin || name == OF_SESSIONS {
-                Some(Self::Envoy)
-            } else {
-                (name == OF_SERVERS).then_some(Self::Tollgate)
+            let is_exported = match self {
+                Self::Both => true,
+                Self::Tollgate => name != OF_SERVERS,
+                Self::Envoy => !has_twin && name != OF_SESSIONS,
             };
-            if unwanted != Some(self) {
+            if is_exported {
                 out.push_str(metric);
             }
-            for line in metric.split_inclusive('\n').filter(|_| has_twin && self != Self::Tollgate) {
-                let Some((before, after)) = line.split_once(name) else {
-                    out.push_str(line);
-                    continue;
-                };
-                let after =
-                    after.replacen(r#",gen_ai_response_model="""#, r#",gen_ai_response_model="unknown""#, 1);
-                out.extend([before, name, "_seconds", &after]);
+            if has_twin && self != Self::Tollgate {
+                push_envoy_twin(&mut out, metric, name);
             }
         }
         out
+    }
+}
+
+/// Appends a copy of a metric as Envoy AI Gateway exports it: with `_seconds`, and `unknown` for an empty model.
+fn push_envoy_twin(out: &mut String, metric: &str, name: &str) {
+    for line in metric.split_inclusive('\n') {
+        let Some((before, after)) = line.split_once(name) else {
+            out.push_str(line);
+            continue;
+        };
+        let after = after.replacen(r#",gen_ai_response_model="""#, r#",gen_ai_response_model="unknown""#, 1);
+        out.extend([before, name, "_seconds", &after]);
     }
 }

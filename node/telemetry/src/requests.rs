@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use tollgate_crds::NO_SESSION;
+use tollgate_crds::{NO_SESSION, ResourceName};
 use tollgate_identity::consumer::{Consumer, key_name};
 use tollgate_ledger::requests::{self, GuardrailResult, Request, Tokens};
 use tollgate_ratelimit::Certainty;
@@ -16,13 +16,20 @@ use super::text::truncate;
 
 /// A shorter wait for capacity is no incident.
 const MIN_WAIT: Duration = Duration::from_secs(1);
-/// Of more failed attempts, the first ones and the last are kept.
+/// The max number of failed attempts in a record. If there are more, the first ones and the last are kept.
 const MAX_ATTEMPTS: usize = 8;
 
 /// The kind of an incident, and what explains it first.
 pub(super) struct Incident<'a> {
     kind: &'static str,
     summary: Cow<'a, str>,
+}
+
+/// Reused buffers for the names that a record borrows.
+#[derive(Default)]
+struct NameBuffers {
+    route: String,
+    backend: String,
 }
 
 /// Passes the request's record to `receive`. For most requests, this allocates nothing.
@@ -32,33 +39,40 @@ pub(super) fn with_record(
     receive: impl FnOnce(&Request<'_>),
 ) {
     thread_local! {
-        static NAMES: RefCell<[String; 2]> = RefCell::default();
+        static NAMES: RefCell<NameBuffers> = RefCell::default();
     }
-    NAMES.with_borrow_mut(|texts| {
-        let names =
-            [context.rule.as_ref().map(|rule| &rule.route), context.backend().map(|backend| &backend.name)];
-        for (text, name) in texts.iter_mut().zip(names) {
-            text.clear();
-            text.extend(name.into_iter().flat_map(|name| [&*name.namespace, "/", &name.name]));
-        }
-        receive(&record(context, incident, texts));
+    NAMES.with_borrow_mut(|names| {
+        write_name(&mut names.route, context.rule.as_ref().map(|rule| &rule.route));
+        write_name(&mut names.backend, context.backend().map(|backend| &backend.name));
+        receive(&record(context, incident, names));
     });
+}
+
+/// Replaces the text in `buffer` with `namespace/name`, or with nothing.
+fn write_name(buffer: &mut String, name: Option<&ResourceName>) {
+    buffer.clear();
+    if let Some(name) = name {
+        buffer.extend([&*name.namespace, "/", &name.name]);
+    }
+}
+
+/// The ID of the request's agent session, without its consumer.
+fn session_id(context: &RequestContext) -> Option<&str> {
+    let session = context.session.as_ref().or(context.named_session.as_ref())?;
+    let (_consumer, id) = session.rsplit_once('/')?;
+    (id != NO_SESSION).then_some(id)
 }
 
 fn record<'a>(
     context: &'a RequestContext,
     incident: Option<&Incident<'_>>,
-    [route, backend]: &'a [String; 2],
+    NameBuffers { route, backend }: &'a NameBuffers,
 ) -> Request<'a> {
     let text = |text: Option<&'a str>| Cow::Borrowed(truncate(text.unwrap_or_default()));
     let consumer = context.consumer.as_ref().map_or("", Consumer::name);
     let attempts = &context.failed_attempts;
     let known = context.consumer.as_ref().and_then(Consumer::authenticated);
-    let session = context
-        .session
-        .as_ref()
-        .or(context.named_session.as_ref())
-        .and_then(|name| Some(name.rsplit_once('/')?.1));
+
     let budget =
         context.budget.as_deref().or_else(|| attempts.iter().find_map(|attempt| attempt.budget.as_deref()));
     let kept = attempts
@@ -70,15 +84,19 @@ fn record<'a>(
         phase: one.phase.to_owned(),
         result: one.result.to_owned(),
     });
-    let tool_error = context
-        .mcp
-        .as_ref()
-        .and_then(|message| message.error.as_deref())
-        .filter(|_| context.end == EndReason::Complete);
-    let explain =
-        |error| with_provider_error(context, "the MCP server reported an error", Some(truncate(error)));
-    let message =
-        incident.map(|incident| incident.message(context).into()).or_else(|| tool_error.map(explain));
+
+    let tool_error = match &context.mcp {
+        Some(message) if context.end == EndReason::Complete => message.error.as_deref(),
+        _ => None,
+    };
+    let message = if let Some(incident) = incident {
+        incident.message(context).into()
+    } else if let Some(error) = tool_error {
+        with_provider_error(context, "the MCP server reported an error", Some(truncate(error)))
+    } else {
+        Cow::default()
+    };
+
     Request {
         time_ms: clock::unix_ms(),
         request_id: context.request_id().into(),
@@ -88,14 +106,14 @@ fn record<'a>(
         user: text(known.and_then(|known| known.user.as_deref())),
         end_user: text(context.end_user.as_deref()),
         key: text(key_name(consumer, context.api_key.as_deref())),
-        session: text(session.filter(|id| *id != NO_SESSION)),
+        session: text(session_id(context)),
         model: text(Some(&context.original_model)),
         route: route.into(),
         backend: backend.into(),
         reason: if tool_error.is_some() { "mcp_error" } else { context.end.name() }.into(),
         kind: text(incident.map(|incident| incident.kind)),
         status: context.status.as_u16(),
-        message: message.unwrap_or_default(),
+        message,
         method: text(Some(context.method.as_str())),
         path: text(Some(&context.path)),
         client: Some(context.client.to_canonical()),
@@ -148,8 +166,10 @@ impl<'a> Incident<'a> {
                     ("flagged", "".into())
                 } else if let Some(text) = skipped_backend_message(context) {
                     ("failed_over", text.into())
+                } else if long_wait(context).is_some() {
+                    ("waited", "".into())
                 } else {
-                    long_wait(context).map(|_| ("waited", "".into()))?
+                    return None;
                 }
             }
             EndReason::Refused(_) => ("refused", explained(&context.client_message)),
@@ -161,18 +181,20 @@ impl<'a> Incident<'a> {
         Some(Self { kind, summary })
     }
 
+    /// The summary, followed by a long wait, the flagged rules and the earlier attempts.
     fn message(&self, context: &RequestContext) -> String {
-        let attempts = context.failed_attempts.iter().map(|attempt| failed_attempt(context, attempt));
-        let earlier = attempts
-            .filter(|attempt| attempt.message != truncate(&self.summary))
-            .map(|attempt| format!("{} did not serve: {}", attempt.backend, attempt.message));
-        let parts: Vec<String> = (!self.summary.is_empty())
-            .then(|| self.summary.to_string())
-            .into_iter()
-            .chain(long_wait(context).map(CapacityWait::describe))
-            .chain(context.guardrails.flagged())
-            .chain(earlier)
-            .collect();
+        let mut parts = Vec::new();
+        if !self.summary.is_empty() {
+            parts.push(self.summary.to_string());
+        }
+        parts.extend(long_wait(context).map(CapacityWait::describe));
+        parts.extend(context.guardrails.flagged());
+        for attempt in &context.failed_attempts {
+            let attempt = failed_attempt(context, attempt);
+            if attempt.message != truncate(&self.summary) {
+                parts.push(format!("{} did not serve: {}", attempt.backend, attempt.message));
+            }
+        }
         truncate(&parts.join("; ")).to_owned()
     }
 }

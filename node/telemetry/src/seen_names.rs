@@ -19,6 +19,9 @@ impl SeenNames {
     pub(super) fn insert(&self, backend: &ResourceName, name: &str) -> Option<bool> {
         let key = format!("{backend} {name}");
         let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        (names.len() < MAX_NAMES || names.contains(&key)).then(|| names.insert(key))
+        if names.len() >= MAX_NAMES && !names.contains(&key) {
+            return None;
+        }
+        Some(names.insert(key))
     }
 }

@@ -36,6 +36,15 @@ pub struct SpanIds {
     parent: Option<u64>,
 }
 
+/// The content of a W3C `traceparent` header.
+#[derive(Clone, Copy)]
+struct TraceParent {
+    trace: u128,
+    span: u64,
+    is_sampled: bool,
+}
+
+/// Samples requests, queues their spans and exports them in batches.
 pub(super) struct TraceExporter {
     collector: Collector,
     /// The fraction of traces to sample.
@@ -66,7 +75,9 @@ impl TraceExporter {
     /// but does not stop the node, because platforms often set these variables for all their workloads.
     pub(super) fn start(env: EnvLookup<'_>) -> Result<Option<Arc<Self>>, SpawnError> {
         let result = Self::from_env(env).inspect_err(|error| tracing::warn!("tracing is disabled: {error}"));
-        let Some(traces) = result.ok().flatten().map(Arc::new) else { return Ok(None) };
+        let Ok(Some(traces)) = result else { return Ok(None) };
+
+        let traces = Arc::new(traces);
         let exporter = Arc::clone(&traces);
         threads::spawn_periodic("traces", EXPORT_INTERVAL, move || {
             exporter.export().map_err(|error| error.to_string())
@@ -100,18 +111,22 @@ impl TraceExporter {
     /// the headers unchanged.
     pub(super) fn begin_span(&self, headers: &mut HeaderMap) -> Option<SpanIds> {
         let parent = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
-        let trace = parent.map_or_else(|| rand::random::<u128>().max(1), |(trace, ..)| trace);
+        let trace = parent.map_or_else(|| rand::random::<u128>().max(1), |parent| parent.trace);
         let sample = f64::from(u32::try_from(trace % u128::from(u32::MAX)).ok()?) / f64::from(u32::MAX);
-        if !parent.filter(|_| self.is_parent_based).map_or(sample < self.ratio, |(.., is_sampled)| is_sampled)
-        {
+        let is_sampled = match parent {
+            Some(parent) if self.is_parent_based => parent.is_sampled,
+            _ => sample < self.ratio,
+        };
+        if !is_sampled {
             return None;
         }
+
         if parent.is_none() {
             headers.remove("tracestate");
         }
         let span = rand::random::<u64>().max(1);
         headers.insert(TRACEPARENT, HeaderValue::try_from(format!("00-{trace:032x}-{span:016x}-01")).ok()?);
-        Some(SpanIds { trace, span, parent: parent.map(|(_, span, _)| span) })
+        Some(SpanIds { trace, span, parent: parent.map(|parent| parent.span) })
     }
 
     pub(super) fn record(&self, ids: &SpanIds, context: &RequestContext) {
@@ -141,7 +156,9 @@ impl TraceExporter {
         while let unsent @ 1.. = spans.len() {
             let mut batch = Vec::new();
             let mut weight = 0;
-            while let Some(span) = (weight < BATCH_SIZE).then(|| spans.next()).flatten() {
+            while weight < BATCH_SIZE
+                && let Some(span) = spans.next()
+            {
                 weight += span.weight();
                 batch.push(span.into_data());
             }
@@ -153,8 +170,8 @@ impl TraceExporter {
     }
 }
 
-/// Parses a W3C `traceparent` header into the trace ID, the span ID and the sampled flag.
-fn parse_traceparent(header: &str) -> Option<(u128, u64, bool)> {
+/// Parses a W3C `traceparent` header.
+fn parse_traceparent(header: &str) -> Option<TraceParent> {
     let mut parts = header.split('-');
     let mut next = |digits| {
         let part = parts.next().filter(|part| {
@@ -167,7 +184,7 @@ fn parse_traceparent(header: &str) -> Option<(u128, u64, bool)> {
     let span = next(16)?;
     let flags = next(2)?;
     let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
-    is_valid.then_some((trace, u64::try_from(span).ok()?, flags & 1 == 1))
+    is_valid.then_some(TraceParent { trace, span: u64::try_from(span).ok()?, is_sampled: flags & 1 == 1 })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What responses have shown a model to cost at a backend, where that is more than the price of the requested name.
+//! The price of a model at a backend, learned from responses that cost more than the requested model's price.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,12 +21,15 @@ impl LearnedPrice {
     /// Records the prices of a response. A higher one applies at once.
     pub fn record(&self, prices: [PerMillion; 2]) {
         for (known, seen) in self.0.iter().zip(prices) {
-            let next = |old: u64| Some(seen.max(old - old.saturating_sub(seen) / DECAY_DIVISOR));
+            let next = |old: u64| {
+                let decayed = old - old.saturating_sub(seen) / DECAY_DIVISOR;
+                Some(seen.max(decayed))
+            };
             let _always_ok = known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         }
     }
 
-    /// The cost of so many input and output tokens, in nano-dollars.
+    /// The cost of this many input and output tokens, in nano-dollars.
     pub fn cost(&self, tokens: [u64; 2]) -> Amount {
         let parts = self
             .0

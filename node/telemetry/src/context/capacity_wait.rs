@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A request's wait in the queue of a Capacity. If it waited in several, this is the last, with the time of all.
+/// A request's wait in the queue of a Capacity. If the request waited in several queues, the fields describe the last
+/// one, and the duration covers all.
 pub struct CapacityWait {
     pub capacity: Arc<str>,
     pub class: Arc<str>,
@@ -12,7 +13,7 @@ pub struct CapacityWait {
     pub limit: &'static str,
     /// The class and the owner of the requests that went first or had used the most.
     pub behind: Option<(Arc<str>, Arc<str>)>,
-    /// The waits that have ended.
+    /// The total time of the waits that have ended.
     pub before: Duration,
     /// Set while the request waits.
     pub since: Option<Instant>,

@@ -1,6 +1,6 @@
-//! What the rules of Guardrails have done with a request and its response. It never has any content.
+//! What the rules of Guardrails have done with a request and its response. The results never quote any content.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use http::StatusCode;
 use serde::Serialize;
@@ -11,17 +11,17 @@ use crate::SpanContent;
 /// What a rule has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It has read everything, and found nothing.
+    /// The rule has read everything, and found nothing.
     Passed,
     Masked,
     Blocked,
-    /// It has found something, and only monitors.
+    /// The rule has found something, and only monitors.
     Flagged,
     /// Some content could not be read.
     Unreadable,
-    /// It has found something in signed thinking, which cannot be changed.
+    /// The rule has found something in signed thinking, which cannot be changed.
     Unmasked,
-    /// Its service gave no decision.
+    /// The rule's service gave no decision.
     Failed,
 }
 
@@ -33,7 +33,7 @@ pub struct RuleResult {
     pub result: &'static str,
 }
 
-/// Distinct results. A rule has passed only if nothing else is known about it.
+/// The distinct results of a request. A rule counts as passed in a phase only if it has no other result there.
 #[derive(Debug, Default)]
 pub struct Results(Vec<RuleResult>);
 
@@ -41,6 +41,7 @@ pub struct Results(Vec<RuleResult>);
 #[derive(Default)]
 pub struct PendingCheck(Mutex<Pending>);
 
+/// When this is dropped, it completes the context and then drops it, which records the request.
 #[derive(Default)]
 struct Pending {
     context: Option<Box<RequestContext>>,
@@ -74,15 +75,21 @@ impl Outcome {
 impl Results {
     pub fn add(&mut self, rule: &Arc<str>, phase: &'static str, result: &'static str) {
         let passed = Outcome::Passed.name();
-        let is_same = |known: &RuleResult| (&known.rule, known.phase) == (rule, phase);
-        if !self.0.iter().any(|known| is_same(known) && [known.result, passed].contains(&result)) {
-            self.0.retain(|known| !(is_same(known) && known.result == passed));
-            self.0.push(RuleResult { rule: Arc::clone(rule), phase, result });
+        let is_same_check = |known: &RuleResult| known.rule == *rule && known.phase == phase;
+        let is_redundant =
+            self.0.iter().any(|known| is_same_check(known) && (known.result == result || result == passed));
+        if is_redundant {
+            return;
         }
+
+        self.0.retain(|known| !(is_same_check(known) && known.result == passed));
+        self.0.push(RuleResult { rule: Arc::clone(rule), phase, result });
     }
 
     pub fn extend(&mut self, other: &Self) {
-        other.0.iter().for_each(|one| self.add(&one.rule, one.phase, one.result));
+        for RuleResult { rule, phase, result } in other.all() {
+            self.add(rule, phase, result);
+        }
     }
 
     pub fn all(&self) -> &[RuleResult] {
@@ -94,7 +101,7 @@ impl Results {
         self.0.iter().any(|RuleResult { phase, result, .. }| {
             let is_any = |outcomes: &[Outcome]| outcomes.iter().any(|outcome| outcome.name() == *result);
             is_any(&[Outcome::Flagged, Outcome::Unmasked])
-                || *phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked])
+                || (*phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked]))
         })
     }
 
@@ -109,20 +116,25 @@ impl Results {
 
 impl PendingCheck {
     pub fn add(&self, results: &Results) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).results.extend(results);
+        self.lock().results.extend(results);
     }
 
     pub fn refuse(&self, refusal: Refused) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).refusal = Some(refusal);
+        self.lock().refusal = Some(refusal);
     }
 
     /// Changes the content of the request's span.
     pub fn with_content(&self, change: impl FnOnce(&mut SpanContent)) {
-        change(self.0.lock().unwrap_or_else(PoisonError::into_inner).content.get_or_insert_default());
+        change(self.lock().content.get_or_insert_default());
     }
 
+    /// Holds a finished request's context until the check is dropped.
     pub(crate) fn keep(&self, context: RequestContext) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).context = Some(Box::new(context));
+        self.lock().context = Some(Box::new(context));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Pending> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

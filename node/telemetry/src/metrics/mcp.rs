@@ -80,7 +80,10 @@ pub(super) fn record(
             Some(context.end.name())
         }
     };
-    let backend = context.rule.as_ref().and_then(|rule| rule.name.clone()).filter(|_| context.attempts > 0);
+    let backend = match &context.rule {
+        Some(rule) if context.attempts > 0 => rule.name.clone(),
+        _ => None,
+    };
     let extra: Vec<Label> =
         extra_labels.labels(&extra_labels.admit(&(method, error, &backend), values, context)).collect();
     let key = |name: &'static str, labels: &[Label]| Key::from_parts(name, [labels, &extra].concat());
@@ -90,12 +93,14 @@ pub(super) fn record(
         Label::new("mcp.backend", backend.unwrap_or_default()),
     ];
     labels.extend(error.map(|reason| Label::from_static_parts("error.type", reason)));
+
     let count = |name, labels: &[Label], amount| {
         recorder.register_counter(&key(name, labels), &METADATA).increment(amount);
     };
     let observe = |name, labels: &[Label], duration: Duration| {
         recorder.register_histogram(&key(name, labels), &METADATA).record(duration);
     };
+
     count(METHOD_COUNT, &labels, 1);
     if info.progress > 0 {
         count(PROGRESS, &[], info.progress);

@@ -24,8 +24,9 @@ pub(crate) enum Evidence {
 /// The names that are labels, and who brought them in.
 #[derive(Default)]
 pub(crate) struct ModelNames {
+    /// The names that a route lists or a response has repeated.
     known: HashSet<String>,
-    /// The names that failed, and those that were served.
+    /// All other names, in two classes: those that failed, and those that were served.
     unknown: [HashSet<String>; 2],
     label_sets: usize,
     added_by: HashMap<String, Added>,
@@ -41,12 +42,14 @@ struct Added {
 impl ModelNames {
     /// Whether a new label set may have the name `model`. If so, it is counted.
     pub(crate) fn allow(&mut self, model: &str, evidence: Evidence, consumer: Option<&str>) -> bool {
-        let consumer = consumer.filter(|_| evidence != Evidence::Route);
+        // A name that a route lists does not count against the consumer.
+        let consumer = if evidence == Evidence::Route { None } else { consumer };
         let is_known = matches!(evidence, Evidence::Route | Evidence::Response);
         let class = usize::from(evidence == Evidence::Success);
         let is_new = !is_known
             && !self.known.contains(model)
             && !self.unknown.iter().any(|names| names.contains(model));
+
         let mut added = consumer.and_then(|name| self.added_by.get(name).copied()).unwrap_or_default();
         let has_room = |held: usize, used: usize, limit: usize| {
             used < limit && (held == 0 || is_fair_share(held + 1, limit - used - 1))
@@ -56,6 +59,7 @@ impl ModelNames {
         {
             return false;
         }
+
         self.label_sets += 1;
         if is_new {
             self.unknown[class].insert(model.to_owned());
@@ -64,7 +68,9 @@ impl ModelNames {
             self.known.insert(model.to_owned());
         }
         added.label_sets += 1;
-        self.added_by.extend(consumer.map(|name| (name.to_owned(), added)));
+        if let Some(consumer) = consumer {
+            self.added_by.insert(consumer.to_owned(), added);
+        }
         true
     }
 }

@@ -4,7 +4,6 @@
 //! cached. Clients choose model names, so `model_names` limits which of them become labels.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hashbrown::{Equivalent, HashMap, HashSet};
@@ -27,8 +26,16 @@ const OTHER_ERROR: &str = "_OTHER";
 #[derive(Default)]
 pub(super) struct ModelMetrics {
     instruments: ArcSwap<HashMap<OwnedLabels, Arc<Instruments>>>,
-    /// With the label sets that they have allowed, without extra labels. Also serializes the changes to `instruments`.
-    model_names: Mutex<(ModelNames, HashSet<OwnedLabels>)>,
+    /// This lock also serializes the changes to `instruments`.
+    limits: Mutex<ModelLimits>,
+}
+
+/// Tracks which model names are labels.
+#[derive(Default)]
+struct ModelLimits {
+    names: ModelNames,
+    /// The label sets that `names` has allowed, without extra labels.
+    allowed: HashSet<OwnedLabels>,
 }
 
 /// The key of the instrument cache. It is stored with `String` and looked up with `&str`.
@@ -88,6 +95,13 @@ const HISTOGRAMS: [(&str, Option<&str>); 8] = [
     (TOKEN_USAGE, Some("reasoning")),
 ];
 
+// Positions in `HISTOGRAMS`.
+const DURATION_INDEX: usize = 0;
+const FIRST_TOKEN_INDEX: usize = 1;
+const PER_TOKEN_INDEX: usize = 2;
+const TOKEN_USAGE_INDEX: usize = 3;
+
+/// The metric handles of one label set.
 struct Instruments {
     labels: Vec<Label>,
     failed: bool,
@@ -105,10 +119,10 @@ impl ModelMetrics {
         extra: &str,
     ) {
         // HTTPRoute and MCP requests have no operation, so they get no GenAI metrics.
-        let is_model_call = context.attempts > 0 && !context.operation.is_empty();
-        let Some(rule) = context.rule.as_ref().filter(|_| is_model_call) else {
+        if context.attempts == 0 || context.operation.is_empty() {
             return;
-        };
+        }
+        let Some(rule) = &context.rule else { return };
         let candidate = &rule.candidates[context.candidate];
         let failed = context.end != EndReason::Complete;
 
@@ -139,7 +153,7 @@ impl ModelMetrics {
         rule: &Rule,
         context: &RequestContext,
     ) -> Arc<Instruments> {
-        let mut guard = self.model_names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
         let current = self.instruments.load_full();
         let evidence = if rule.models.contains(&context.original_model) {
             Evidence::Route
@@ -152,8 +166,9 @@ impl ModelMetrics {
         };
         let consumer =
             context.consumer.as_ref().and_then(Consumer::authenticated).map(|known| &*known.full_name);
+
         // Models and extra labels have separate limits, so that neither crowds out the other.
-        let (names, allowed) = &mut *guard;
+        let ModelLimits { names, allowed } = &mut *guard;
         let base = Labels { extra: "", ..labels };
         let has_label = allowed.contains(&base) || names.allow(base.original_model, evidence, consumer);
         let base = if has_label { base } else { base.with_other_model() };
@@ -188,11 +203,14 @@ impl Instruments {
             Self { labels: common, failed: labels.failed, histograms: Default::default(), cost };
         // Extra labels multiply the series, so their empty histograms are left out.
         if extra_labels.labels(labels.extra).next().is_none() {
-            (0..HISTOGRAMS.len()).for_each(|index| _ = instruments.histogram(recorder, index));
+            for index in 0..HISTOGRAMS.len() {
+                instruments.histogram(recorder, index);
+            }
         }
         instruments
     }
 
+    /// Returns one of [`HISTOGRAMS`], registering it at its first use.
     fn histogram(&self, recorder: &PrometheusRecorder, index: usize) -> &Histogram {
         self.histograms[index].get_or_init(|| {
             let (name, token_type) = HISTOGRAMS[index];
@@ -204,25 +222,29 @@ impl Instruments {
     }
 
     fn record(&self, recorder: &PrometheusRecorder, context: &RequestContext) {
-        let usage = context.usage.map(|(usage, _)| usage);
-        let timing = &context.timing;
-        if usage.is_some() {
-            self.cost.increment(context.cost_nano_usd.unwrap_or_default());
+        let observe = |index: usize, value: f64| self.histogram(recorder, index).record(value);
+        observe(DURATION_INDEX, context.started.elapsed().as_secs_f64());
+
+        let Some((usage, _)) = context.usage else { return };
+        self.cost.increment(context.cost_nano_usd.unwrap_or_default());
+
+        if context.streamed {
+            if let Some(time) = context.timing.time_to_first(context.started) {
+                observe(FIRST_TOKEN_INDEX, time.as_secs_f64());
+            }
+            if let Some(time) = context.timing.time_per_token(usage.output) {
+                observe(PER_TOKEN_INDEX, time.as_secs_f64());
+            }
         }
-        let streamed = usage.filter(|_| context.streamed);
-        let times = [
-            Some(context.started.elapsed()),
-            streamed.and_then(|_| timing.time_to_first(context.started)),
-            streamed.and_then(|usage| timing.time_per_token(usage.output)),
-        ];
-        let tokens = usage.map_or([0; 5], |usage| {
-            [usage.input, usage.output, usage.cached_input, usage.cache_creation_input, usage.reasoning]
-        });
-        #[expect(clippy::cast_precision_loss, reason = "token counts are far below 2^52")]
-        let tokens = tokens.map(|count| (count > 0).then_some(count as f64));
-        let values = times.map(|time| time.as_ref().map(Duration::as_secs_f64)).into_iter().chain(tokens);
-        for (index, value) in values.enumerate() {
-            value.inspect(|value| self.histogram(recorder, index).record(*value));
+
+        let tokens =
+            [usage.input, usage.output, usage.cached_input, usage.cache_creation_input, usage.reasoning];
+        for (offset, count) in tokens.into_iter().enumerate() {
+            if count > 0 {
+                #[expect(clippy::cast_precision_loss, reason = "token counts are far below 2^52")]
+                let count = count as f64;
+                observe(TOKEN_USAGE_INDEX + offset, count);
+            }
         }
     }
 }

@@ -93,10 +93,12 @@ impl Settings {
             env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
                 .or_else(|| env(&format!("OTEL_EXPORTER_OTLP_{name}")))
         };
-        let is_enabled = !is("OTEL_SDK_DISABLED", "true") && !is("OTEL_TRACES_EXPORTER", "none");
-        let Some(mut url) = otlp("ENDPOINT").filter(|_| is_enabled).map(|url| url.trim().to_owned()) else {
+        if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
             return Ok(None);
-        };
+        }
+        let Some(url) = otlp("ENDPOINT") else { return Ok(None) };
+
+        let mut url = url.trim().to_owned();
         let protocol = match otlp("PROTOCOL").map(|name| name.to_ascii_lowercase()).as_deref() {
             None | Some("http/protobuf") => Protocol::HttpBinary,
             Some("grpc") => Protocol::Grpc,
@@ -113,6 +115,7 @@ impl Settings {
         let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
         let uri = uri.ok_or(SettingsError::Endpoint)?;
+
         let headers = parse_pairs(otlp("HEADERS"));
         if headers
             .iter()
@@ -123,6 +126,7 @@ impl Settings {
         for name in ["CERTIFICATE", "CLIENT_CERTIFICATE"].into_iter().filter(|name| otlp(name).is_some()) {
             tracing::warn!("OTEL_EXPORTER_OTLP_{name} is ignored: traces use the node's TLS settings");
         }
+
         let timeout_ms = otlp("TIMEOUT").and_then(|text| text.parse::<u32>().ok()).filter(|ms| *ms > 0);
         let mut resource = vec![("service.name".to_owned(), "tollgate".to_owned())];
         resource.extend(parse_pairs(env("OTEL_RESOURCE_ATTRIBUTES")));
@@ -182,6 +186,7 @@ impl Collector {
     }
 }
 
+/// Sends the exporter's HTTP requests through the node's own client.
 #[derive(Clone, Debug)]
 struct NodeClient {
     timeout: Duration,

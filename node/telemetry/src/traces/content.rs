@@ -13,8 +13,10 @@ use tollgate_ledger::content::Share;
 
 /// The default limit of OpenTelemetry's SDKs.
 const MAX_ATTRIBUTES: usize = 128;
-/// For the messages of the prompt, and for those of the response.
+/// The size limit for the prompt's messages. The response has the same limit.
 const MAX_BYTES: usize = 64 << 10;
+/// The JSON around a part, if the part is the only one of its message.
+const MESSAGE_OVERHEAD_BYTES: usize = r#"{"role":"assistant","parts":[]},"#.len();
 const MAX_PART_BYTES: usize = 16 << 10;
 /// OpenInference's names for attributes that every span has.
 const ALIASES: [(&str, &str); 3] = [
@@ -31,16 +33,22 @@ pub struct SpanContent {
     pub endpoint: Option<Endpoint>,
     pub request: Bytes,
     pub response: Bytes,
+    /// Counts the bodies against the node's memory limit until the span is dropped.
     pub memory: Vec<Share>,
 }
 
 impl SpanContent {
+    /// Adds the content under the names of each selected convention.
     pub(super) fn add_to(&self, attributes: &mut Vec<KeyValue>) {
         let input = newest(transcript::of_request(self.endpoint, &self.request));
-        let output =
-            (!self.response.is_empty()).then(|| transcript::of_response(self.endpoint, &self.response));
-        let output = newest(output.into_iter().collect());
-        let [input_json, output_json] = [&input, &output].map(|messages| json!(messages).to_string());
+        let output = if self.response.is_empty() {
+            Vec::new()
+        } else {
+            newest(vec![transcript::of_response(self.endpoint, &self.response)])
+        };
+        let input_json = json!(input).to_string();
+        let output_json = json!(output).to_string();
+
         if self.conventions.contains(&SpanConvention::OpenTelemetry) {
             attributes.push(KeyValue::new("gen_ai.input.messages", input_json.clone()));
             attributes.push(KeyValue::new("gen_ai.output.messages", output_json.clone()));
@@ -48,14 +56,17 @@ impl SpanContent {
         if !self.conventions.contains(&SpanConvention::OpenInference) {
             return;
         }
+
         for (name, alias) in ALIASES {
             let value =
                 attributes.iter().find(|known| known.key.as_str() == name).map(|known| known.value.clone());
             attributes.extend(value.map(|value| KeyValue::new(alias, value)));
         }
-        let kind = self
-            .endpoint
-            .map_or("TOOL", |endpoint| if endpoint == Endpoint::Embeddings { "EMBEDDING" } else { "LLM" });
+        let kind = match self.endpoint {
+            None => "TOOL",
+            Some(Endpoint::Embeddings) => "EMBEDDING",
+            Some(_) => "LLM",
+        };
         attributes.extend([
             KeyValue::new("openinference.span.kind", kind),
             KeyValue::new("input.value", input_json),
@@ -63,23 +74,28 @@ impl SpanContent {
             KeyValue::new("output.value", output_json),
             KeyValue::new("output.mime_type", "application/json"),
         ]);
-        for (list, messages) in [("llm.output_messages", output), ("llm.input_messages", input)]
-            .into_iter()
-            .filter(|_| kind == "LLM")
-        {
-            let mut room = Some(MAX_ATTRIBUTES.saturating_sub(attributes.len()));
-            let fits = |fields: &Vec<_>| {
-                room = room.and_then(|room| room.checked_sub(fields.len()));
-                room.is_some()
-            };
-            let kept: Vec<_> = messages.into_iter().rev().map(flattened).take_while(fits).collect();
-            for (index, fields) in kept.into_iter().rev().enumerate() {
-                attributes.extend(
-                    fields
-                        .into_iter()
-                        .map(|(name, value)| KeyValue::new(format!("{list}.{index}.message.{name}"), value)),
-                );
-            }
+        if kind == "LLM" {
+            add_messages(attributes, "llm.output_messages", output);
+            add_messages(attributes, "llm.input_messages", input);
+        }
+    }
+}
+
+/// Adds one attribute per field of each message, for as many of the newest messages as fit.
+fn add_messages(attributes: &mut Vec<KeyValue>, list: &str, messages: Vec<Message>) {
+    let mut room = MAX_ATTRIBUTES.saturating_sub(attributes.len());
+    let mut newest_first = Vec::new();
+    for fields in messages.into_iter().rev().map(flattened) {
+        if fields.len() > room {
+            break;
+        }
+        room -= fields.len();
+        newest_first.push(fields);
+    }
+
+    for (index, fields) in newest_first.into_iter().rev().enumerate() {
+        for (name, value) in fields {
+            attributes.push(KeyValue::new(format!("{list}.{index}.message.{name}"), value));
         }
     }
 }
@@ -94,11 +110,9 @@ fn newest(mut messages: Vec<Message>) -> Vec<Message> {
             if text.len() > MAX_PART_BYTES {
                 text.replace_range(text.floor_char_boundary(MAX_PART_BYTES).., "…");
             }
-            bytes += if bytes <= MAX_BYTES {
-                json!(part).to_string().len() + r#"{"role":"assistant","parts":[]},"#.len()
-            } else {
-                0
-            };
+            if bytes <= MAX_BYTES {
+                bytes += json!(part).to_string().len() + MESSAGE_OVERHEAD_BYTES;
+            }
             bytes <= MAX_BYTES
         });
         message.parts.reverse();
@@ -107,20 +121,21 @@ fn newest(mut messages: Vec<Message>) -> Vec<Message> {
     messages
 }
 
+/// A message as OpenInference's field names and their values.
 fn flattened(Message { role, parts, .. }: Message) -> Vec<(String, String)> {
     let mut fields = vec![("role".to_owned(), role.to_owned())];
     let mut texts = Vec::new();
-    let mut calls = 0..;
+    let mut call_count = 0;
     for part in parts {
         match part {
             Part::Text { content } => texts.push(content),
             Part::Reasoning { .. } => {}
             Part::ToolCall { id, name, arguments } => {
-                let index = calls.next().unwrap_or_default();
-                let own = [("id", id), ("function.name", name), ("function.arguments", arguments)];
-                fields.extend(
-                    own.map(|(field, value)| (format!("tool_calls.{index}.tool_call.{field}"), value)),
-                );
+                for (field, value) in [("id", id), ("function.name", name), ("function.arguments", arguments)]
+                {
+                    fields.push((format!("tool_calls.{call_count}.tool_call.{field}"), value));
+                }
+                call_count += 1;
             }
             Part::ToolCallResponse { id, response } => {
                 fields.push(("tool_call_id".to_owned(), id));
@@ -128,7 +143,9 @@ fn flattened(Message { role, parts, .. }: Message) -> Vec<(String, String)> {
             }
         }
     }
-    fields.extend((!texts.is_empty()).then(|| ("content".to_owned(), texts.join("\n"))));
+    if !texts.is_empty() {
+        fields.push(("content".to_owned(), texts.join("\n")));
+    }
     fields
 }
 

@@ -19,8 +19,8 @@ use crate::text::truncate;
 pub(super) struct Span {
     ids: SpanIds,
     name: String,
-    /// The start and end time.
-    times: (SystemTime, SystemTime),
+    start_time: SystemTime,
+    end_time: SystemTime,
     string_attributes: Vec<(&'static str, String)>,
     int_attributes: Vec<(&'static str, u64)>,
     header_attributes: Attributes,
@@ -39,7 +39,9 @@ impl Span {
         let backend_name = backend.map(|backend| backend.name.to_string());
         let route = context.rule.as_ref().map(|rule| rule.route.to_string());
         let is_model = !context.operation.is_empty();
-        let provider_name = backend.filter(|_| is_model).map(|backend| provider(backend.schema).name);
+        let provider_name =
+            if is_model { backend.map(|backend| provider(backend.schema).name) } else { None };
+
         let strings = [
             ("gen_ai.operation.name", Some(context.operation)),
             ("gen_ai.provider.name", provider_name),
@@ -74,7 +76,8 @@ impl Span {
             } else {
                 context.method.to_string()
             },
-            times: (time_of(context.started), now),
+            start_time: time_of(context.started),
+            end_time: now,
             string_attributes: strings.filter(|(_, text)| !text.is_empty()).collect(),
             int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
             header_attributes: context.attributes.clone(),
@@ -84,7 +87,7 @@ impl Span {
         }
     }
 
-    /// The part of a batch that it takes.
+    /// How many spans without content this span counts as in a batch.
     pub(super) const fn weight(&self) -> usize {
         if self.content.is_some() { super::BATCH_SIZE / super::BATCH_SIZE_WITH_CONTENT } else { 1 }
     }
@@ -93,7 +96,8 @@ impl Span {
         let Self {
             ids,
             name,
-            times: (start_time, end_time),
+            start_time,
+            end_time,
             string_attributes,
             int_attributes,
             header_attributes,
@@ -111,7 +115,10 @@ impl Span {
                 attributes.push(KeyValue::new(name.to_owned(), value.to_owned()));
             }
         }
-        content.inspect(|content| content.add_to(&mut attributes));
+        if let Some(content) = content {
+            content.add_to(&mut attributes);
+        }
+
         let mut events = SpanEvents::default();
         events.events.extend(failed_attempts.into_iter().map(|(time, backend, reason)| {
             let attributes =
