@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!  state ─▶ archiver ─▶ segment ─▶ directory ─┬▶ other nodes
-//!    │                                    ├▶ export      a directory, or S3
-//!    ├────────────────────────────────────┼▶ backup      a directory, or S3
-//!    ├────────────────────────────────────┴▶ query       usage and cost
-//!    │                                         └▶ reconcile ◀─ providers' reports, focus
-//!    └────▶ survey ─▶ warn                               forecasts, webhooks
-//!  requests ─┬▶ incidents                                refused, truncated, failed over
-//!            └▶ content                                  prompts and responses, if a policy says so
+//!    │                                        ├▶ export      a directory, or S3
+//!    ├────────────────────────────────────────┼▶ backup      a directory, or S3
+//!    ├────────────────────────────────────────┴▶ query       usage and cost
+//!    │                                             └▶ reconcile ◀─ providers' reports, focus
+//!    └────▶ survey ─▶ warn                                   forecasts, webhooks
+//!  requests ─┬▶ incidents                                    refused, truncated, failed over
+//!            └▶ content                                      prompts and responses, if a policy says so
 //! ```
 //!
 //! This crate uses blocking calls on dedicated threads. Client requests never wait for it.
@@ -20,10 +20,13 @@ pub mod content;
 pub mod counters;
 pub mod directory;
 mod disk;
+mod executor;
 pub mod exhausted;
 pub mod export;
 pub mod focus;
 pub mod incidents;
+mod low_priority;
+mod names;
 pub mod outbound;
 pub mod pseudonym;
 pub mod query;
@@ -31,6 +34,7 @@ pub mod reconcile;
 pub mod requests;
 mod rollup;
 pub mod segment;
+pub mod session_spend;
 pub mod spikes;
 pub mod spreadsheet;
 mod store;

@@ -3,24 +3,20 @@
 //! excluded, so that a rollup lies within the month in every time zone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use tollgate_cluster::state::archive::{Digest, Segment};
 
-use crate::archiver::Archiver;
-use crate::directory::{Directory, has_checksum};
 use crate::query::Period;
-use crate::threads::{run_low_priority, spawn_periodic};
-use crate::verify::{digest, is_damage};
+use crate::verify::digest;
 
-/// The maximum number of hours that a time zone is behind and ahead of UTC.
-const MAX_ZONE_OFFSETS: (u32, u32) = (12, 14);
+/// The maximum number of hours that a time zone is behind UTC.
+const MAX_HOURS_BEHIND: u32 = 12;
+/// The maximum number of hours that a time zone is ahead of UTC.
+const MAX_HOURS_AHEAD: u32 = 14;
 /// The number of rows summed at a time (smaller in tests). A month with fewer rows needs no rollup.
 pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
 const WEEK_HOURS: u32 = 7 * 24;
-const BUILD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time range and the segments that one rollup file covers.
 pub(crate) struct Rollup {
@@ -37,12 +33,13 @@ pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
     for segment in segments {
         let (first, end) = Period::Month.bounds(segment.first_hour, &TimeZone::UTC);
-        let first = first.saturating_add(MAX_ZONE_OFFSETS.0);
-        let end = end.saturating_sub(MAX_ZONE_OFFSETS.1);
+        let first = first.saturating_add(MAX_HOURS_BEHIND);
+        let end = end.saturating_sub(MAX_HOURS_AHEAD);
         let end = if end < newest {
             end
         } else {
-            first + newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS * WEEK_HOURS
+            let complete_weeks = newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS;
+            first + complete_weeks * WEEK_HOURS
         };
         if first <= segment.first_hour && segment.end_hour <= end {
             let (rows, digests) = months.entry((first, end)).or_default();
@@ -50,43 +47,10 @@ pub(crate) fn expected(segments: &[Segment]) -> Vec<Rollup> {
             digests.insert(segment.digest);
         }
     }
+
     let large = months.into_iter().filter(|(_, (rows, _))| *rows >= PART_ROWS as u64);
     let name = |segments: &BTreeSet<Digest>| {
         digest(&segments.iter().flat_map(|segment| segment.0).collect::<Vec<_>>())
     };
     large.map(|(hours, (_, segments))| Rollup { name: name(&segments), hours, segments }).collect()
-}
-
-/// Starts the thread that builds rollups.
-pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
-    let mut failed = BTreeSet::new();
-    spawn_periodic("rollups", BUILD_INTERVAL, move || {
-        let directory = &archiver.setup.directory;
-        let archive = archiver.archive();
-        let mut all = expected(&archive.segments);
-        // No query covers all of a month that has begun to expire.
-        all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);
-        directory.retain_rollups(&all);
-        for rollup in all.iter().rev().filter(|rollup| rollup.is_due(directory)) {
-            if !failed.contains(&rollup.name) {
-                // A damaged segment is fetched again. Any other failure is retried only after a restart.
-                run_low_priority(|| {
-                    directory.roll_up(rollup).inspect_err(|error| {
-                        if !is_damage(error) {
-                            failed.insert(rollup.name);
-                        }
-                    })
-                })?;
-            }
-        }
-        Ok(())
-    })?;
-    Ok(())
-}
-
-impl Rollup {
-    fn is_due(&self, directory: &Directory) -> bool {
-        !has_checksum(&directory.rollup(self.name))
-            && self.segments.iter().all(|digest| directory.segment(*digest).exists())
-    }
 }

@@ -33,12 +33,14 @@ pub struct Webhook {
 impl Webhook {
     /// Validates the secrets. An error never contains one.
     pub fn new(endpoint: JsonEndpoint, secrets: Option<Secrets>) -> Result<Self, String> {
-        secrets.as_ref().map(Secrets::keys).transpose()?;
+        if let Some(secrets) = &secrets {
+            secrets.keys()?;
+        }
         Ok(Self { endpoint, secrets })
     }
 
     /// Sends a message and blocks until the response arrives. An error means that it should be sent again.
-    pub(crate) fn deliver(&self, body: &Value) -> Result<(), String> {
+    pub fn deliver(&self, body: &Value) -> Result<(), String> {
         let status = self.post(body["id"].as_str().unwrap_or_default(), body.to_string())?;
         match status.as_u16() {
             200..300 => {}
@@ -52,7 +54,7 @@ impl Webhook {
     }
 
     /// Chat applications parse `<…>` as a link or mention, and clients control some of the names in a message.
-    pub(crate) fn plain_text(text: &str) -> String {
+    pub fn plain_text(text: &str) -> String {
         text.replace('<', "‹").replace('>', "›")
     }
 

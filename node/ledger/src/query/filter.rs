@@ -5,6 +5,8 @@ use std::fmt;
 use tollgate_ratelimit::quota_state::rows::{Column, PROVISIONAL_TAG};
 use tollgate_ratelimit::selector::matches;
 
+use crate::names::matches_name;
+
 /// A column, or one tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
@@ -23,17 +25,10 @@ pub struct Filter {
     pub pattern: String,
 }
 
-/// Whether `pattern` matches `namespace/name`. The pattern may omit the namespace.
-pub fn matches_name(pattern: &str, full_name: &str) -> bool {
-    match full_name.split_once('/') {
-        Some((_, name)) => matches(pattern, name) || (pattern.contains('/') && matches(pattern, full_name)),
-        None => matches(pattern, full_name),
-    }
-}
-
 /// Whether a row with these tags was charged a fallback price.
 pub(crate) fn is_provisional(tags: &str) -> bool {
-    tag_value(tags, PROVISIONAL_TAG.0) == PROVISIONAL_TAG.1
+    let (name, value) = PROVISIONAL_TAG;
+    tag_value(tags, name) == value
 }
 
 fn tag_value<'a>(tags: &'a str, name: &str) -> &'a str {
@@ -106,6 +101,8 @@ impl Filter {
         if column == Column::Tags || spans(min, max) {
             return true;
         }
+
+        // The pattern may omit the namespace. If both bounds have the same one, compare without it.
         let namespace = min.iter().position(|byte| *byte == b'/').map(|slash| &min[..=slash]);
         let shared = namespace.filter(|namespace| max.starts_with(namespace)).map(<[u8]>::len);
         column.has_namespace() && shared.is_none_or(|skip| spans(&min[skip..], &max[skip..]))

@@ -1,0 +1,38 @@
+//! Replaces a person's names in a record of the request log.
+
+use super::Request;
+use crate::pseudonym::{ERASED, Pseudonymizer};
+
+impl Pseudonymizer {
+    /// Changes a record of the request log. Returns whether it named the person.
+    pub(crate) fn request(&self, request: &mut Request<'_>) -> bool {
+        let roles = self.roles([&request.consumer, &request.key, &request.user, &request.end_user]);
+        if !roles.any() {
+            return false;
+        }
+        let old = request.clone();
+
+        if roles.is_consumer {
+            request.consumer = self.consumer_pseudonym(&old.consumer).into();
+            request.user = self.pseudonym(&old.user).into();
+        }
+        if roles.owns_key {
+            request.key = self.pseudonym(&old.key).into();
+        }
+        if roles.is_end_user {
+            request.end_user = self.pseudonym(&old.end_user).into();
+        }
+        request.session = self.pseudonym(&old.session).into();
+        request.budget = self.text(&old.budget).into();
+
+        let may_quote_prompt = !old.backend.is_empty() && !old.message.is_empty();
+        request.message = if may_quote_prompt { ERASED.into() } else { self.text(&old.message).into() };
+        for attempt in &mut request.failed_attempts {
+            ERASED.clone_into(&mut attempt.message);
+        }
+        request.client = None;
+        request.has_content = false;
+
+        *request != old
+    }
+}
