@@ -27,7 +27,7 @@ use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use crate::peek::Peek;
 use crate::scan::index::LongValue;
-use crate::slice;
+use crate::scan::unescape;
 use crate::tokenizer;
 pub use attachments::{Attachments, ImageRule};
 use classes::FieldClass;
@@ -108,7 +108,7 @@ pub fn previous_response(body: &[u8]) -> Option<String> {
     let body = JsonCursor::new(std::str::from_utf8(body).ok()?);
     let id =
         body.member("previous_response_id").or_else(|| body.member("thread")?.member("previous_message_id"));
-    slice::string(id?.take_raw()).map(Cow::into_owned)
+    unescape::string(id?.take_raw()).map(Cow::into_owned)
 }
 
 /// Computes the bound of a JSON or multipart body. `peek` shows which of the two the body is.

@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use memchr::memchr2;
 
 use crate::scan::index::LongValue;
+use crate::scan::unescape;
 use crate::scan::{skip_space, string_end, value_end, visited};
-use crate::slice::string;
 
 /// A position before a JSON value, or at the end of the text.
 #[derive(Clone, Copy)]
@@ -108,7 +108,7 @@ impl<'a> JsonCursor<'a> {
 
     /// Like `member`, for a string.
     pub(crate) fn member_text(self, name: &str) -> Option<Cow<'a, str>> {
-        string(self.member(name)?.take_raw())
+        unescape::string(self.member(name)?.take_raw())
     }
 
     /// Visits the elements of an array, or the next value itself if it is not an array.
@@ -152,7 +152,7 @@ impl<'a> JsonCursor<'a> {
         }
         let start = self.at;
         self.at = string_end(self.text.as_bytes(), start).unwrap_or(self.text.len());
-        string(&self.text[start..self.at]).unwrap_or_default()
+        unescape::string(&self.text[start..self.at]).unwrap_or_default()
     }
 
     /// Consumes `delimiter` and the surrounding whitespace. If it is missing, moves to the end of the text.

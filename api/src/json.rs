@@ -9,12 +9,9 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use crate::borrowed::Text;
 use crate::error::Malformed;
 pub use crate::scan::index::BodyIndex;
-use crate::{scan, slice};
+pub use crate::scan::validate::MAX_DEPTH;
+use crate::scan::{self, unescape};
 pub use memory::{forwarded_message_bytes, parsed_bytes};
-
-/// The max number of arrays and objects around a value. `serde_json` fails at 128, and a translation or a batch adds a
-/// few levels. A tool's schema takes two to four levels for each nested object.
-pub const MAX_DEPTH: usize = 100;
 
 /// Fails if `body` nests more than [`MAX_DEPTH`] arrays and objects. It does not check that `body` is valid JSON.
 pub fn check_depth(body: &[u8]) -> Result<(), Malformed> {
@@ -56,7 +53,7 @@ pub(crate) fn indexed_object<'a>(
     })?;
     let valid = scan::validate::object(text, index, |key, value| {
         if key.contains('\\') {
-            each(&slice::string(key)?, value);
+            each(&unescape::string(key)?, value);
         } else {
             each(&key[1..key.len() - 1], value);
         }

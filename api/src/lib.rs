@@ -44,10 +44,12 @@ mod form;
 mod framing;
 mod gather;
 mod passthrough;
+mod provider_usage;
 mod scan;
 mod slice;
 mod stats;
 mod tokenizer;
+mod usage_reader;
 mod wire;
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ use memchr::memmem::Finder;
 use serde::Deserialize;
 
 use crate::borrowed::{Count, Text};
-use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Token usage by modality.
@@ -42,7 +41,7 @@ static OPENAI_KEYS: LazyLock<[Finder<'_>; 2]> =
 static GEMINI_KEY: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modality\""));
 
 /// Records the modality counts in an event or complete response in format `wire`.
-pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
+pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
     let found = if wire == Wire::GenerateContent {
         GEMINI_KEY
             .find(data)
@@ -53,7 +52,9 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
     } else {
         None
     };
-    stats.modalities = found.unwrap_or(stats.modalities);
+    if let Some(found) = found {
+        *modalities = found;
+    }
 }
 
 /// Parses the modality counts in an OpenAI `usage` object.
@@ -196,26 +197,22 @@ mod tests {
         ];
         let tokens = |[input, cached_input, output]: [u64; 3]| Tokens { input, cached_input, output };
         for (wire, response, audio, images, why) in rows {
-            let mut stats = ResponseStats::default();
-            record(wire, response.as_bytes(), &mut stats);
-            assert_eq!(
-                stats.modalities,
-                Modalities { audio: tokens(audio), images: tokens(images) },
-                "{why}"
-            );
+            let mut modalities = Modalities::default();
+            record(wire, response.as_bytes(), &mut modalities);
+            assert_eq!(modalities, Modalities { audio: tokens(audio), images: tokens(images) }, "{why}");
         }
     }
 
     #[test]
     fn events_without_usage_keep_earlier_counts() {
-        let mut stats = ResponseStats::default();
+        let mut modalities = Modalities::default();
         let events = [
             r#"{"usageMetadata":{"promptTokensDetails":[{"modality":"AUDIO","tokenCount":20}]}}"#,
             r#"{"candidates":[]}"#,
         ];
         for event in events {
-            record(Wire::GenerateContent, event.as_bytes(), &mut stats);
+            record(Wire::GenerateContent, event.as_bytes(), &mut modalities);
         }
-        assert_eq!(stats.modalities.audio.input, 20);
+        assert_eq!(modalities.audio.input, 20);
     }
 }

@@ -17,8 +17,8 @@ use crate::endpoint::Endpoint;
 use crate::error::Malformed;
 use crate::form::{self, Form};
 use crate::json::{self, BodyIndex, excerpt};
+use crate::scan::{self, unescape};
 use crate::terms::{BillingTerms, TermValue};
-use crate::{scan, slice};
 
 /// The model of a moderation request that names none, according to the `openai` package.
 const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
@@ -283,7 +283,7 @@ impl<'a> Fields<'a> {
     /// Values are not validated here, because the provider rejects unknown ones.
     fn terms(&self, endpoint: Endpoint) -> BillingTerms {
         let term = |field| {
-            let value = self.value(field).and_then(slice::string).map(|value| TermValue::new(&value));
+            let value = self.value(field).and_then(unescape::string).map(|value| TermValue::new(&value));
             // Only `background_options` earns a window's discount.
             value.filter(|value| value.window_percent().is_none()).unwrap_or_default()
         };
@@ -307,7 +307,7 @@ impl<'a> Fields<'a> {
 
     /// The value of a string field.
     fn text(&self, field: &'static str) -> Result<Option<Cow<'a, str>>, Malformed> {
-        self.parse(field, "a string", slice::string)
+        self.parse(field, "a string", unescape::string)
     }
 
     /// The value of a boolean or integer field.

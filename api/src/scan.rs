@@ -3,6 +3,7 @@
 
 pub(crate) mod index;
 mod string;
+pub(crate) mod unescape;
 pub(crate) mod validate;
 
 use std::borrow::Cow;
@@ -10,7 +11,7 @@ use std::cmp::Ordering;
 use std::iter;
 use std::ops::Range;
 
-pub(crate) use string::{backslashes, string_end, to_escape};
+pub(crate) use string::{string_end, to_escape};
 
 /// A member of an object, as raw JSON.
 #[derive(Clone, Copy)]
@@ -75,7 +76,7 @@ pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Decodes a JSON string. Returns `None` for other values.
 pub(crate) fn text(json: &[u8]) -> Option<Cow<'_, str>> {
-    crate::slice::string(std::str::from_utf8(json).ok()?)
+    unescape::string(std::str::from_utf8(json).ok()?)
 }
 
 /// The position of `part`, which must borrow from `text`.

@@ -21,7 +21,6 @@ use serde_json::value::RawValue;
 
 use crate::borrowed::{Count, Text};
 use crate::dialects::gemini;
-use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Search counts by source.
@@ -48,11 +47,11 @@ static CALLS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("_search_call\
 static QUERIES: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"webSearchQueries\""));
 
 /// Records the searches in an event or complete response in format `wire`.
-pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
+pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut SearchStats) {
     if wire == Wire::Messages && REQUESTS.find(data).is_some() {
         read(data, |event: Message| event.record(stats));
     } else if wire == Wire::Responses && CALLS.find(data).is_some() {
-        read(data, |event: Event<'_>| event.record(&mut stats.searches.billed));
+        read(data, |event: Event<'_>| event.record(&mut stats.billed));
     } else if wire == Wire::GenerateContent && QUERIES.find(data).is_some() {
         read(data, |chunk: GeminiResponse<'_>| chunk.record(stats));
     }
@@ -106,10 +105,10 @@ struct ServerToolUse {
 }
 
 impl Message {
-    fn record(self, stats: &mut ResponseStats) {
+    fn record(self, stats: &mut SearchStats) {
         let usage = self.usage.or_else(|| self.message?.usage);
         if let Some(count) = usage.and_then(|usage| usage.server_tool_use?.web_search_requests.0) {
-            stats.searches.billed.web = count;
+            stats.billed.web = count;
         }
     }
 }
@@ -202,8 +201,8 @@ struct Grounding<'a> {
 }
 
 impl GeminiResponse<'_> {
-    fn record(self, stats: &mut ResponseStats) {
-        let SearchStats { billed, queries } = &mut stats.searches;
+    fn record(self, stats: &mut SearchStats) {
+        let SearchStats { billed, queries } = stats;
         let grounded =
             self.candidates.into_iter().flatten().filter_map(|candidate| candidate.grounding_metadata);
         for query in grounded.filter_map(|metadata| metadata.web_search_queries).flatten() {

@@ -1,11 +1,12 @@
 //! Tests the counting of searches that providers report in responses and stream events.
 
 use super::*;
+use crate::stats::ResponseStats;
 
 fn counted(wire: Wire, parts: &[&str]) -> (u64, u64) {
     let mut stats = ResponseStats::default();
     for part in parts {
-        record(wire, part.as_bytes(), &mut stats);
+        record(wire, part.as_bytes(), &mut stats.searches);
     }
     let Searches { web, files } = stats.searches.billed;
     (web, files)

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use smallvec::SmallVec;
 
 use crate::canonical::JsonPath;
-use crate::scan::{after, backslashes, skip_space, string_end, value_end};
+use crate::scan::{after, skip_space, string_end, unescape, value_end};
 
 /// The max depth and size of one tree. The depth covers the fixed structure of requests. Values beyond the limits are
 /// indexed on demand in their own tree, so that no input can exhaust the stack or memory. Objects with more than
@@ -313,7 +313,7 @@ impl<'a> Reader<'a> {
         }
         let json = self.at..string_end(self.text.as_bytes(), self.at)?;
         self.at = json.end;
-        string(&self.text[json])
+        unescape::string(&self.text[json])
     }
 
     fn elements(&mut self, list: usize, depth: usize) -> Option<()> {
@@ -350,82 +350,6 @@ impl<'a> Reader<'a> {
         (self.text.as_bytes().get(self.at) == Some(&b',')).then(|| self.skip(1))?;
         Some(true)
     }
-}
-
-/// Decodes a JSON string, borrowing it if it has no escapes. Returns `None` if it is not a string or has an unpaired
-/// surrogate.
-pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
-    let text = json.strip_prefix('"')?.strip_suffix('"')?;
-    let mut decoded = String::new();
-    let mut done = 0;
-    for escape in backslashes(text.as_bytes()) {
-        // An earlier escape may contain this backslash.
-        let Some(plain) = text.get(done..escape) else { continue };
-        let (char, length) = escaped(&text[escape..])?;
-        decoded.reserve(text.len() - done);
-        decoded.push_str(plain);
-        decoded.push(char);
-        done = escape + length;
-    }
-    Some(if done == 0 { Cow::Borrowed(text) } else { Cow::Owned(decoded + &text[done..]) })
-}
-
-/// The decoded length of a JSON string in bytes. Returns `None` in the same cases as [`string`].
-pub(crate) fn text_bytes(json: &str) -> Option<u64> {
-    let text = json.strip_prefix('"')?.strip_suffix('"')?;
-    let mut bytes = text.len();
-    let mut done = 0;
-    for escape in backslashes(text.as_bytes()) {
-        if escape >= done {
-            let (char, length) = escaped(&text[escape..])?;
-            bytes -= length - char.len_utf8();
-            done = escape + length;
-        }
-    }
-    u64::try_from(bytes).ok()
-}
-
-/// The offsets and decoded characters of a JSON string's content. An unpaired surrogate is not decoded.
-pub(crate) fn char_indices(text: &str) -> impl Iterator<Item = (usize, char)> {
-    let mut next = 0;
-    iter::from_fn(move || {
-        let at = next;
-        let first = text[next..].chars().next()?;
-        let escape = if first == '\\' { escaped(&text[at..]) } else { None };
-        let (char, length) = escape.unwrap_or((first, first.len_utf8()));
-        next += length;
-        Some((at, char))
-    })
-}
-
-/// Decodes the escape at the start of `text`. Returns the character and the escape's length (RFC 8259, section 7).
-#[inline]
-fn escaped(text: &str) -> Option<(char, usize)> {
-    let char = match text.as_bytes().get(1)? {
-        b'n' => '\n',
-        b'"' => '"',
-        b'\\' => '\\',
-        b'/' => '/',
-        b't' => '\t',
-        b'r' => '\r',
-        b'b' => '\u{8}',
-        b'f' => '\u{c}',
-        b'u' => {
-            let first = code_unit(text)?;
-            let second = text.get(6..).and_then(code_unit);
-            let char = char::decode_utf16([Some(first), second].into_iter().flatten()).next()?.ok()?;
-            return Some((char, 6 * char.len_utf16()));
-        }
-        _ => return None,
-    };
-    Some((char, 2))
-}
-
-/// Decodes the UTF-16 code unit in the `\u` escape at the start of `text`.
-fn code_unit(text: &str) -> Option<u16> {
-    let digits = text.strip_prefix(r"\u")?.get(..4)?;
-    let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    u16::from_str_radix(digits, 16).ok().filter(|_| is_hex)
 }
 
 #[cfg(test)]

@@ -4,34 +4,6 @@ use serde_json::json;
 
 use super::*;
 
-#[test]
-fn strings_are_read_as_serde_reads_them() {
-    #[rustfmt::skip]
-    let cases = [
-        r#""""#,
-        r#""plain é""#,
-        r#""\"\\\/\b\f\n\r\t""#,          // all short escapes
-        r#""a\u0041\u00e9\u20ACz""#,
-        r#""\ud83d\ude00!""#,             // a pair
-        r#""\ud83d""#,                    // half of one
-        r#""\ud83d\u0041""#,
-        r#""\ude00""#,
-        r#""\ud83d\n""#,
-        r#""\u12""#,                      // this row and the following are invalid JSON
-        r#""\u+123""#,
-        r#""\x""#,
-        r#""\""#,
-        r#"""#,
-        "7",
-        "",
-    ];
-    for json in cases {
-        let read = serde_json::from_str::<String>(json).ok();
-        assert_eq!(text_bytes(json), read.as_ref().map(|text| text.len() as u64), "{json}");
-        assert_eq!(string(json).map(Cow::into_owned), read, "{json}");
-    }
-}
-
 /// Serializes the value from its slices. Returns `None` if it cannot be read.
 fn reserialize(value: Slice<'_>) -> Option<String> {
     match value.json.as_bytes().first() {

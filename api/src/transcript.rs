@@ -6,7 +6,7 @@
 use serde::Serialize;
 
 use crate::canonical::{Block, Content, Event, Role, Source, StopReason, Turn};
-use crate::dialects::Codec;
+use crate::dialects::{self, Codec};
 use crate::endpoint::Endpoint;
 use crate::framing::sse::Splitter;
 use crate::scan;
@@ -97,7 +97,7 @@ impl Part {
 }
 
 fn codec(endpoint: Option<Endpoint>) -> Option<&'static Codec> {
-    Wire::of(endpoint?).codec()
+    dialects::codec(Wire::of(endpoint?))
 }
 
 /// A tool's result is a message of its own.

@@ -1,13 +1,5 @@
 //! The wire formats of upstream APIs. Most correspond to a client endpoint, but some are only used upstream.
 
-use Wire::{
-    AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-    CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
-    GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
-    Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
-};
-
-use crate::dialects::{self, Codec, embeddings};
 use crate::endpoint::{Dialect, Endpoint};
 
 /// A format of requests, responses and events. A variant with the name of an [`Endpoint`] is that endpoint's format.
@@ -89,34 +81,5 @@ impl Wire {
     /// The dialect of the format's errors, if it is a client format.
     pub(crate) fn dialect(self) -> Option<Dialect> {
         self.endpoint().map(Endpoint::dialect)
-    }
-
-    /// The codec for translating this format, if there is one.
-    pub(crate) fn codec(self) -> Option<&'static Codec> {
-        match self {
-            ChatCompletions => Some(&dialects::openai_chat::CODEC),
-            Messages => Some(&dialects::anthropic_messages::CODEC),
-            GenerateContent => Some(&dialects::gemini::CODEC),
-            Responses => Some(&dialects::openai_responses::CODEC),
-            Converse => Some(&dialects::bedrock_converse::CODEC),
-            CohereChat => Some(&dialects::cohere_chat::CODEC),
-            Completions | Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
-            | CountContents | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings
-            | CohereEmbeddings | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-            | SystemOne | Compact | Moderations | CreateCache => None,
-        }
-    }
-
-    /// The codec for an upstream-only embeddings format.
-    pub(crate) fn embeddings(self) -> Option<&'static embeddings::Codec> {
-        match self {
-            GoogleEmbeddings => Some(&embeddings::google::CODEC),
-            AmazonEmbeddings => Some(&embeddings::amazon::CODEC),
-            CohereEmbeddings => Some(&embeddings::cohere::CODEC),
-            ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
-            | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CohereChat | Speech
-            | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
-            | Moderations | CreateCache | CountContents | Converse | CountConverse | CountInvoke => None,
-        }
     }
 }

@@ -6,7 +6,7 @@ use super::classes::{self, ContentClass};
 use super::counter::TextCounter;
 use super::{skip, tools};
 use crate::cursor::JsonCursor;
-use crate::slice;
+use crate::scan::unescape;
 
 /// The max nesting depth to which message content is inspected.
 pub(super) const MAX_DEPTH: usize = 32;
@@ -75,7 +75,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
         sum += match name {
             _ if value.is_null() => skip(value),
             "type" => {
-                part.kind = slice::string(value.take_raw()).unwrap_or_default();
+                part.kind = unescape::string(value.take_raw()).unwrap_or_default();
                 0
             }
             "role" => skip(value),
@@ -100,7 +100,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
                 match name {
                     "id" => part.has_id = true,
                     "data" | "redactedContent" => part.has_content = true,
-                    "detail" => part.detail = slice::string({ lookahead }.take_raw()),
+                    "detail" => part.detail = unescape::string({ lookahead }.take_raw()),
                     "audio" => counter.found.has_references = true, // An earlier spoken response, stored at OpenAI.
                     _ => {}
                 }
@@ -181,6 +181,6 @@ fn inline_data(mut file: JsonCursor<'_>) -> Option<Cow<'_, str>> {
     if file.peek_byte() == Some(b'{') {
         members.find_map(|name| file.member_text(name))
     } else {
-        slice::string(file.take_raw())
+        unescape::string(file.take_raw())
     }
 }

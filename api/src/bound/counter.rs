@@ -2,7 +2,7 @@
 
 use super::{Bound, CacheScope, ImageRule, MESSAGE_TOKENS, REQUEST_TOKENS, length};
 use crate::cursor::JsonCursor;
-use crate::slice;
+use crate::scan::unescape;
 use crate::tokenizer;
 
 /// The unit in which text is measured.
@@ -77,9 +77,9 @@ impl<'a> TextCounter<'a> {
         }
         let json = string.take_raw();
         match self.measure {
-            Measure::Bytes => slice::text_bytes(json).unwrap_or(length(json.as_bytes())),
+            Measure::Bytes => unescape::text_bytes(json).unwrap_or(length(json.as_bytes())),
             Measure::Tokens(model) => self.cached(json, (model, Form::Escaped), || {
-                tokenizer::count(model, slice::string(json).as_deref().unwrap_or(json))
+                tokenizer::count(model, unescape::string(json).as_deref().unwrap_or(json))
             }),
         }
     }

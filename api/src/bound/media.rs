@@ -9,7 +9,8 @@ use super::{Bound, GENERATED_IMAGE_TOKENS, REQUEST_TOKENS, TYPICAL_BYTES_PER_TOK
 use crate::borrowed::Count;
 use crate::endpoint::Endpoint;
 use crate::form::{Form, PartKind};
-use crate::{json, scan, slice};
+use crate::json;
+use crate::scan::{self, unescape};
 
 /// The typical token usage of an audio or image request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,8 +181,11 @@ fn text_bytes(json: Option<&[u8]>) -> Option<u64> {
     let mut sum = 0;
     while let Some(start) = rest.find('"') {
         let end = scan::string_end(rest.as_bytes(), start)?;
-        sum +=
-            if rest[end..].trim_start().starts_with(':') { 0 } else { slice::text_bytes(&rest[start..end])? };
+        sum += if rest[end..].trim_start().starts_with(':') {
+            0
+        } else {
+            unescape::text_bytes(&rest[start..end])?
+        };
         rest = &rest[end..];
     }
     Some(sum)

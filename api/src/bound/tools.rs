@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use super::classes::{self, ToolClass};
 use crate::cursor::JsonCursor;
+use crate::scan::unescape;
 
 /// The model of OpenAI's `image_generation` tool if the request names none.
 pub(crate) const DEFAULT_IMAGE_MODEL: &str = "gpt-image-1";
@@ -138,7 +139,7 @@ pub(super) fn read_field(
         // Anthropic's `fallbacks` can also be "default", and OpenRouter's `models` is a list of names.
         "fallbacks" | "models" => value.for_each_item_or_self(|mut fallback| {
             let max_tokens = number(fallback, "max_tokens");
-            let model = fallback.member_text("model").or_else(|| crate::slice::string(fallback.take_raw()));
+            let model = fallback.member_text("model").or_else(|| unescape::string(fallback.take_raw()));
             add(hosted, call(model, max_tokens), Some(1));
         }),
         _ => {}

@@ -17,7 +17,8 @@ use crate::canonical::{Json, JsonPath};
 use crate::dropped::{self, Dropped};
 use crate::error::Untranslatable;
 use crate::json::abridged;
-use crate::slice::{self, Elements, Members, Slice};
+use crate::scan::unescape;
+use crate::slice::{Elements, Members, Slice};
 
 /// The dropped fields of one request, shared by all its objects.
 type DroppedLog = Rc<RefCell<Dropped>>;
@@ -318,7 +319,7 @@ pub(super) trait Readable<'a>: Sized {
 /// A fast path for strings, which make up most of a request.
 impl<'a> Readable<'a> for Cow<'a, str> {
     fn of(json: &'a str) -> serde_json::Result<Self> {
-        slice::string(json).map_or_else(|| serde_json::from_str(json).map(Cow::Owned), Ok)
+        unescape::string(json).map_or_else(|| serde_json::from_str(json).map(Cow::Owned), Ok)
     }
 }
 

@@ -162,6 +162,7 @@
 
 mod call_ids;
 mod call_sequencer;
+mod codecs;
 pub(crate) mod extensions;
 mod fields;
 pub(crate) mod fitting;
@@ -188,6 +189,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
+pub(crate) use codecs::{codec, embeddings_codec};
 pub(crate) use openai_chat::{ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay};
 pub(crate) use schema::is_closed;
 pub(crate) use writer::to_json;

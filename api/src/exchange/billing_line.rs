@@ -9,7 +9,7 @@ use memchr::memmem;
 
 use crate::canonical::{Content, Role, Turn};
 use crate::edit::{Draft, Splice};
-use crate::{scan, slice};
+use crate::scan::{self, unescape};
 
 const PREFIX: &str = "x-anthropic-billing-header:";
 
@@ -48,7 +48,7 @@ pub(super) fn remove_from_body(draft: &mut Draft) {
 fn strip(splice: &mut Splice<'_>, json: &[u8]) -> bool {
     let text = std::str::from_utf8(json).ok().and_then(|json| json.strip_prefix('"')?.strip_suffix('"'));
     let Some(text) = text else { return true };
-    match line_length(slice::char_indices(text), text.len()) {
+    match line_length(unescape::char_indices(text), text.len()) {
         Some(length) if length == text.len() => return false,
         Some(length) => splice.replace(&text.as_bytes()[..length], Bytes::new()),
         None => {}

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::counting::envelope;
 use super::{ResponseContext, ResponseProcessor, ResponseStats};
 use crate::canonical::{Content, Document, OutputFormat, Part, Request, Source, Tool};
+use crate::dialects;
 use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use crate::error::Untranslatable;
@@ -34,7 +35,7 @@ pub fn estimate(
         let tokens = tokenizer::encode(model, &text);
         json!({"count": tokens.len(), "max_model_len": 0, "tokens": tokens})
     } else {
-        let codec = envelope.inner.codec().ok_or_else(unsupported)?;
+        let codec = dialects::codec(envelope.inner).ok_or_else(unsupported)?;
         let request = (codec.decode_request)(&(envelope.unwrap_chat)(body))?;
         (envelope.write)(tokens(&request, model))
     };

@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 
 use super::{ResponseContext, ResponseProcessor, ResponseStats, Target};
 use crate::canonical::Usage;
+use crate::dialects;
 use crate::dialects::embeddings::{self, BatchLimit};
 use crate::edit::{Draft, json_list};
 use crate::endpoint::Endpoint;
@@ -82,7 +83,7 @@ pub fn parts(
 }
 
 fn batch_limits(wire: Wire, target: &Target<'_>) -> Option<BatchLimit> {
-    match wire.embeddings() {
+    match dialects::embeddings_codec(wire) {
         Some(codec) => {
             let google = gcp_vertex_ai::api(target.project, target.prefix);
             Some((codec.max_batch)(&embeddings::Target { model: target.model, google }))

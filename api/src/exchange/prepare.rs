@@ -21,7 +21,7 @@ use crate::dialects::anthropic_messages::{NO_THREADS, default_max_tokens};
 use crate::dialects::embeddings::{self, Encoding};
 use crate::dialects::fitting::Fitting;
 use crate::dialects::{
-    ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, SignatureReplay, anthropic_messages,
+    self, ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, SignatureReplay, anthropic_messages,
     extensions, gemini, openai_chat,
 };
 use crate::edit::{BodyEdits, Draft, Segments};
@@ -374,7 +374,7 @@ fn encode_body(
     peek: &Peek,
     target: &Target<'_>,
 ) -> Option<Result<(Bytes, Echo, Encoding), Untranslatable>> {
-    if let Some(codec) = wire.embeddings() {
+    if let Some(codec) = dialects::embeddings_codec(wire) {
         let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
         let embeddings_target = embeddings::Target { model: target.model, google };
         return Some(embeddings::openai::decode_request(body).and_then(|request| {
@@ -416,8 +416,8 @@ pub(super) fn translate(
     peek: &Peek,
     target: &Target<'_>,
 ) -> Option<Result<(Bytes, Echo), Untranslatable>> {
-    let from = client.codec()?;
-    let to = wire.codec()?;
+    let from = dialects::codec(client)?;
+    let to = dialects::codec(wire)?;
     // The gateway itself reads a request that it converted from Converse.
     let fields = if client == Wire::Converse {
         ChatFields::for_gateway(target.chat_fields())

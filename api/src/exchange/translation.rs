@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use super::unquote::Unquoter;
 use crate::canonical::{Echo, Event, Stop, StopReason, Usage};
-use crate::dialects::{EncoderOptions, EventDecoder, EventEncoder};
+use crate::dialects::{self, EncoderOptions, EventDecoder, EventEncoder};
 use crate::error::{ApiError, Malformed};
 use crate::framing::sse::Splitter;
 use crate::modalities;
 use crate::searches;
 use crate::stats::ResponseStats;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// The translation state of one stream.
@@ -42,8 +42,8 @@ impl TranslatedStream {
             client,
             splitter: Splitter::new(),
             stopped: false,
-            decoder: (upstream.codec()?.decoder)(),
-            encoder: (client.codec()?.encoder)(options),
+            decoder: (dialects::codec(upstream)?.decoder)(),
+            encoder: (dialects::codec(client)?.encoder)(options),
             events: Vec::new(),
             id: String::new(),
             model: String::new(),
@@ -128,9 +128,9 @@ impl TranslatedStream {
             if event.data.is_empty() {
                 continue;
             }
-            searches::record(self.upstream, &event.data, stats);
-            modalities::record(self.upstream, &event.data, stats);
-            usage_details::record_if_present(self.upstream, &event.data, stats);
+            searches::record(self.upstream, &event.data, &mut stats.searches);
+            modalities::record(self.upstream, &event.data, &mut stats.modalities);
+            usage_reader::record_if_present(self.upstream, &event.data, stats);
             self.decoder.decode(event.name, &event.data, &mut self.events)?;
             let before = stats.output_bytes;
             for mut event in self.events.drain(..) {

@@ -7,7 +7,6 @@ use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde_json::{Value, json};
 
-use super::tokens::{self, GroqMetadata, OpenAiTokens};
 use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::canonical::StopReason;
@@ -18,9 +17,10 @@ use crate::error::ApiError;
 use crate::failure::{HasError, is_error_type};
 use crate::framing::sse::Event;
 use crate::modalities;
+use crate::provider_usage::{self, GroqMetadata, OpenAiTokens};
 use crate::stats::ResponseStats;
 use crate::terms::TermValue;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// The data of the terminal event.
@@ -120,8 +120,8 @@ impl StreamObserver for ChoicesObserver {
         };
         chunk.record(&event.data, stats);
         if has_usage {
-            modalities::record(Wire::ChatCompletions, &event.data, stats);
-            usage_details::record(Wire::ChatCompletions, &event.data, stats);
+            modalities::record(Wire::ChatCompletions, &event.data, &mut stats.modalities);
+            usage_reader::record(Wire::ChatCompletions, &event.data, stats);
         }
         action
     }
@@ -154,7 +154,7 @@ impl StreamObserver for ChoicesObserver {
         }
         if self.usage_chunk == UsageChunk::Shown {
             let mut chunk = self.chunk(stats, &json!([]));
-            chunk["usage"] = tokens::completions_usage(usage);
+            chunk["usage"] = provider_usage::completions_usage(usage);
             events.extend_from_slice(&encode_event("", chunk.to_string().as_bytes()));
         }
         events.extend_from_slice(&encode_event("", DONE));

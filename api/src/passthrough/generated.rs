@@ -17,7 +17,7 @@ use crate::framing::sse::Event;
 use crate::modalities;
 use crate::searches;
 use crate::stats::ResponseStats;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// Observes a Gemini stream.
@@ -56,10 +56,10 @@ impl StreamObserver for GeminiObserver {
         }
         stats.stopped = self.all_finished();
         chunk.record(&event.data, stats);
-        searches::record(Wire::GenerateContent, &event.data, stats);
-        modalities::record(Wire::GenerateContent, &event.data, stats);
+        searches::record(Wire::GenerateContent, &event.data, &mut stats.searches);
+        modalities::record(Wire::GenerateContent, &event.data, &mut stats.modalities);
         if chunk.usage_metadata.is_some() {
-            usage_details::record(Wire::GenerateContent, &event.data, stats);
+            usage_reader::record(Wire::GenerateContent, &event.data, stats);
         }
         EventAction::Pass
     }

@@ -14,7 +14,7 @@ use crate::dialects::openai_chat::stop_reason;
 use crate::modalities;
 use crate::scan::{self, after, skip_space, value_end};
 use crate::stats::ResponseStats;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// Shorter bodies are parsed in full, because there is little to skip.
@@ -42,9 +42,9 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
     chunk.record(&tail, stats);
     // Modalities are in objects within the usage.
     if memchr::memchr_iter(b'{', &tail).nth(2).is_some() {
-        modalities::record(Wire::ChatCompletions, &tail, stats);
+        modalities::record(Wire::ChatCompletions, &tail, &mut stats.modalities);
     }
-    usage_details::record(Wire::ChatCompletions, &tail, stats);
+    usage_reader::record(Wire::ChatCompletions, &tail, stats);
     stats.record_model(&model);
     true
 }

@@ -9,7 +9,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::choices::DONE;
-use super::tokens::OpenAiTokens;
 use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::bound::media;
@@ -20,8 +19,9 @@ use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 use crate::framing::sse::Event;
 use crate::modalities;
+use crate::provider_usage::OpenAiTokens;
 use crate::stats::ResponseStats;
-use crate::usage_details::scaled_member;
+use crate::usage_reader::scaled_member;
 
 /// Observes a speech, transcription or image stream.
 pub(crate) struct MediaObserver;

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::tokens::{self, AnthropicTokens};
 use super::{EventAction, StreamObserver, Typed, encode_event};
 use crate::borrowed::{Count, Text, TextBytes};
 use crate::canonical::StopReason;
@@ -12,9 +11,10 @@ use crate::canonical::Usage;
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
 use crate::framing::sse::Event;
+use crate::provider_usage::{self, AnthropicTokens};
 use crate::searches;
 use crate::stats::ResponseStats;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// Observes a Messages stream. Accepts streams without `message_start`, which some servers omit.
@@ -32,8 +32,8 @@ impl StreamObserver for MessagesObserver {
             return EventAction::Pass;
         };
         if parsed.usage.is_some() || parsed.message.is_some() {
-            searches::record(Wire::Messages, &event.data, stats);
-            usage_details::record(Wire::Messages, &event.data, stats);
+            searches::record(Wire::Messages, &event.data, &mut stats.searches);
+            usage_reader::record(Wire::Messages, &event.data, stats);
         }
         match &*parsed.r#type {
             "content_block_delta" => stats.record_output(parsed.delta.unwrap_or_default().output_bytes()),
@@ -81,7 +81,7 @@ impl StreamObserver for MessagesObserver {
         write(json!({
             "type": "message_delta",
             "delta": {"stop_reason": reason, "stop_sequence": null, "stop_details": null, "container": null},
-            "usage": tokens::messages_usage(usage),
+            "usage": provider_usage::messages_usage(usage),
         }));
         write(json!({"type": "message_stop"}));
         Bytes::from(events)

@@ -27,7 +27,6 @@ mod messages;
 mod output;
 mod reranked;
 mod responses;
-mod tokens;
 pub(crate) mod unstreamed;
 
 pub(crate) use choices::{ChoicesObserver, Kind, UsageChunk};
@@ -36,7 +35,6 @@ pub(crate) use generated::GeminiObserver;
 pub(crate) use media::MediaObserver;
 pub(crate) use messages::MessagesObserver;
 pub(crate) use responses::ResponsesObserver;
-pub(crate) use tokens::{AnthropicTokens, GroqMetadata, OpenAiTokens};
 
 /// Whether an event is forwarded to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

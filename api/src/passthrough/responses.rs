@@ -7,7 +7,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::output::Output;
-use super::tokens::{self, OpenAiTokens};
 use super::{EventAction, StreamObserver, Typed, encode_event};
 use crate::borrowed::{Count, Text, TextBytes};
 use crate::canonical::StopReason;
@@ -17,10 +16,11 @@ use crate::edit::Draft;
 use crate::error::ApiError;
 use crate::failure::HasError;
 use crate::framing::sse::Event;
+use crate::provider_usage::{self, OpenAiTokens};
 use crate::searches;
 use crate::stats::ResponseStats;
 use crate::terms::TermValue;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// The max size of a response object that is retained. It can be large, because it repeats the request's instructions
@@ -49,7 +49,7 @@ impl StreamObserver for ResponsesObserver {
             stats.has_other_output = parsed.has_other_output();
         }
         if parsed.item.is_some() || parsed.response.is_some() {
-            searches::record(Wire::Responses, &event.data, stats);
+            searches::record(Wire::Responses, &event.data, &mut stats.searches);
         }
         if let Some(response) = parsed.response {
             if self.initial_response.is_empty() && response.get().len() <= MAX_RETAINED_RESPONSE_BYTES {
@@ -58,7 +58,7 @@ impl StreamObserver for ResponsesObserver {
             if let Ok(response) = serde_json::from_str::<Response<'_>>(response.get()) {
                 response.record(&event.data, stats);
                 if response.usage.is_some() {
-                    usage_details::record(Wire::Responses, &event.data, stats);
+                    usage_reader::record(Wire::Responses, &event.data, stats);
                 }
             }
         }
@@ -106,7 +106,7 @@ impl StreamObserver for ResponsesObserver {
         for (field, value) in [
             ("status", Value::from("incomplete")),
             ("incomplete_details", details),
-            ("usage", tokens::responses_usage(usage)),
+            ("usage", provider_usage::responses_usage(usage)),
         ] {
             response.set(field, Bytes::from(value.to_string()));
         }

@@ -6,15 +6,15 @@ use serde_json::error::Category;
 
 use super::choices::Chunk;
 use super::responses::Response;
-use super::tokens::AnthropicTokens;
 use super::{cohere, converse, generated, head_tail, media, reranked};
 use crate::borrowed::{Text, TextBytes};
 use crate::error::{ApiError, Malformed};
 use crate::failure::HasError;
 use crate::modalities;
+use crate::provider_usage::AnthropicTokens;
 use crate::searches;
 use crate::stats::ResponseStats;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// Records the stats of a complete response in format `wire`. A body in an unexpected format is accepted, but a
@@ -26,9 +26,9 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
         stats.complete = true;
         return Ok(());
     }
-    searches::record(wire, body, stats);
-    modalities::record(wire, body, stats);
-    usage_details::record_if_present(wire, body, stats);
+    searches::record(wire, body, &mut stats.searches);
+    modalities::record(wire, body, &mut stats.modalities);
+    usage_reader::record_if_present(wire, body, stats);
     let parsed = match wire {
         Wire::ChatCompletions | Wire::Completions | Wire::Embeddings => {
             serde_json::from_slice::<Chunk<'_>>(body).map(|response| response.record(body, stats))

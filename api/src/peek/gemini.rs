@@ -5,8 +5,8 @@
 use super::{PathParams, Peek};
 use crate::error::Malformed;
 use crate::json::{self, excerpt, given_twice};
+use crate::scan::{self, unescape};
 use crate::terms::{BillingTerms, TermValue};
-use crate::{scan, slice};
 
 /// The camel case and snake case names of a member.
 pub(crate) type Spellings = [&'static str; 2];
@@ -41,7 +41,7 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, body: &[u8]) -> Re
         return Err(given_twice(CONFIG[0]));
     }
     let output_cap = config.filter(|config| *config != "null").map_or(Ok(None), output_cap)?;
-    let tier = [snake_tier, camel_tier].into_iter().flatten().find_map(slice::string);
+    let tier = [snake_tier, camel_tier].into_iter().flatten().find_map(unescape::string);
     let terms = BillingTerms {
         tier: tier.map(|tier| TermValue::from_gemini(&tier)).unwrap_or_default(),
         ..BillingTerms::default()

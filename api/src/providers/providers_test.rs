@@ -3,6 +3,7 @@
 use http::{HeaderMap, HeaderValue};
 
 use super::{Address, Project, provider};
+use crate::dialects;
 use crate::endpoint::Endpoint;
 use crate::endpoint::Schema::{
     self, Anthropic, AwsAnthropic, AwsBedrock, AwsOpenAi, AzureOpenAi, GcpAnthropic, GcpVertexAi, OpenAi,
@@ -130,8 +131,9 @@ fn every_provider_is_complete() {
             let translated = wire != Wire::of(endpoint);
             // Counting has envelopes of its own, which are tested with the exchange.
             if translated && !endpoint.only_counts() {
-                let is_chat = wire.codec().is_some() && Wire::of(endpoint).codec().is_some();
-                assert!(is_chat || wire.embeddings().is_some(), "{endpoint:?}");
+                let is_chat =
+                    dialects::codec(wire).is_some() && dialects::codec(Wire::of(endpoint)).is_some();
+                assert!(is_chat || dialects::embeddings_codec(wire).is_some(), "{endpoint:?}");
             }
             let address = Address { version: Some("v"), ..plain(wire) };
             let gemini_api = Address { project: None, prefix: Some("v1beta"), ..address };

@@ -4,7 +4,10 @@
 use super::index::BodyIndex;
 use super::string::{measure_string, valid_string_end};
 use super::{after, skip_space};
-use crate::json::MAX_DEPTH;
+
+/// The max number of arrays and objects around a value. `serde_json` fails at 128, and a translation or a batch adds a
+/// few levels. A tool's schema takes two to four levels for each nested object.
+pub const MAX_DEPTH: usize = 100;
 
 /// Checks that `text` is exactly one JSON object, and passes each member's raw name and value to `each`. Returns `None`
 /// if the check fails or `each` does. Long values are added to `index`.

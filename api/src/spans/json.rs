@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
 use super::inline_file::{self, Encoding, InlineFile};
 use super::{Replacement, Span, Visited, Visitor, splice};
-use crate::{scan, slice};
+use crate::scan::{self, unescape};
 
 const MAX_DEPTH: usize = 128;
 /// The depth within `messages[].content[]`.
@@ -276,8 +276,8 @@ impl<'w, 'v> Walker<'w, 'v> {
         let quoted = &self.json[start..self.at];
         let content = &self.json[start + 1..self.at - 1];
         // An unpaired surrogate stays as it is written.
-        let lossy = || slice::char_indices(content).map(|(_, char)| char).collect::<String>().into();
-        Ok((start + 1, slice::string(quoted).unwrap_or_else(lossy)))
+        let lossy = || unescape::char_indices(content).map(|(_, char)| char).collect::<String>().into();
+        Ok((start + 1, unescape::string(quoted).unwrap_or_else(lossy)))
     }
 
     /// A number that is replaced becomes a string.
@@ -387,7 +387,7 @@ fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
 
 /// The size of the first character of a valid string's content, as it is written and as UTF-8.
 fn next_char(content: &str) -> (usize, usize) {
-    let mut chars = slice::char_indices(content);
+    let mut chars = unescape::char_indices(content);
     let size = chars.next().map_or(1, |(_, first)| first.len_utf8());
     (chars.next().map_or(content.len(), |(at, _)| at), size)
 }

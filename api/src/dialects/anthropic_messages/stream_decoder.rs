@@ -12,7 +12,7 @@ use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop};
 use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, Malformed};
-use crate::passthrough::AnthropicTokens;
+use crate::provider_usage::AnthropicTokens;
 
 #[derive(Default)]
 pub(super) struct Decoder {

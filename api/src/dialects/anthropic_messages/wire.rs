@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::borrowed::Text;
 use crate::canonical::Usage;
 use crate::dialects::tool_input::ToolInput;
-use crate::passthrough::AnthropicTokens;
+use crate::provider_usage::AnthropicTokens;
 
 /// A complete message, or the message in `message_start`.
 #[derive(Deserialize)]

@@ -10,6 +10,7 @@ use super::{BatchLimit, Encoding, Labels, Reply, Request};
 use crate::dialects::fields::Fields;
 use crate::dialects::openai_chat;
 use crate::error::{Malformed, Untranslatable};
+use crate::scan::unescape;
 
 /// OpenAI's limit for one request.
 pub(crate) const MAX_BATCH: BatchLimit = BatchLimit { texts: 2_048, tokens: 300_000 };
@@ -129,7 +130,7 @@ fn text(value: &str, path: String) -> Result<String, Untranslatable> {
         return Err(token_input_error(&path));
     }
     let message = format!("`{path}` must be a string.");
-    crate::slice::string(value).map(String::from).ok_or_else(|| Untranslatable::at(path, message))
+    unescape::string(value).map(String::from).ok_or_else(|| Untranslatable::at(path, message))
 }
 
 fn is_number(value: &RawValue) -> bool {

@@ -2,7 +2,7 @@
 
 use super::models::{base_name, can_disable_reasoning, generation, has_max_effort, tools_exclude_reasoning};
 use crate::canonical::Effort;
-use crate::dialects::rare_features;
+use crate::dialects::{self, rare_features};
 use crate::tokenizer::is_openai_model;
 use crate::wire::Wire;
 
@@ -23,7 +23,9 @@ pub(crate) fn may_need_responses(model: &str, has_modalities: impl FnOnce() -> b
 /// Whether the request must use the Responses API. A request that cannot be translated stays with chat completions,
 /// since a proxy may serve the model there.
 pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
-    let Some(Ok(request)) = client.codec().map(|codec| (codec.decode_request)(body)) else { return false };
+    let Some(Ok(request)) = dialects::codec(client).map(|codec| (codec.decode_request)(body)) else {
+        return false;
+    };
     // The Responses API has no stop sequences.
     if !request.stop.is_empty() || rare_features::refuse_unsupported(&request, Wire::Responses).is_err() {
         return false;

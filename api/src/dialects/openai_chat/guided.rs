@@ -4,7 +4,7 @@
 use crate::canonical::{JsonSchema, OutputFormat, Request, TextConstraint, TextRule};
 use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
-use crate::slice;
+use crate::scan::unescape;
 
 pub(super) fn decode(fields: &mut Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     decode_named(fields, ["guided_json", "guided_choice", "guided_regex"], request)?;
@@ -24,7 +24,7 @@ fn decode_named(
     }
     // The schema can also be written as a string.
     let schema =
-        fields.json_as(json, |value| slice::string(value.json).unwrap_or(value.json.into()).into())?;
+        fields.json_as(json, |value| unescape::string(value.json).unwrap_or(value.json.into()).into())?;
     if let Some(schema) = schema {
         let schema = JsonSchema { name: None, description: None, schema, strict: None };
         request.format = Some(OutputFormat::JsonSchema(schema));

@@ -12,7 +12,7 @@ use crate::canonical::{ChosenToken, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
 use crate::dialects::writer::long_string;
 use crate::failure::HasError;
-use crate::passthrough::{GroqMetadata, OpenAiTokens};
+use crate::provider_usage::{GroqMetadata, OpenAiTokens};
 
 /// A response or a stream chunk. A chunk has `delta` where a response has `message`.
 #[derive(Deserialize)]

@@ -16,7 +16,7 @@ use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
 use crate::error::ApiError;
 use crate::failure::HasError;
-use crate::passthrough::OpenAiTokens;
+use crate::provider_usage::OpenAiTokens;
 
 /// The response object, as a body or inside a stream event.
 #[derive(Deserialize)]

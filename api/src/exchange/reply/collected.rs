@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::ResponseContext;
 use crate::canonical::{Block, Usage};
-use crate::dialects::embeddings;
+use crate::dialects::{self, embeddings};
 use crate::error::Malformed;
 use crate::exchange::counting::envelope;
 use crate::exchange::unquote::Unquoter;
@@ -15,7 +15,7 @@ use crate::wire::Wire;
 impl ResponseContext {
     /// Translates a complete response body to the client's format.
     pub(super) fn translate(&self, body: &[u8], stats: &mut ResponseStats) -> Result<Bytes, Malformed> {
-        if let Some(codec) = self.upstream.embeddings() {
+        if let Some(codec) = dialects::embeddings_codec(self.upstream) {
             return self.translate_embeddings(codec, body, stats);
         }
         if let (Some(from), Some(to)) = (envelope(self.upstream), envelope(self.client)) {
@@ -24,7 +24,7 @@ impl ResponseContext {
             stats.complete = true;
             return Ok(Bytes::from((to.write)(tokens).to_string()));
         }
-        let (Some(from), Some(to)) = (self.upstream.codec(), self.client.codec()) else {
+        let (Some(from), Some(to)) = (dialects::codec(self.upstream), dialects::codec(self.client)) else {
             return Err(Malformed::new("the upstream's response format cannot be translated"));
         };
         unstreamed::record(self.upstream, body, stats)?;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use serde_json::{Value, json};
 
-use super::{CallUsage, MAX_PATH_BYTES, MAX_UNKNOWN_FIELDS, UsageClass, classify, record};
+use super::{MAX_PATH_BYTES, MAX_UNKNOWN_FIELDS, record};
 use crate::canonical::Usage;
 use crate::edit::BodyEdits;
 use crate::endpoint::{Endpoint, Schema};
@@ -12,6 +12,7 @@ use crate::exchange::{Additions, ApiSupport, Target, prepare};
 use crate::modalities::{Modalities, Tokens};
 use crate::peek::peek;
 use crate::stats::ResponseStats;
+use crate::usage_details::{CallUsage, UsageClass, classify};
 use crate::wire::Wire;
 
 fn recorded(wire: Wire, data: &str) -> ResponseStats {

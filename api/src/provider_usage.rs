@@ -137,7 +137,7 @@ impl AnthropicTokens {
     }
 
     /// The billing terms, or `None` if the usage reports none.
-    pub(super) fn terms(&self) -> Option<BillingTerms> {
+    pub(crate) fn terms(&self) -> Option<BillingTerms> {
         let Self { service_tier, speed, inference_geo, .. } = *self;
         let tier = speed.unwrap_or_default().or(service_tier.unwrap_or_default());
         let is_reported = service_tier.or(speed).or(inference_geo).is_some();
@@ -164,7 +164,7 @@ impl AnthropicTokens {
 }
 
 /// Encodes usage for chat and legacy completions.
-pub(super) fn completions_usage(usage: &Usage) -> Value {
+pub(crate) fn completions_usage(usage: &Usage) -> Value {
     json!({
         "prompt_tokens": usage.input,
         "completion_tokens": usage.output,
@@ -178,7 +178,7 @@ pub(super) fn completions_usage(usage: &Usage) -> Value {
 }
 
 /// Encodes usage for the Responses API.
-pub(super) fn responses_usage(usage: &Usage) -> Value {
+pub(crate) fn responses_usage(usage: &Usage) -> Value {
     json!({
         "input_tokens": usage.input,
         "input_tokens_details": {
@@ -192,7 +192,7 @@ pub(super) fn responses_usage(usage: &Usage) -> Value {
 }
 
 /// Encodes usage for Anthropic's `message_delta`.
-pub(super) fn messages_usage(usage: &Usage) -> Value {
+pub(crate) fn messages_usage(usage: &Usage) -> Value {
     let uncached = usage.input.saturating_sub(usage.cached_input).saturating_sub(usage.cache_creation_input);
     json!({
         "input_tokens": uncached,
