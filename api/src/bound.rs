@@ -29,13 +29,14 @@ use crate::peek::Peek;
 use crate::scan::index::LongValue;
 use crate::scan::unescape;
 use crate::tokenizer;
-pub use attachments::{Attachments, ImageRule};
+pub use attachments::Attachments;
 use classes::FieldClass;
 use content::PromptLevel;
 pub use count_cache::{CacheScope, CountCache};
 use counter::{Measure, Template, TextCounter};
 pub use media::AudioLength;
 use media::MediaRequest;
+pub use tollgate_api_types::bound::ImageRule;
 pub(crate) use tools::DEFAULT_IMAGE_MODEL;
 pub use tools::{DEFAULT_FALLBACK, HostedTool, ToolKind};
 

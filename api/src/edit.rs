@@ -14,10 +14,10 @@ use std::cell::OnceCell;
 use std::ops::Range;
 
 use bytes::Bytes;
-use serde::de::IgnoredAny;
 
 use crate::scan::{self, Member};
 pub(crate) use splice::Splice;
+pub use tollgate_api_types::edit::BodyEdits;
 
 /// An object with more members is scanned again for each use, because its index could be larger than its text.
 const MAX_INDEXED_MEMBERS: usize = 256;
@@ -65,43 +65,6 @@ impl Segments {
 impl From<Bytes> for Segments {
     fn from(body: Bytes) -> Self {
         Self(vec![body])
-    }
-}
-
-/// Edits to top-level fields of a JSON body (the CRD's `bodyMutation`). Values are validated JSON literals.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct BodyEdits {
-    set: Vec<(String, Bytes)>,
-    remove: Vec<String>,
-}
-
-impl BodyEdits {
-    /// Takes the fields to set, with their JSON literals, and the fields to remove. A field in both lists is set. The
-    /// error names the field whose value is not valid JSON.
-    pub fn new(set: Vec<(String, String)>, remove: Vec<String>) -> Result<Self, (String, serde_json::Error)> {
-        let mut checked = Vec::with_capacity(set.len());
-        for (field, literal) in set {
-            if let Err(error) = serde_json::from_str::<IgnoredAny>(&literal) {
-                return Err((field, error));
-            }
-            checked.push((field, Bytes::from(literal.trim().to_owned())));
-        }
-        Ok(Self { set: checked, remove })
-    }
-
-    /// Fields to set, with their JSON.
-    pub(crate) fn set(&self) -> &[(String, Bytes)] {
-        &self.set
-    }
-
-    /// Fields to remove, unless they are also set.
-    pub(crate) fn removed(&self) -> &[String] {
-        &self.remove
-    }
-
-    /// Whether there are no edits.
-    pub fn is_empty(&self) -> bool {
-        self.set.is_empty() && self.remove.is_empty()
     }
 }
 
@@ -176,10 +139,10 @@ impl Draft {
 
     /// Applies the operator's edits on top of earlier ones.
     pub(crate) fn mutate(&mut self, edits: &BodyEdits) {
-        for field in &edits.remove {
+        for field in edits.removed() {
             self.remove(field);
         }
-        for (field, value) in &edits.set {
+        for (field, value) in edits.set() {
             self.set(field, value.clone());
         }
     }

@@ -9,33 +9,33 @@
 //! Otherwise the request and the response are translated through a format-neutral data model, `canonical`.
 //!
 //! Start with `endpoint`, `peek` and `exchange`. `providers` describes each upstream API, `dialects` translates between
-//! formats, and `passthrough` meters responses that need no translation.
+//! formats, and `passthrough` meters responses that need no translation. The plain values that the configuration
+//! also needs are defined in `tollgate_api_types`, and re-exported here.
 
 pub mod bound;
 pub mod canonical;
 pub mod dropped;
 pub mod edit;
-pub mod endpoint;
 pub mod error;
 pub mod exchange;
 pub mod json;
 pub mod limit_refusal;
 pub mod mcp;
 pub mod modalities;
-mod model_details;
 pub mod models;
 pub mod objects;
 pub mod peek;
 pub mod providers;
 pub mod searches;
 pub mod spans;
-pub mod terms;
 pub mod transcript;
 pub mod usage_details;
 
 pub use framing::sse;
+pub use tollgate_api_types::{endpoint, terms};
 
-mod borrowed;
+use tollgate_api_types::borrowed;
+
 mod client_base64;
 mod cursor;
 mod dialects;

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use aho_corasick::{AhoCorasick, MatchKind};
 use ring::hmac;
-use tollgate_api::spans::{Replacement, escaped};
+use tollgate_api_types::spans::{Replacement, escaped};
 
 use crate::scanner::Finding;
 

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tollgate_api::spans::deltas::TextKind;
-use tollgate_api::spans::splice;
+use tollgate_api_types::spans::deltas::TextKind;
+use tollgate_api_types::spans::splice;
 
 use super::Detector::{CreditCard, Email, Iban, IpAddress, Phone, Secrets, UsSsn};
 use super::holdback::Holdback;
@@ -138,7 +138,7 @@ fn arguments(text: &str, rng: &mut StdRng) -> String {
                 .collect::<Vec<_>>()
                 .concat()
         } else {
-            tollgate_api::spans::escaped(&char.to_string())
+            tollgate_api_types::spans::escaped(&char.to_string())
         }
     };
     format!("{{\"a\": \"{}\"}}", text.chars().map(write).collect::<String>())
@@ -245,7 +245,8 @@ fn masks_are_stable_per_caller_and_restored_across_chunks() {
         assert_eq!(streamed(&chunks(&sent, &mut rng), TextKind::Plain, &mut own), text, "seed {seed}");
         let json = streamed(&chunks(&arguments(&sent, &mut rng), &mut rng), TextKind::Arguments, &mut own);
         assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["a"], text, "seed {seed}");
-        let hidden = String::from_utf8(own.hide(tollgate_api::spans::escaped(&json).as_bytes())).unwrap();
+        let hidden =
+            String::from_utf8(own.hide(tollgate_api_types::spans::escaped(&json).as_bytes())).unwrap();
         assert!(!hidden.contains("ann@") && !hidden.contains("RSA"), "seed {seed}: {hidden}");
     }
 }

@@ -1,6 +1,6 @@
 //! How each service's response is read.
 
-use tollgate_api::spans::splice;
+use tollgate_api_types::spans::splice;
 
 use super::*;
 use crate::Masks;

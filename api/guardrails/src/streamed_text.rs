@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use tollgate_api::spans::deltas::TextKind;
-use tollgate_api::spans::{Replacement, escaped};
+use tollgate_api_types::spans::deltas::TextKind;
+use tollgate_api_types::spans::{Replacement, escaped};
 
 use crate::holdback::{Holdback, Released};
 use crate::masks::Masks;

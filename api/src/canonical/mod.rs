@@ -10,7 +10,6 @@ mod json;
 mod logprobs;
 mod reply;
 mod request;
-pub mod usage;
 
 pub(crate) use echo::{ClientTool, Echo, ToolKind};
 pub(crate) use event::Event;
@@ -23,4 +22,4 @@ pub(crate) use request::{
     Audio, Content, Document, Effort, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode,
     Request, Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
-pub use usage::Usage;
+pub use tollgate_api_types::canonical::{Usage, usage};

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+pub use tollgate_api_types::spans::deltas::TextKind;
+
 use crate::scan;
 
 /// What one event adds to a stream's texts.
@@ -37,17 +39,6 @@ pub struct TextId {
     pub name: String,
     /// What it is.
     pub kind: TextKind,
-}
-
-/// What a text is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TextKind {
-    /// Any text.
-    Plain,
-    /// A tool's arguments, which are JSON with escapes of their own.
-    Arguments,
-    /// Thinking, which the provider may sign.
-    Signed,
 }
 
 /// Which texts are complete.

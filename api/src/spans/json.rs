@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
 use super::inline_file::{self, Encoding, InlineFile};
-use super::{Replacement, Span, Visited, Visitor, splice};
+use super::{Replacement, Span, Visited, Visitor, escaped, splice};
 use crate::scan::{self, unescape};
 
 const MAX_DEPTH: usize = 128;
@@ -390,12 +390,6 @@ fn next_char(content: &str) -> (usize, usize) {
     let mut chars = unescape::char_indices(content);
     let size = chars.next().map_or(1, |(_, first)| first.len_utf8());
     (chars.next().map_or(content.len(), |(at, _)| at), size)
-}
-
-/// The content of a JSON string with this text.
-pub fn escaped(text: &str) -> String {
-    let quoted = serde_json::Value::from(text).to_string();
-    quoted[1..quoted.len() - 1].to_owned()
 }
 
 #[cfg(test)]

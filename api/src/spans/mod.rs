@@ -10,7 +10,8 @@ mod json;
 
 use std::ops::Range;
 
-pub use json::{escaped, without_logprobs};
+pub use json::without_logprobs;
+pub use tollgate_api_types::spans::{Replacement, escaped, splice};
 
 /// A text with its escapes and its base64 undone.
 #[derive(Clone, Copy, Debug)]
@@ -25,28 +26,8 @@ pub struct Span<'a> {
     pub is_keyword: bool,
 }
 
-/// Replaces a part of a text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replacement {
-    /// In bytes of the span's text.
-    pub range: Range<usize>,
-    /// The new text.
-    pub text: String,
-}
-
 /// Returns the replacements for a span, in order and without overlaps.
 pub type Visitor<'v> = dyn FnMut(Span<'_>) -> Vec<Replacement> + 'v;
-
-/// Applies replacements, which are in order and do not overlap.
-pub fn splice(text: &str, replacements: &[Replacement]) -> String {
-    let mut result = String::with_capacity(text.len());
-    let mut copied = 0;
-    for Replacement { range, text: new } in replacements {
-        result.extend([&text[copied..range.start], new]);
-        copied = range.end;
-    }
-    result + &text[copied..]
-}
 
 /// What a body is.
 #[derive(Clone, Copy, Debug)]

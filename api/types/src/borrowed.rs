@@ -14,7 +14,7 @@ use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Vis
 /// A string that is borrowed unless it has escapes (serde never borrows a `Cow` inside an `Option`). Other JSON types
 /// deserialize as the empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Text<'a>(pub(crate) Cow<'a, str>);
+pub struct Text<'a>(pub Cow<'a, str>);
 
 impl Deref for Text<'_> {
     type Target = str;
@@ -28,15 +28,15 @@ impl Deref for Text<'_> {
 ///
 /// Some providers send content and reasoning as lists of parts where others send one string.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TextBytes(pub(crate) u64);
+pub struct TextBytes(pub u64);
 
 /// A token count. Fractions are truncated, and values that are not numbers become `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Count(pub(crate) Option<u64>);
+pub struct Count(pub Option<u64>);
 
 /// Whether a value is present and not null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Present(pub(crate) bool);
+pub struct Present(pub bool);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -173,7 +173,7 @@ impl Endpoint {
     }
 
     /// Whether the endpoint is a chat API. These are translated into one another.
-    pub(crate) const fn is_chat(self) -> bool {
+    pub const fn is_chat(self) -> bool {
         matches!(self, ChatCompletions | Responses | Messages | GenerateContent | CohereChat)
     }
 

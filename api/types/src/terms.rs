@@ -71,7 +71,7 @@ impl TermValue {
     }
 
     /// Parses Gemini's `serviceTier` or Vertex AI's `trafficType`.
-    pub(crate) fn from_gemini(text: &str) -> Self {
+    pub fn from_gemini(text: &str) -> Self {
         let text = text.to_ascii_lowercase();
         if text.ends_with("unspecified") {
             Self::default()

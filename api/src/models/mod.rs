@@ -1,26 +1,15 @@
 //! Model list responses in each dialect. They are built from the configuration, never fetched from an upstream.
 
+mod details;
+
 use bytes::Bytes;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
-use crate::model_details::without_nulls;
-pub use crate::model_details::{Mode, ModelDetails, TokenPrices};
-
-/// A model that clients can request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListedModel {
-    /// The value for a request's `model` field.
-    pub id: String,
-    /// The owner to report.
-    pub owned_by: String,
-    /// The creation time in Unix seconds.
-    pub created_at_s: u64,
-    /// The limits and prices.
-    pub details: ModelDetails,
-}
+use details::{litellm_model_info, pricing, without_nulls};
+pub use tollgate_api_types::models::{ListedModel, Mode, ModelDetails, TokenPrices};
 
 /// Builds the response to `GET /v1/models` or Gemini's `GET /v1beta/models`. Only Anthropic's list is paginated, by
 /// `limit`, `before_id` and `after_id` in `query`.
@@ -59,7 +48,7 @@ pub fn one(dialect: Dialect, model: &ListedModel) -> Bytes {
 pub fn litellm_info(models: &[ListedModel], query: &str) -> Bytes {
     let wanted = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "litellm_model_id");
     let selected = models.iter().filter(|model| wanted.as_ref().is_none_or(|(_, id)| *id == model.id));
-    let entry = |ListedModel { id, details, .. }: &ListedModel| json!({"model_name": id, "litellm_params": {"model": id}, "model_info": details.litellm_info(id)});
+    let entry = |ListedModel { id, details, .. }: &ListedModel| json!({"model_name": id, "litellm_params": {"model": id}, "model_info": litellm_model_info(details, id)});
     Bytes::from(json!({"data": selected.map(entry).collect::<Vec<_>>()}).to_string())
 }
 
@@ -73,7 +62,7 @@ fn openai(ListedModel { id, owned_by, created_at_s, details }: &ListedModel) -> 
         "context_length": details.context_window,
         "max_input_tokens": details.context_window,
         "max_output_tokens": details.max_output,
-        "pricing": details.pricing(),
+        "pricing": pricing(details),
     }))
 }
 
@@ -86,7 +75,7 @@ fn anthropic(ListedModel { id, created_at_s, details, .. }: &ListedModel) -> Val
         "created_at": rfc3339(*created_at_s),
         "max_input_tokens": details.context_window,
         "max_tokens": details.max_output,
-        "pricing": details.pricing(),
+        "pricing": pricing(details),
     }))
 }
 
@@ -102,7 +91,7 @@ fn gemini(ListedModel { id, details, .. }: &ListedModel) -> Value {
         "supportedGenerationMethods": methods,
         "inputTokenLimit": details.context_window,
         "outputTokenLimit": details.max_output,
-        "pricing": details.pricing(),
+        "pricing": pricing(details),
     }))
 }
 

@@ -1,0 +1,12 @@
+//! The kinds of text that a stream delivers in pieces.
+
+/// What a text is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TextKind {
+    /// Any text.
+    Plain,
+    /// A tool's arguments, which are JSON with escapes of their own.
+    Arguments,
+    /// Thinking, which the provider may sign.
+    Signed,
+}
