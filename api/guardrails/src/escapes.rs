@@ -3,26 +3,33 @@
 
 use std::ops::Range;
 
-/// The max length of a colour code.
+/// The max length of an escape. Terminal colour codes are the longest.
 pub(crate) const MAX_BYTES: usize = 24;
 
-/// The escapes that end within `ends`.
+/// The positions of the escapes in `text` whose end offset is within `ends`.
 pub(crate) fn ending_in(text: &str, ends: Range<usize>) -> impl Iterator<Item = Range<usize>> {
     let bytes = text.as_bytes();
     let from = ends.start.saturating_sub(MAX_BYTES);
-    memchr::memchr3_iter(b'\\', b'%', 0x1b, &bytes[from..ends.end.min(bytes.len())])
-        .filter_map(move |at| Some(from + at..from + at + length(&bytes[from + at..])?))
-        .filter(move |escape| ends.contains(&escape.end))
+    let to = ends.end.min(bytes.len());
+
+    memchr::memchr3_iter(b'\\', b'%', 0x1b, &bytes[from..to]).filter_map(move |offset| {
+        let start = from + offset;
+        let end = start + length(&bytes[start..])?;
+        ends.contains(&end).then_some(start..end)
+    })
 }
 
-/// The rest of the escape that `range` starts in is no part of it.
-pub(crate) fn without_start(text: &str, range: Range<usize>) -> Range<usize> {
-    let end = range.end.min(range.start + MAX_BYTES);
-    let around = ending_in(text, range.start + 1..end).find(|escape| escape.start < range.start);
-    around.map_or(range.start, |escape| escape.end)..range.end
+/// If `range` starts inside an escape, moves its start to the end of that escape.
+pub(crate) fn trim_partial_escape(text: &str, range: Range<usize>) -> Range<usize> {
+    let search_end = range.end.min(range.start + MAX_BYTES);
+    match ending_in(text, range.start + 1..search_end).find(|escape| escape.start < range.start) {
+        Some(escape) => escape.end..range.end,
+        None => range,
+    }
 }
 
-/// JSON's escapes, percent-encoded spaces and punctuation, and a terminal's colours (SGR in ECMA-48).
+/// The length of the escape at the start of `bytes`, if there is one. It recognizes JSON's escapes, percent-encoded
+/// spaces and punctuation, and terminal colour codes (SGR in ECMA-48).
 fn length(bytes: &[u8]) -> Option<usize> {
     match bytes {
         [b'\\', b'n' | b'r' | b't', ..] => Some(2),

@@ -13,50 +13,68 @@ use crate::scanner::{Finding, Scanner};
 /// A longer run that could still become a finding is decided as if the text ended there.
 const MAX_HELD_BYTES: usize = 64 << 10;
 
-/// The state of one text.
+/// Scans one chunked text with one scanner. Offsets count bytes of `buffer`.
+///
+/// ```text
+/// buffer: │ context, already released │ held, but scanned │ may still become a finding │
+///         0                           released            decided
+/// ```
 pub(crate) struct Holdback {
     scanner: Arc<Scanner>,
+    /// The states of the scanner's lazy DFA.
     cache: Cache,
-    /// Some context that was released, followed by what is held.
+    /// The end of the released text, which detectors need as context, followed by the held text.
     buffer: String,
+    /// The offset at which the held text starts.
     released: usize,
-    /// No candidate that is undecided starts before this.
+    /// More text cannot change a match that starts before this offset.
     decided: usize,
-    /// The automaton's state for a candidate at `decided`, the bytes that it has read up to, and its cache's generation.
-    progress: Option<(LazyStateID, usize, usize)>,
+    /// How far the DFA has read the candidate that starts at `decided`.
+    progress: Option<Progress>,
+    /// For each pattern, the offset at which its next candidate may start.
     resume: Vec<usize>,
     /// The findings in the held text.
     findings: Vec<Finding>,
 }
 
-/// Text that is final.
+/// A saved position of the DFA, which avoids reading a long candidate again for every chunk.
+#[derive(Clone, Copy)]
+struct Progress {
+    state: LazyStateID,
+    /// The offset of the next byte to read.
+    offset: usize,
+    /// The cache's clear count at that time. Clearing the cache invalidates `state`.
+    cache_generation: usize,
+}
+
+/// Text whose findings can no longer change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Released {
     /// The text.
     pub(crate) text: String,
-    /// Its findings.
+    /// The findings, with offsets from the start of `text`.
     pub(crate) findings: Vec<Finding>,
 }
 
 impl Holdback {
     /// Starts a text.
     pub(crate) fn new(scanner: &Arc<Scanner>) -> Self {
-        let (buffer, resume, findings) = Default::default();
         Self {
             scanner: Arc::clone(scanner),
             cache: scanner.prefixes.create_cache(),
-            buffer,
+            buffer: String::new(),
             released: 0,
             decided: 0,
             progress: None,
-            resume,
-            findings,
+            resume: Vec::new(),
+            findings: Vec::new(),
         }
     }
 
-    /// Adds a chunk.
+    /// Adds a chunk, and returns the text that no longer needs to be held.
     pub(crate) fn push(&mut self, chunk: &str) -> Released {
         self.buffer.push_str(chunk);
+
         let from = self.decided;
         while self.decided < self.buffer.len() && !self.may_continue() {
             self.decided = self.buffer.ceil_char_boundary(self.decided + 1);
@@ -69,65 +87,96 @@ impl Holdback {
         self.release(from)
     }
 
-    /// Ends the text.
+    /// Ends the text, and returns all that was held.
     pub(crate) fn finish(&mut self) -> Released {
-        let from = std::mem::replace(&mut self.decided, self.buffer.len());
+        let from = self.decided;
+        self.decided = self.buffer.len();
         self.release(from)
     }
 
     /// Whether more text could change what matches at `decided`.
     fn may_continue(&mut self) -> bool {
+        let Some(Progress { mut state, offset, .. }) = self.resume_or_start() else { return true };
+
         let dfa = &self.scanner.prefixes;
-        let bytes = self.buffer.as_bytes();
-        let starts_word = bytes[self.decided].is_ascii_alphanumeric()
-            && escapes::ending_in(&self.buffer, self.decided..self.decided + 1).next().is_some();
-        let before = bytes[..self.decided].last().copied().filter(|_| !starts_word);
-        let config = start::Config::new().anchored(Anchored::Yes).look_behind(before);
-        let known = self.progress.filter(|(.., generation)| *generation == self.cache.clear_count());
-        let first = known.map_or_else(
-            || dfa.start_state(&mut self.cache, &config).map(|state| (state, self.decided)),
-            |(state, at, _)| Ok((state, at)),
-        );
-        let Ok((mut state, from)) = first else { return true };
-        for byte in &bytes[from..] {
+        for byte in &self.buffer.as_bytes()[offset..] {
             let Ok(next) = dfa.next_state(&mut self.cache, state, *byte) else { return true };
             if next.is_dead() {
                 return false;
             }
             state = next;
         }
-        self.progress = Some((state, bytes.len(), self.cache.clear_count()));
+
+        self.progress =
+            Some(Progress { state, offset: self.buffer.len(), cache_generation: self.cache.clear_count() });
         true
     }
 
-    /// Scans the candidates that were decided since `from`.
+    /// The saved progress if it is still valid, or else the start of the candidate at `decided`. Returns `None` if the
+    /// DFA gives up.
+    fn resume_or_start(&mut self) -> Option<Progress> {
+        if let Some(progress) = self.progress
+            && progress.cache_generation == self.cache.clear_count()
+        {
+            return Some(progress);
+        }
+
+        // A word starts after an escape such as `\n`, although the previous byte is a letter.
+        let bytes = self.buffer.as_bytes();
+        let follows_escape = bytes[self.decided].is_ascii_alphanumeric()
+            && escapes::ending_in(&self.buffer, self.decided..self.decided + 1).next().is_some();
+        let previous_byte = if follows_escape { None } else { bytes[..self.decided].last().copied() };
+
+        let config = start::Config::new().anchored(Anchored::Yes).look_behind(previous_byte);
+        let state = self.scanner.prefixes.start_state(&mut self.cache, &config).ok()?;
+        Some(Progress { state, offset: self.decided, cache_generation: self.cache.clear_count() })
+    }
+
+    /// Scans the candidates that start between `from` and `decided`, and releases as much text as possible.
     fn release(&mut self, from: usize) -> Released {
         if from == self.decided {
             return Released::default();
         }
         self.findings.extend(self.scanner.scan_range(&self.buffer, from..self.decided, &mut self.resume));
-        self.findings.sort_by_key(Finding::order);
-        // A finding is released whole, and so are those that it overlaps.
-        let end = self.findings.iter().rev().fold(self.decided, |end, finding| {
-            if finding.range.end > end { end.min(finding.range.start) } else { end }
-        });
+        self.findings.sort_by_key(Finding::sort_key);
+
+        // A finding is released whole, together with the findings that it overlaps.
+        let mut end = self.decided;
+        for finding in self.findings.iter().rev() {
+            if finding.range.end > end {
+                end = end.min(finding.range.start);
+            }
+        }
+
         let count = self.findings.partition_point(|finding| finding.range.start < end);
         let mut findings: Vec<Finding> = self.findings.drain(..count).collect();
-        shift(&mut findings, self.released);
+        shift_left(&mut findings, self.released);
         let text = self.buffer[self.released..end].to_owned();
-        let dropped = self.buffer.floor_char_boundary(end.saturating_sub(CONTEXT_BYTES + escapes::MAX_BYTES));
-        self.buffer.drain(..dropped);
-        shift(&mut self.findings, dropped);
-        self.released = end - dropped;
-        self.decided -= dropped;
-        for at in self.resume.iter_mut().chain(self.progress.as_mut().map(|(_, at, _)| at)) {
-            *at = at.saturating_sub(dropped);
-        }
+
+        self.released = end;
+        self.discard_old_context();
         Released { text, findings }
+    }
+
+    /// Removes the released text that no detector needs as context, and adjusts all offsets.
+    fn discard_old_context(&mut self) {
+        let context_start = self.released.saturating_sub(CONTEXT_BYTES + escapes::MAX_BYTES);
+        let discarded = self.buffer.floor_char_boundary(context_start);
+        self.buffer.drain(..discarded);
+
+        shift_left(&mut self.findings, discarded);
+        self.released -= discarded;
+        self.decided -= discarded;
+        for offset in &mut self.resume {
+            *offset = offset.saturating_sub(discarded);
+        }
+        if let Some(progress) = &mut self.progress {
+            progress.offset = progress.offset.saturating_sub(discarded);
+        }
     }
 }
 
-fn shift(findings: &mut [Finding], bytes: usize) {
+fn shift_left(findings: &mut [Finding], bytes: usize) {
     for Finding { range, .. } in findings {
         *range = range.start - bytes..range.end - bytes;
     }

@@ -14,6 +14,7 @@ mod masks;
 mod scanner;
 pub mod service;
 mod streamed_text;
+mod unescaper;
 
 pub use detect::Detector;
 pub use masks::{Masks, add_repeats};

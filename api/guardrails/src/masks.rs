@@ -1,5 +1,7 @@
-//! Placeholders such as `[EMAIL_3fa9c0d1e27b]`. One is a keyed hash of the caller and the value, so all nodes and turns agree
-//! without shared state, and prompt caches and signed thinking stay valid.
+//! Replaces sensitive values with placeholders such as `[EMAIL_3fa9c0d1e27b]`, and restores them.
+//!
+//! A placeholder contains a keyed hash of the caller and the value. All nodes and turns therefore choose the same one
+//! without shared state, which keeps prompt caches and signed thinking valid.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -17,44 +19,49 @@ const MAX_KEPT_BYTES: usize = 4 << 20;
 /// The values that one call or session has masked.
 pub struct Masks {
     key: hmac::Key,
-    /// By placeholder.
+    /// The values that can be restored, keyed by placeholder.
     values: BTreeMap<String, String>,
+    /// The total size of the keys and values in `values`.
     bytes: usize,
 }
 
 impl Masks {
-    /// `secret` is the same on all nodes.
+    /// Derives the caller's hash key from `secret`, which must be the same on all nodes.
     pub fn new(secret: &[u8], caller: &str) -> Self {
         let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), caller.as_bytes());
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()), values: BTreeMap::new(), bytes: 0 }
     }
 
-    /// The replacements for findings, each with whether its value may be restored. Those that overlap become one.
+    /// Returns the replacements that mask `findings` in `text`. Each finding comes with a flag that says whether its
+    /// value may be restored. Overlapping findings get one replacement.
     pub fn mask(&mut self, text: &str, mut findings: Vec<(Finding, bool)>) -> Vec<Replacement> {
-        findings.sort_by_key(|(finding, _)| finding.order());
-        findings.dedup_by(|(next, is_next_kept), (last, is_kept)| {
-            let overlaps = next.range.start < last.range.end;
-            if overlaps {
-                last.replacement.take_if(|_| next.range != last.range || next.replacement.is_none());
-                last.range.end = last.range.end.max(next.range.end);
-                *is_kept = *is_kept && *is_next_kept;
+        merge_overlaps(&mut findings);
+
+        let replace = |(Finding { label, range, replacement, .. }, may_restore)| {
+            if let Some(text) = replacement {
+                return Replacement { range, text };
             }
-            overlaps
-        });
-        let replace = |(Finding { label, range, replacement, .. }, is_kept)| {
-            let text = replacement.unwrap_or_else(|| {
-                let value = &text[range.clone()];
-                let hash = hmac::sign(&self.key, value.as_bytes());
-                let placeholder = format!("[{label}_{}]", hex::encode(&hash.as_ref()[..HASH_BYTES]));
-                if is_kept && self.bytes < MAX_KEPT_BYTES && !self.values.contains_key(&placeholder) {
-                    self.bytes += placeholder.len() + value.len();
-                    self.values.insert(placeholder.clone(), value.to_owned());
-                }
-                placeholder
-            });
-            Replacement { range, text }
+            let value = &text[range.clone()];
+            let placeholder = self.placeholder(&label, value);
+            if may_restore {
+                self.remember(&placeholder, value);
+            }
+            Replacement { range, text: placeholder }
         };
         findings.into_iter().map(replace).collect()
+    }
+
+    fn placeholder(&self, label: &str, value: &str) -> String {
+        let hash = hmac::sign(&self.key, value.as_bytes());
+        format!("[{label}_{}]", hex::encode(&hash.as_ref()[..HASH_BYTES]))
+    }
+
+    /// Keeps a value so that it can be restored, unless too much is kept already.
+    fn remember(&mut self, placeholder: &str, value: &str) {
+        if self.bytes < MAX_KEPT_BYTES && !self.values.contains_key(placeholder) {
+            self.bytes += placeholder.len() + value.len();
+            self.values.insert(placeholder.to_owned(), value.to_owned());
+        }
     }
 
     /// Whether nothing can be restored.
@@ -64,13 +71,19 @@ impl Masks {
 
     /// The replacements that restore the values in a text.
     pub fn restore(&self, text: &str) -> Vec<Replacement> {
-        let known = text.match_indices('[').filter_map(|(start, _)| {
-            let mut before = self.values.range::<str, _>((Bound::Unbounded, Bound::Included(&text[start..])));
-            let (placeholder, value) =
-                before.next_back().filter(|(known, _)| text[start..].starts_with(*known))?;
-            Some(Replacement { range: start..start + placeholder.len(), text: value.clone() })
-        });
-        known.collect()
+        let mut replacements = Vec::new();
+        for (start, _) in text.match_indices('[') {
+            // A placeholder that `rest` starts with is the last one that does not sort after `rest`.
+            let rest = &text[start..];
+            let mut not_after = self.values.range::<str, _>((Bound::Unbounded, Bound::Included(rest)));
+            if let Some((placeholder, value)) = not_after.next_back()
+                && rest.starts_with(placeholder)
+            {
+                replacements
+                    .push(Replacement { range: start..start + placeholder.len(), text: value.clone() });
+            }
+        }
+        replacements
     }
 
     /// Undoes [`Masks::restore`] in a body or a stream, where a value may be escaped once or twice.
@@ -83,7 +96,7 @@ impl Masks {
         automaton.map(|automaton| automaton.replace_all_bytes(body, &placeholders)).unwrap_or_default()
     }
 
-    /// The start of a placeholder that more text could complete.
+    /// If `text` ends with an incomplete placeholder, returns the offset at which that starts.
     pub(crate) fn unfinished(&self, text: &str) -> Option<usize> {
         let start = text.rfind('[')?;
         let (next, _) =
@@ -92,29 +105,58 @@ impl Masks {
     }
 }
 
+/// Sorts findings, and merges those that overlap. A merged value may be restored only if all its parts may.
+fn merge_overlaps(findings: &mut Vec<(Finding, bool)>) {
+    findings.sort_by_key(|(finding, _)| finding.sort_key());
+    findings.dedup_by(|(next, may_restore_next), (merged, may_restore_merged)| {
+        if next.range.start >= merged.range.end {
+            return false;
+        }
+        // A service's own replacement is valid only for the exact range that the service chose.
+        if next.range != merged.range || next.replacement.is_none() {
+            merged.replacement = None;
+        }
+        merged.range.end = merged.range.end.max(next.range.end);
+        *may_restore_merged &= *may_restore_next;
+        true
+    });
+}
+
+/// The first finding of a value in a list of texts.
+struct FirstFinding {
+    text_index: usize,
+    finding: Finding,
+}
+
 /// Adds the later occurrences of the values that will be restored. A restored value comes back in the next turn, where
 /// its detector may lack the context to find it. Earlier texts stay as they are, so no turn changes an earlier one.
 pub fn add_repeats(texts: &[&str], findings: &mut [Vec<Finding>], is_restored: impl Fn(&Finding) -> bool) {
-    let mut firsts: BTreeMap<&str, (usize, Finding)> = BTreeMap::new();
-    for (index, (text, findings)) in texts.iter().zip(&*findings).enumerate() {
-        for finding in findings.iter().filter(|finding| finding.replacement.is_none() && is_restored(finding))
-        {
-            firsts.entry(&text[finding.range.clone()]).or_insert_with(|| (index, finding.clone()));
+    let mut first_by_value: BTreeMap<&str, FirstFinding> = BTreeMap::new();
+    for (text_index, (text, findings)) in texts.iter().zip(&*findings).enumerate() {
+        for finding in findings {
+            if finding.replacement.is_none() && is_restored(finding) {
+                let value = &text[finding.range.clone()];
+                first_by_value
+                    .entry(value)
+                    .or_insert_with(|| FirstFinding { text_index, finding: finding.clone() });
+            }
         }
     }
-    let automaton = AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(firsts.keys());
-    let firsts: Vec<_> = firsts.into_values().collect();
-    let (Ok(automaton), Some(start)) = (automaton, firsts.iter().map(|(index, _)| index + 1).min()) else {
-        return;
-    };
-    for (index, (text, findings)) in texts.iter().zip(findings).enumerate().skip(start) {
+
+    let automaton =
+        AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(first_by_value.keys());
+    let Ok(automaton) = automaton else { return };
+    let first_by_pattern: Vec<_> = first_by_value.into_values().collect();
+    let Some(earliest_text) = first_by_pattern.iter().map(|first| first.text_index).min() else { return };
+
+    for (text_index, (text, findings)) in texts.iter().zip(findings).enumerate().skip(earliest_text + 1) {
         for found in automaton.find_iter(text) {
-            let (first, finding) = &firsts[found.pattern().as_usize()];
-            let is_word = !text[..found.start()].ends_with(|c: char| c.is_ascii_alphanumeric())
+            let first = &first_by_pattern[found.pattern().as_usize()];
+            let is_whole_word = !text[..found.start()].ends_with(|c: char| c.is_ascii_alphanumeric())
                 && !text[found.end()..].starts_with(|c: char| c.is_ascii_alphanumeric());
-            findings.extend(
-                (*first < index && is_word).then(|| Finding { range: found.range(), ..finding.clone() }),
-            );
+            if first.text_index < text_index && is_whole_word {
+                findings.push(Finding { range: found.range(), ..first.finding.clone() });
+            }
         }
     }
 }

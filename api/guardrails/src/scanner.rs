@@ -6,16 +6,16 @@ use std::ops::Range;
 use regex_automata::hybrid::dfa::DFA;
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson::{self, WhichCaptures};
-use regex_automata::{Anchored, Input, Match, MatchKind};
+use regex_automata::{Anchored, Input, MatchKind};
 
 use crate::detect::{CONTEXT_BYTES, Candidate, Check, Detector, hints};
 use crate::escapes;
 
 /// The label of an operator's patterns and words.
-const OWN_LABEL: &str = "REDACTED";
+const CUSTOM_LABEL: &str = "REDACTED";
 const MAX_AUTOMATON_BYTES: usize = 32 << 20;
 /// How far an operator's pattern is tried after an escape. Without a bound, many escapes would take quadratic time.
-const OWN_BYTES_AFTER_ESCAPE: usize = 1 << 10;
+const CUSTOM_BYTES_AFTER_ESCAPE: usize = 1 << 10;
 /// Only a value up to this size is also read together with its member's name.
 const MAX_NAMED_BYTES: usize = 4 << 10;
 
@@ -28,7 +28,7 @@ pub struct Rule {
     pub patterns: Vec<String>,
     /// Whole words or phrases, in any case.
     pub words: Vec<String>,
-    /// Regular expressions. A value that one matches in full is no finding.
+    /// Regular expressions. A value that one of them matches in full is not reported.
     pub exceptions: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ pub struct Finding {
     pub rule: usize,
     /// The word for its placeholder.
     pub label: Cow<'static, str>,
-    /// In bytes.
+    /// The value's position in the text, in bytes.
     pub range: Range<usize>,
     /// The text that a service wants instead of a placeholder.
     pub replacement: Option<String>,
@@ -66,99 +66,77 @@ pub enum InvalidRule {
 /// Compiled rules.
 #[derive(Debug)]
 pub struct Scanner {
-    built_in: Option<Search>,
-    own: Option<Search>,
-    /// Tells whether a text can still become a match.
+    /// The patterns of the built-in detectors, if any rule has one.
+    built_in: Option<PatternSet>,
+    /// The operator's patterns and words, if any rule has some.
+    custom: Option<PatternSet>,
+    /// Tells whether a text can still become a match of any pattern.
     pub(crate) prefixes: DFA,
-    /// By pattern.
-    targets: Vec<Target>,
-    /// No shorter text has a finding.
+    /// The patterns of all rules.
+    patterns: Vec<Pattern>,
+    /// The min length of a text that can have a finding.
     min_bytes: usize,
-    /// By rule.
+    /// The exceptions of each rule.
     exceptions: Vec<Regex>,
 }
 
-/// Patterns that share a pass.
+/// Patterns that are searched together in one pass.
 #[derive(Debug)]
-struct Search {
+struct PatternSet {
     regex: Regex,
-    /// Indexes of targets.
-    targets: Vec<usize>,
+    /// The patterns' indexes in [`Scanner::patterns`].
+    indexes: Vec<usize>,
 }
 
-#[derive(Debug)]
-struct Target {
-    regex: Regex,
+/// A pattern before it is compiled.
+struct PatternSource {
+    expression: String,
     rule: usize,
     label: &'static str,
     check: Check,
-    has_boundary: bool,
+}
+
+/// One compiled pattern of a rule.
+#[derive(Debug)]
+struct Pattern {
+    regex: Regex,
+    /// The index of the rule.
+    rule: usize,
+    label: &'static str,
+    check: Check,
+    has_word_boundary: bool,
 }
 
 impl Scanner {
     /// Compiles rules. Word boundaries in expressions are ASCII.
     pub fn new(rules: &[Rule]) -> Result<Self, InvalidRule> {
-        let mut patterns = Vec::new();
-        let mut targets = Vec::<(_, _, Check)>::new();
+        let mut sources = Vec::new();
         let mut exceptions = Vec::new();
-        let too_large = |error: &dyn std::error::Error| {
-            InvalidRule::TooLarge(error.source().unwrap_or(error).to_string())
-        };
-        for (rule, Rule { detectors, patterns: own, words, exceptions: allowed }) in rules.iter().enumerate()
-        {
-            for (detector, (pattern, check)) in
-                detectors.iter().flat_map(|one| one.patterns().iter().map(move |pattern| (one, pattern)))
-            {
-                patterns.push(format!("(?-u:{pattern})"));
-                targets.push((rule, detector.label(), *check));
-            }
-            for pattern in own.iter().cloned().chain(word_pattern(words)) {
-                patterns.push(checked(rule, &pattern)?);
-                targets.push((rule, OWN_LABEL, |candidate| candidate.whole_if(true)));
-            }
-            let whole = allowed.iter().map(|pattern| Ok(format!("^(?:{})$", checked(rule, pattern)?)));
-            exceptions.push(
-                Regex::new_many(&whole.collect::<Result<Vec<_>, _>>()?).map_err(|error| too_large(&error))?,
-            );
+        for (index, rule) in rules.iter().enumerate() {
+            sources.extend(rule.pattern_sources(index)?);
+            exceptions.push(rule.compile_exceptions(index)?);
         }
-        let limit = Some(MAX_AUTOMATON_BYTES);
-        let config = Regex::config()
-            .which_captures(WhichCaptures::Implicit)
-            .nfa_size_limit(limit)
-            .hybrid_cache_capacity(MAX_AUTOMATON_BYTES);
-        let build = |patterns: &[&String]| {
-            Regex::builder().configure(config.clone()).build_many(patterns).map_err(|error| too_large(&error))
-        };
-        let targets = patterns.iter().zip(targets).map(|(pattern, (rule, label, check))| {
-            Ok(Target {
-                regex: build(&[pattern])?,
-                rule,
-                label,
-                check,
-                has_boundary: pattern.contains(r"\b"),
-            })
-        });
-        let targets = targets.collect::<Result<Vec<_>, InvalidRule>>()?;
-        let search = |indexes: Vec<usize>| {
-            let own: Vec<_> = indexes.iter().map(|index| &patterns[*index]).collect();
-            (!own.is_empty()).then(|| Ok(Search { regex: build(&own)?, targets: indexes })).transpose()
-        };
-        let (own, built_in) = (0..targets.len()).partition(|index| targets[*index].label == OWN_LABEL);
+        let patterns = sources.iter().map(PatternSource::compile).collect::<Result<Vec<_>, _>>()?;
+
+        let (custom, built_in) = (0..patterns.len()).partition(|index| patterns[*index].is_custom());
+        let built_in = PatternSet::compile(&sources, built_in)?;
+        let custom = PatternSet::compile(&sources, custom)?;
+
+        let expressions: Vec<&str> = sources.iter().map(|source| &*source.expression).collect();
+        let nfa_config = thompson::Config::new()
+            .which_captures(WhichCaptures::None)
+            .nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
         let prefixes = DFA::builder()
             .configure(DFA::config().match_kind(MatchKind::All).skip_cache_capacity_check(true))
-            .thompson(thompson::Config::new().which_captures(WhichCaptures::None).nfa_size_limit(limit))
-            .build_many(&patterns);
-        let min_bytes = patterns
+            .thompson(nfa_config)
+            .build_many(&expressions)
+            .map_err(|error| too_large(&error))?;
+
+        let min_lengths = expressions
             .iter()
-            .filter_map(|pattern| regex_syntax::parse(pattern).ok()?.properties().minimum_len());
-        Ok(Self {
-            built_in: search(built_in)?,
-            own: search(own)?,
-            min_bytes: min_bytes.min().unwrap_or(0),
-            prefixes: prefixes.map_err(|error| too_large(&error))?,
-            targets,
-            exceptions,
-        })
+            .filter_map(|expression| regex_syntax::parse(expression).ok()?.properties().minimum_len());
+        let min_bytes = min_lengths.min().unwrap_or(0);
+        Ok(Self { built_in, custom, prefixes, patterns, min_bytes, exceptions })
     }
 
     /// The findings in order of their start. Those of different rules may overlap.
@@ -177,110 +155,220 @@ impl Scanner {
         {
             return Vec::new();
         }
-        let start = name.len() + ": ".len();
-        let within = |finding: Finding| {
-            Some(Finding {
-                range: finding.range.start.checked_sub(start)?..finding.range.end - start,
-                ..finding
-            })
+
+        let value_start = name.len() + ": ".len();
+        let within_value = |finding: Finding| {
+            let start = finding.range.start.checked_sub(value_start)?;
+            let end = finding.range.end - value_start;
+            Some(Finding { range: start..end, ..finding })
         };
-        self.scan(&format!("{name}: {value}")).into_iter().filter_map(within).collect()
+        self.scan(&format!("{name}: {value}")).into_iter().filter_map(within_value).collect()
     }
 
-    /// Tries the candidates that start in `range`. `resume` has, by pattern, the end of its last candidate.
+    /// Checks the candidates that start in `range`. For each pattern, `resume` has the offset at which its next
+    /// candidate may start.
     pub(crate) fn scan_range(
         &self,
         text: &str,
         range: Range<usize>,
         resume: &mut Vec<usize>,
     ) -> Vec<Finding> {
-        let parts = self
-            .built_in
-            .iter()
-            .flat_map(|search| hints::parts(text, range.start).map(move |part| (search, part)));
-        let parts = parts.take_while(|(_, part)| part.start < range.end);
-        let mut findings = Vec::new();
-        for (search, part) in parts.chain(self.own.iter().map(|search| (search, range.start..text.len()))) {
-            resume.resize(self.targets.len(), 0);
-            let mut at = part.start;
-            let end = part.end.min(range.end);
-            while let Some(first) =
-                search.regex.search(&Input::new(text).range(at..part.end)).filter(|found| found.start() < end)
-            {
-                // Another pattern's candidate may start within this one.
-                for start in first.start()..first.end().min(end) {
-                    let input = Input::new(text).range(start..).anchored(Anchored::Yes);
-                    let is_candidate = start == first.start() || search.regex.is_match(input.clone());
-                    for &index in search.targets.iter().filter(|_| is_candidate) {
-                        let target = &self.targets[index];
-                        let resume = &mut resume[index];
-                        let found = (*resume <= start).then(|| target.regex.search(&input)).flatten();
-                        findings.extend(found.and_then(|found| self.check(text, target, found, resume)));
-                    }
-                }
-                at = first.end();
-            }
-            for escape in escapes::ending_in(text, part.start..end) {
-                let targets = search.targets.iter().map(|index| &self.targets[*index]);
-                findings.extend(targets.filter_map(|target| self.after_escape(text, target, escape.clone())));
+        let mut scan = Scan { scanner: self, text, starts_before: range.end, resume, findings: Vec::new() };
+        if let Some(built_in) = &self.built_in {
+            for part in hints::parts(text, range.start).take_while(|part| part.start < range.end) {
+                scan.search(built_in, part);
             }
         }
-        findings.sort_by_key(Finding::order);
+        if let Some(custom) = &self.custom {
+            scan.search(custom, range.start..text.len());
+        }
+
+        let mut findings = scan.findings;
+        findings.sort_by_key(Finding::sort_key);
         findings.dedup();
         findings
     }
+}
+
+/// The state of one call of [`Scanner::scan_range`].
+struct Scan<'a> {
+    scanner: &'a Scanner,
+    text: &'a str,
+    /// Candidates that start at or after this offset are left for a later scan.
+    starts_before: usize,
+    resume: &'a mut Vec<usize>,
+    findings: Vec<Finding>,
+}
+
+impl Scan<'_> {
+    /// Checks the candidates of `set` in one part of the text.
+    fn search(&mut self, set: &PatternSet, part: Range<usize>) {
+        self.resume.resize(self.scanner.patterns.len(), 0);
+        let end = part.end.min(self.starts_before);
+
+        let mut at = part.start;
+        while let Some(first) = set.regex.search(&Input::new(self.text).range(at..part.end))
+            && first.start() < end
+        {
+            // Another pattern's candidate may start within this one.
+            for start in first.start()..first.end().min(end) {
+                let input = Input::new(self.text).range(start..).anchored(Anchored::Yes);
+                if start == first.start() || set.regex.is_match(input.clone()) {
+                    for &index in &set.indexes {
+                        self.check_at(index, &input);
+                    }
+                }
+            }
+            at = first.end();
+        }
+
+        for escape in escapes::ending_in(self.text, part.start..end) {
+            for &index in &set.indexes {
+                self.check_after_escape(&self.scanner.patterns[index], &escape);
+            }
+        }
+    }
+
+    /// Tries the pattern with this index at the start of `input`.
+    fn check_at(&mut self, index: usize, input: &Input<'_>) {
+        let pattern = &self.scanner.patterns[index];
+        if input.start() < self.resume[index] {
+            return;
+        }
+        let Some(found) = pattern.regex.search(input) else { return };
+
+        let start = found.start();
+        let candidate = Candidate { before: context(self.text, start), text: &self.text[found.range()] };
+        let Some(value) = (pattern.check)(candidate) else {
+            self.resume[index] = found.end();
+            return;
+        };
+
+        let mut range = start + value.start..start + value.end;
+        // A second value may follow in the rest of the candidate.
+        self.resume[index] = range.end;
+        if !pattern.is_custom() {
+            range = escapes::trim_partial_escape(self.text, range);
+        }
+        self.report(pattern, range);
+    }
 
     /// Tries a pattern with a word boundary as if the text started after the escape.
-    fn after_escape(&self, text: &str, target: &Target, escape: Range<usize>) -> Option<Finding> {
-        let rest = &text[escape.end..];
-        let before = context(text, escape.start + 1);
-        if !target.has_boundary || !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c))
-        {
-            return None;
+    fn check_after_escape(&mut self, pattern: &Pattern, escape: &Range<usize>) {
+        let rest = &self.text[escape.end..];
+        let may_start_value = rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c));
+        if !pattern.has_word_boundary || !may_start_value {
+            return;
         }
-        let limit = if target.label == OWN_LABEL { OWN_BYTES_AFTER_ESCAPE } else { usize::MAX };
-        let input = Input::new(rest).range(..rest.floor_char_boundary(limit)).anchored(Anchored::Yes);
-        let part = (target.check)(Candidate { before, text: &rest[..target.regex.search(&input)?.end()] })?;
-        self.finding(text, target, escape.end + part.start..escape.end + part.end)
+
+        let max_bytes = if pattern.is_custom() { CUSTOM_BYTES_AFTER_ESCAPE } else { usize::MAX };
+        let input = Input::new(rest).range(..rest.floor_char_boundary(max_bytes)).anchored(Anchored::Yes);
+        let Some(found) = pattern.regex.search(&input) else { return };
+
+        let candidate =
+            Candidate { before: context(self.text, escape.start + 1), text: &rest[..found.end()] };
+        if let Some(value) = (pattern.check)(candidate) {
+            self.report(pattern, escape.end + value.start..escape.end + value.end);
+        }
     }
 
-    fn check(&self, text: &str, target: &Target, found: Match, resume: &mut usize) -> Option<Finding> {
-        let start = found.start();
-        *resume = found.end();
-        let part = (target.check)(Candidate { before: context(text, start), text: &text[found.range()] })?;
-        let range = start + part.start..start + part.end;
-        // A second value may follow in the rest of the candidate.
-        *resume = range.end;
-        self.finding(
-            text,
-            target,
-            if target.label == OWN_LABEL { range } else { escapes::without_start(text, range) },
-        )
-    }
-
-    fn finding(
-        &self,
-        text: &str,
-        &Target { rule, label, .. }: &Target,
-        range: Range<usize>,
-    ) -> Option<Finding> {
-        let is_allowed = self.exceptions[rule].is_match(&text[range.clone()]);
-        (!is_allowed).then_some(Finding { rule, label: label.into(), range, replacement: None })
+    /// Adds a finding, unless the rule has an exception for the value.
+    fn report(&mut self, pattern: &Pattern, range: Range<usize>) {
+        let Pattern { rule, label, .. } = *pattern;
+        if !self.scanner.exceptions[rule].is_match(&self.text[range.clone()]) {
+            self.findings.push(Finding { rule, label: label.into(), range, replacement: None });
+        }
     }
 }
 
+/// Up to [`CONTEXT_BYTES`] of the text before `end`.
 fn context(text: &str, end: usize) -> &str {
     &text[text.ceil_char_boundary(end.saturating_sub(CONTEXT_BYTES))..end]
 }
 
 impl Finding {
-    pub(crate) const fn order(&self) -> (usize, usize, usize) {
+    /// Orders findings by start, then by rule, then by end.
+    pub(crate) const fn sort_key(&self) -> (usize, usize, usize) {
         (self.range.start, self.rule, self.range.end)
     }
 }
 
-/// One expression for all words. It prefers the longest.
+impl Rule {
+    /// The patterns of the rule's detectors, followed by the operator's own. `rule` is the rule's index.
+    fn pattern_sources(&self, rule: usize) -> Result<Vec<PatternSource>, InvalidRule> {
+        let mut sources = Vec::new();
+        for detector in &self.detectors {
+            for &(pattern, check) in detector.patterns() {
+                let expression = format!("(?-u:{pattern})");
+                sources.push(PatternSource { expression, rule, label: detector.label(), check });
+            }
+        }
+
+        let accept_all: Check = |candidate| candidate.whole_if(true);
+        for pattern in self.patterns.iter().cloned().chain(word_pattern(&self.words)) {
+            let expression = checked(rule, &pattern)?;
+            sources.push(PatternSource { expression, rule, label: CUSTOM_LABEL, check: accept_all });
+        }
+        Ok(sources)
+    }
+
+    /// Compiles the exceptions so that they match only whole values. `rule` is the rule's index.
+    fn compile_exceptions(&self, rule: usize) -> Result<Regex, InvalidRule> {
+        let mut expressions = Vec::new();
+        for pattern in &self.exceptions {
+            expressions.push(format!("^(?:{})$", checked(rule, pattern)?));
+        }
+        Regex::new_many(&expressions).map_err(|error| too_large(&error))
+    }
+}
+
+impl PatternSource {
+    fn compile(&self) -> Result<Pattern, InvalidRule> {
+        Ok(Pattern {
+            regex: compile_regex(&[&self.expression])?,
+            rule: self.rule,
+            label: self.label,
+            check: self.check,
+            has_word_boundary: self.expression.contains(r"\b"),
+        })
+    }
+}
+
+impl Pattern {
+    /// Whether the operator wrote this pattern.
+    fn is_custom(&self) -> bool {
+        self.label == CUSTOM_LABEL
+    }
+}
+
+impl PatternSet {
+    /// Compiles the `sources` at `indexes` into one regex. Returns `None` if there are no indexes.
+    fn compile(sources: &[PatternSource], indexes: Vec<usize>) -> Result<Option<Self>, InvalidRule> {
+        if indexes.is_empty() {
+            return Ok(None);
+        }
+        let expressions: Vec<&str> = indexes.iter().map(|index| &*sources[*index].expression).collect();
+        Ok(Some(Self { regex: compile_regex(&expressions)?, indexes }))
+    }
+}
+
+fn compile_regex(expressions: &[&str]) -> Result<Regex, InvalidRule> {
+    let config = Regex::config()
+        .which_captures(WhichCaptures::Implicit)
+        .nfa_size_limit(Some(MAX_AUTOMATON_BYTES))
+        .hybrid_cache_capacity(MAX_AUTOMATON_BYTES);
+    Regex::builder().configure(config).build_many(expressions).map_err(|error| too_large(&error))
+}
+
+fn too_large(error: &dyn std::error::Error) -> InvalidRule {
+    InvalidRule::TooLarge(error.source().unwrap_or(error).to_string())
+}
+
+/// One expression that matches any of `words`, and prefers the longest. Returns `None` if there are no words.
 fn word_pattern(words: &[String]) -> Option<String> {
+    if words.is_empty() {
+        return None;
+    }
     let mut words: Vec<&str> = words.iter().map(|word| word.trim()).collect();
     words.sort_by_key(|word| std::cmp::Reverse(word.len()));
     let boundary = |c: Option<char>| if c.is_some_and(|c| c.is_ascii_alphanumeric()) { r"\b" } else { "" };
@@ -288,7 +376,8 @@ fn word_pattern(words: &[String]) -> Option<String> {
         let parts: Vec<_> = word.split_whitespace().map(regex_syntax::escape).collect();
         [boundary(word.chars().next()), &parts.join(r"\s+"), boundary(word.chars().next_back())].concat()
     };
-    (!words.is_empty()).then(|| format!("(?i:{})", words.iter().map(pattern).collect::<Vec<_>>().join("|")))
+    let alternatives: Vec<String> = words.iter().map(pattern).collect();
+    Some(format!("(?i:{})", alternatives.join("|")))
 }
 
 /// Validates an expression, and makes its word boundaries ASCII, which an automaton can decide.
@@ -300,14 +389,21 @@ fn checked(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
     if parsed.properties().minimum_len() == Some(0) {
         return Err(invalid("it matches the empty text".to_owned()));
     }
+
     let mut result = String::new();
     let mut chars = pattern.chars();
     while let Some(next) = chars.next() {
-        match (next, (next == '\\').then(|| chars.next()).flatten()) {
-            (_, Some(boundary @ ('b' | 'B'))) => {
-                result.extend(["(?-u:\\", boundary.encode_utf8(&mut [0; 4]), ")"]);
+        if next != '\\' {
+            result.push(next);
+            continue;
+        }
+        match chars.next() {
+            Some('b') => result.push_str(r"(?-u:\b)"),
+            Some('B') => result.push_str(r"(?-u:\B)"),
+            escaped => {
+                result.push('\\');
+                result.extend(escaped);
             }
-            (_, escaped) => result.extend([next].into_iter().chain(escaped)),
         }
     }
     Ok(result)

@@ -1,8 +1,11 @@
-//! The requests and responses of external checks.
+//! Encodes the requests to external guardrail services, and decodes their responses.
+//!
+//! The texts of one message are joined into a *document*, so that a service sees them in context. One [`Check`] is one
+//! call, with one or more documents.
 
 use std::ops::Range;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::scanner::Finding;
 
@@ -35,7 +38,7 @@ pub enum Protocol {
     Presidio {
         /// The language of the texts.
         language: String,
-        /// Empty for all.
+        /// The entity types to detect. An empty list means all.
         entities: Vec<String>,
         /// The min score.
         threshold: f64,
@@ -51,7 +54,7 @@ pub enum Protocol {
     Moderation {
         /// The model.
         model: String,
-        /// Empty for all.
+        /// The categories that cause a rejection. An empty list means all.
         categories: Vec<String>,
     },
 }
@@ -61,7 +64,7 @@ pub enum Protocol {
 pub struct Text<'a> {
     /// The text.
     pub text: &'a str,
-    /// The texts of one message are shown together.
+    /// The index of the text's message. The texts of one message are sent as one document.
     pub message: Option<usize>,
 }
 
@@ -69,7 +72,7 @@ pub struct Text<'a> {
 #[derive(Debug)]
 pub struct Check<'a> {
     protocol: &'a Protocol,
-    /// The positions of its texts among all.
+    /// The indexes of this call's texts in the list that [`Protocol::checks`] received.
     pub range: Range<usize>,
     /// The texts, by document.
     documents: Vec<&'a [Text<'a>]>,
@@ -78,9 +81,9 @@ pub struct Check<'a> {
 /// What a service has found.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// By text. The findings are for rule 0.
+    /// The findings in each text of the call. Their rule index is 0.
     pub findings: Vec<Vec<Finding>>,
-    /// It objects to something that has no position, and so cannot be masked.
+    /// The service objects to something that has no position, and so cannot be masked.
     pub is_rejected: bool,
 }
 
@@ -113,7 +116,7 @@ impl Protocol {
     /// The size of the pieces in which a longer text is sent.
     pub const fn piece_bytes(&self) -> usize {
         match self {
-            // It returns whole texts, so it gets them whole.
+            // The service returns each text rewritten, so it must get whole texts.
             Self::Generic { .. } => usize::MAX,
             // A call runs on one core, at as little as 10 KB per second. Small calls spread over the analyzer's
             // workers, and finish well within the timeout.
@@ -124,24 +127,32 @@ impl Protocol {
 
     /// Divides texts among calls.
     pub fn checks<'a>(&'a self, texts: &'a [Text<'a>]) -> Vec<Check<'a>> {
-        let mut bytes = 0;
+        let documents_per_call =
+            if matches!(self, Self::Presidio { .. }) { 1 } else { MAX_DOCUMENTS_PER_CALL };
+
+        let mut checks = Vec::new();
+        let mut start = 0;
+        for documents in self.documents(texts).chunks(documents_per_call) {
+            let end = start + documents.iter().map(|texts| texts.len()).sum::<usize>();
+            checks.push(Check { protocol: self, range: start..end, documents: documents.to_vec() });
+            start = end;
+        }
+        checks
+    }
+
+    /// Groups consecutive texts of one message, up to the max size of a document.
+    fn documents<'a>(&self, texts: &'a [Text<'a>]) -> Vec<&'a [Text<'a>]> {
         let max_bytes = DOCUMENT_BYTES.min(self.piece_bytes());
-        let documents: Vec<_> = texts
-            .chunk_by(|last, next| {
-                bytes += last.text.len();
-                let is_joined = last.message == next.message && bytes + next.text.len() <= max_bytes;
-                bytes *= usize::from(is_joined);
-                is_joined
-            })
-            .collect();
-        let per_call = if matches!(self, Self::Presidio { .. }) { 1 } else { MAX_DOCUMENTS_PER_CALL };
-        let mut end = 0;
-        let check = |documents: &[&'a [Text<'a>]]| {
-            let start = end;
-            end += documents.iter().map(|texts| texts.len()).sum::<usize>();
-            Check { protocol: self, range: start..end, documents: documents.to_vec() }
+        let mut document_bytes = 0;
+        let is_same_document = |last: &Text<'_>, next: &Text<'_>| {
+            document_bytes += last.text.len();
+            let is_joined = last.message == next.message && document_bytes + next.text.len() <= max_bytes;
+            if !is_joined {
+                document_bytes = 0;
+            }
+            is_joined
         };
-        documents.chunks(per_call).map(check).collect()
+        texts.chunk_by(is_same_document).collect()
     }
 }
 
@@ -157,10 +168,15 @@ impl Check<'_> {
                 body["additional_provider_specific_params"] = parameters.clone();
                 body
             }
-            Protocol::Presidio { language, entities, threshold } => json!({
-                "text": documents.collect::<String>(), "language": language, "score_threshold": threshold,
-                "entities": Some(entities).filter(|entities| !entities.is_empty()),
-            }),
+            Protocol::Presidio { language, entities, threshold } => {
+                let entities = if entities.is_empty() { None } else { Some(entities) };
+                json!({
+                    "text": documents.collect::<String>(),
+                    "language": language,
+                    "score_threshold": threshold,
+                    "entities": entities,
+                })
+            }
             Protocol::Bedrock { .. } => json!({
                 "source": if phase == Phase::Request { "INPUT" } else { "OUTPUT" },
                 "content": documents.map(|text| json!({"text": {"text": text}})).collect::<Vec<_>>(),
@@ -180,12 +196,15 @@ impl Check<'_> {
             Protocol::Presidio { .. } => self.read_presidio(&response, &mut verdict)?,
             Protocol::Bedrock { .. } => self.read_bedrock(&response, &mut verdict)?,
             Protocol::Moderation { categories, .. } => {
-                for result in
-                    response["results"].as_array().filter(|all| all.len() == self.documents.len())?
-                {
-                    let is_listed = |name: &String| result["categories"][name] == true;
-                    verdict.is_rejected |= result["flagged"].as_bool()?
-                        && (categories.is_empty() || categories.iter().any(is_listed));
+                let results = response["results"].as_array()?;
+                if results.len() != self.documents.len() {
+                    return None;
+                }
+                for result in results {
+                    let is_flagged = result["flagged"].as_bool()?;
+                    let is_in_category = |name: &String| result["categories"][name] == true;
+                    let is_relevant = categories.is_empty() || categories.iter().any(is_in_category);
+                    verdict.is_rejected |= is_flagged && is_relevant;
                 }
             }
         }
@@ -197,22 +216,26 @@ impl Check<'_> {
     }
 
     fn read_generic(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
-        let action = response["action"]
-            .as_str()
-            .filter(|name| ["NONE", "BLOCKED", "GUARDRAIL_INTERVENED"].contains(name))?;
-        verdict.is_rejected = action == "BLOCKED";
-        let Some(new) = response["texts"].as_array().filter(|_| !verdict.is_rejected) else {
-            verdict.is_rejected |= action != "NONE";
-            return Some(());
+        let new_texts = match (response["action"].as_str()?, response["texts"].as_array()) {
+            ("NONE" | "GUARDRAIL_INTERVENED", Some(new_texts)) => new_texts,
+            ("NONE", None) => return Some(()),
+            ("BLOCKED", _) | ("GUARDRAIL_INTERVENED", None) => {
+                verdict.is_rejected = true;
+                return Some(());
+            }
+            _ => return None,
         };
-        (new.len() == verdict.findings.len()).then_some(())?;
-        for ((old, new), findings) in self.texts().zip(new).zip(&mut verdict.findings) {
+        if new_texts.len() != verdict.findings.len() {
+            return None;
+        }
+
+        for ((old, new), findings) in self.texts().zip(new_texts).zip(&mut verdict.findings) {
             findings.extend(difference(old, new.as_str()?));
         }
         Some(())
     }
 
-    /// Its offsets count code points. An entity may span the texts of a document.
+    /// Presidio's offsets count code points. An entity may span the texts of a document.
     fn read_presidio(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
         let document = join(self.documents.first()?);
         let offsets: Vec<usize> = document.char_indices().map(|(at, _)| at).chain([document.len()]).collect();
@@ -220,36 +243,39 @@ impl Check<'_> {
             let offset = |name: &str| offsets.get(usize::try_from(entity[name].as_u64()?).ok()?).copied();
             let start = offset("start")?;
             let end = offset("end")?;
-            let mut at = 0;
+
+            let mut text_start = 0;
             for (text, findings) in self.texts().zip(&mut verdict.findings) {
-                let range = start.saturating_sub(at)..end.saturating_sub(at).min(text.len());
-                findings.extend((!range.is_empty()).then(|| finding(&entity["entity_type"], range)));
-                at += text.len() + SEPARATOR.len();
+                let range = start.saturating_sub(text_start)..end.saturating_sub(text_start).min(text.len());
+                if !range.is_empty() {
+                    findings.push(finding(&entity["entity_type"], range));
+                }
+                text_start += text.len() + SEPARATOR.len();
             }
         }
         Some(())
     }
 
-    /// An intervention is a mask only if every assessment with an action says so, and names a value that is there.
+    /// An intervention becomes a mask only if every assessed item that has an action is anonymized, and its value occurs
+    /// in the texts. Any other intervention is a rejection.
     fn read_bedrock(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
         match response["action"].as_str()? {
             "NONE" => return Some(()),
             "GUARDRAIL_INTERVENED" => {}
             _ => return None,
         }
-        let policies =
-            response["assessments"].as_array().into_iter().flatten().filter_map(Value::as_object).flatten();
-        let lists = policies.filter_map(|(_, policy)| policy.as_object()).flatten();
-        for item in
-            lists.filter_map(|(_, list)| list.as_array()).flatten().filter(|item| item["action"] != "NONE")
-        {
-            let value =
-                item["match"].as_str().filter(|value| item["action"] == "ANONYMIZED" && !value.is_empty());
+
+        for item in bedrock_items(response).filter(|item| item["action"] != "NONE") {
             let mut is_masked = false;
-            for (text, findings) in self.texts().zip(&mut verdict.findings) {
-                for (at, value) in value.into_iter().flat_map(|value| text.match_indices(value)) {
-                    findings.push(finding(&item["type"], at..at + value.len()));
-                    is_masked = true;
+            if item["action"] == "ANONYMIZED"
+                && let Some(value) = item["match"].as_str()
+                && !value.is_empty()
+            {
+                for (text, findings) in self.texts().zip(&mut verdict.findings) {
+                    for (at, _) in text.match_indices(value) {
+                        findings.push(finding(&item["type"], at..at + value.len()));
+                        is_masked = true;
+                    }
                 }
             }
             verdict.is_rejected |= !is_masked && item["action"].is_string();
@@ -259,10 +285,19 @@ impl Check<'_> {
     }
 }
 
+/// The items at `assessments[].<policy>.<list>[]` of a Bedrock response.
+fn bedrock_items(response: &Value) -> impl Iterator<Item = &Value> {
+    let assessments = response["assessments"].as_array().into_iter().flatten();
+    let policies = assessments.filter_map(Value::as_object).flat_map(Map::values);
+    let lists = policies.filter_map(Value::as_object).flat_map(Map::values);
+    lists.filter_map(Value::as_array).flatten()
+}
+
 fn join(texts: &[Text<'_>]) -> String {
     texts.iter().map(|text| text.text).collect::<Vec<_>>().join(SEPARATOR)
 }
 
+/// A finding whose label is the service's name for the kind of value, reduced to safe characters.
 fn finding(kind: &Value, range: Range<usize>) -> Finding {
     let chars =
         kind.as_str().unwrap_or("REDACTED").chars().filter(|c| c.is_ascii_alphanumeric() || *c == '_');
@@ -274,19 +309,26 @@ fn finding(kind: &Value, range: Range<usize>) -> Finding {
     }
 }
 
-/// The part between the common start and end. It is never empty, because a finding needs a position.
+/// The finding that turns `old` into `new`. It covers the part between their common prefix and their common suffix.
 fn difference(old: &str, new: &str) -> Option<Finding> {
-    let common = |pairs: &mut dyn Iterator<Item = (char, char)>| {
-        pairs.take_while(|(one, other)| one == other).map(|(char, _)| char.len_utf8()).sum::<usize>()
-    };
-    let mut start = common(&mut old.chars().zip(new.chars()));
-    let mut end = common(&mut old[start..].chars().rev().zip(new[start..].chars().rev()));
-    if start + end == old.len() {
-        start = 0;
-        end = 0;
+    if old == new {
+        return None;
     }
-    let replacement = Some(new[start..new.len() - end].to_owned());
-    (old != new).then(|| Finding { replacement, ..finding(&Value::Null, start..old.len() - end) })
+    let mut prefix = common_bytes(old.chars(), new.chars());
+    let mut suffix = common_bytes(old[prefix..].chars().rev(), new[prefix..].chars().rev());
+    // A finding cannot be empty, so a pure insertion replaces the whole text.
+    if prefix + suffix == old.len() {
+        prefix = 0;
+        suffix = 0;
+    }
+
+    let replacement = Some(new[prefix..new.len() - suffix].to_owned());
+    Some(Finding { replacement, ..finding(&Value::Null, prefix..old.len() - suffix) })
+}
+
+/// The size in bytes of the characters with which both sequences start.
+fn common_bytes(one: impl Iterator<Item = char>, other: impl Iterator<Item = char>) -> usize {
+    one.zip(other).take_while(|(one, other)| one == other).map(|(char, _)| char.len_utf8()).sum()
 }
 
 #[cfg(test)]

@@ -8,8 +8,12 @@ use std::ops::Range;
 use wide::u8x32;
 
 const BLOCK_BYTES: usize = 32;
+/// The steps by which [`run_ends`] finds a run of 20 bytes, and a run of 5.
+const RUN_OF_20: &[u32] = &[1, 2, 4, 8, 4];
+const RUN_OF_5: &[u32] = &[1, 2, 1];
 
-/// The parts after `from` that have a hint. Each ends after its delimiter.
+/// Splits the text after `from` at delimiters, and returns the parts that have a hint. Each includes the delimiter that
+/// ends it.
 pub(crate) fn parts(text: &str, mut from: usize) -> impl Iterator<Item = Range<usize>> {
     let bytes = text.as_bytes();
     let is_delimiter =
@@ -22,14 +26,14 @@ pub(crate) fn parts(text: &str, mut from: usize) -> impl Iterator<Item = Range<u
     })
 }
 
-/// Whether a candidate would be found by itself, and not only if a hint happens to be near it.
+/// Whether `text` contains a hint. A candidate without one would be found only if a hint happened to be near it.
 pub(super) fn is_in(text: &str) -> bool {
     find(text.as_bytes()).is_some()
 }
 
 /// The position of the last byte of the first hint.
 fn find(bytes: &[u8]) -> Option<usize> {
-    // A bit stands for a byte: the lower half for those of the previous block, the upper half for this block's.
+    // Each mask has one bit per byte: the lower half for the previous block, and the upper half for the current one.
     let mut digits = 0_u64;
     let mut dashes = 0_u64;
     let mut keys = 0_u64;
@@ -38,18 +42,17 @@ fn find(bytes: &[u8]) -> Option<usize> {
         let is = |byte| block.simd_eq(u8x32::splat(byte));
         let digit = within(block, b'0', b'9');
         let dash = is(b'-');
-        let key =
-            within(block | u8x32::splat(0x20), b'a', b'z') | digit | dash | is(b'_') | is(b'+') | is(b'/');
-        for (bits, new) in [(&mut digits, digit), (&mut dashes, dash), (&mut keys, key)] {
-            *bits = *bits >> BLOCK_BYTES | u64::from(new.to_bitmask()) << BLOCK_BYTES;
-        }
-        // Each shift extends a run by its size.
-        let run = |bits: u64, shifts: &[u32]| shifts.iter().fold(bits, |run, shift| run & run << shift);
-        let closely_after =
-            |bits: u64| digits & [1, 2, 4].iter().fold(bits << 1, |near, shift| near | near << shift);
-        let ends =
-            run(keys, &[1, 2, 4, 8, 4]) | run(dashes, &[1, 2, 1]) | closely_after(closely_after(digits));
-        let ends = ends >> BLOCK_BYTES | u64::from(is(b'@').to_bitmask());
+        let letter = within(block | u8x32::splat(0x20), b'a', b'z');
+        let key = letter | digit | dash | is(b'_') | is(b'+') | is(b'/');
+
+        digits = append_block(digits, digit);
+        dashes = append_block(dashes, dash);
+        keys = append_block(keys, key);
+
+        let second_digits = digits & shortly_after(digits);
+        let third_digits = digits & shortly_after(second_digits);
+        let ends = run_ends(keys, RUN_OF_20) | run_ends(dashes, RUN_OF_5) | third_digits;
+        let ends = (ends >> BLOCK_BYTES) | u64::from(is(b'@').to_bitmask());
         if ends != 0 {
             return Some(index * BLOCK_BYTES + ends.trailing_zeros() as usize);
         }
@@ -57,6 +60,25 @@ fn find(bytes: &[u8]) -> Option<usize> {
     None
 }
 
+/// Moves the upper half of `mask` to the lower half, and puts the bits for the next block into the upper half.
+#[inline]
+fn append_block(mask: u64, matches: u8x32) -> u64 {
+    (mask >> BLOCK_BYTES) | (u64::from(matches.to_bitmask()) << BLOCK_BYTES)
+}
+
+/// The bits that end a run of set bits in `mask`. The run's length is one more than the sum of `steps`.
+#[inline]
+fn run_ends(mask: u64, steps: &[u32]) -> u64 {
+    steps.iter().fold(mask, |ends, step| ends & (ends << step))
+}
+
+/// The bits that are one to eight positions after a set bit of `mask`.
+#[inline]
+fn shortly_after(mask: u64) -> u64 {
+    [1, 2, 4].iter().fold(mask << 1, |near, step| near | (near << step))
+}
+
+/// Marks the bytes of `block` that are in `first..=last`.
 #[inline]
 fn within(block: u8x32, first: u8, last: u8) -> u8x32 {
     let offset = block - u8x32::splat(first);

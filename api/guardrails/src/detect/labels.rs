@@ -38,6 +38,7 @@ pub(super) fn is_any_in(labels: &[&str], context: &str) -> bool {
     false
 }
 
+/// Whether `text` starts with `label` as a whole word, with one of the optional [`ENDINGS`].
 fn starts_with_label(text: &str, label: &str) -> bool {
     let after_label =
         label.split(' ').try_fold(text, |rest, word| strip(rest.trim_start_matches([' ', '_', '-']), word));
@@ -46,6 +47,7 @@ fn starts_with_label(text: &str, label: &str) -> bool {
     rests.any(|rest| is_word_end(text, rest) && !names_other_value(rest))
 }
 
+/// Whether one of [`OTHER_VALUES`] follows a label.
 fn names_other_value(after_label: &str) -> bool {
     let text = after_label.trim_start_matches(['_', '-']);
     OTHER_VALUES.iter().filter_map(|word| strip(text, word)).any(|rest| is_word_end(text, rest))
@@ -62,6 +64,7 @@ fn is_word_end(text: &str, rest: &str) -> bool {
     }
 }
 
+/// Removes the prefix `word`, which is in lowercase, from a text in any case.
 fn strip<'t>(text: &'t str, word: &str) -> Option<&'t str> {
     let (start, rest) = text.split_at_checked(word.len())?;
     start.chars().flat_map(char::to_lowercase).eq(word.chars()).then_some(rest)

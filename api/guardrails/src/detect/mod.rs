@@ -29,19 +29,21 @@ pub enum Detector {
 /// A match of a pattern.
 #[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
-    /// Up to [`CONTEXT_BYTES`] of the text before it. The text after it may not have arrived yet, so a pattern has to
-    /// consume whatever its check needs to see.
+    /// Up to [`CONTEXT_BYTES`] of the text before the match. The text after the match may not have arrived yet, so a
+    /// pattern has to consume whatever its check needs to see.
     pub(crate) before: &'a str,
+    /// The matched text.
     pub(crate) text: &'a str,
 }
 
+/// How much of the text before a candidate a check can see.
 pub(crate) const CONTEXT_BYTES: usize = 40;
 
 /// Returns the part of a candidate that is the value, if there is one.
 pub(crate) type Check = fn(Candidate<'_>) -> Option<Range<usize>>;
 
 impl Detector {
-    /// The word in its placeholders.
+    /// The word in the placeholders for this detector's findings.
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Secrets => "SECRET",
@@ -54,7 +56,8 @@ impl Detector {
         }
     }
 
-    /// Its patterns, in which classes and word boundaries are ASCII. They are tried only where there are [`hints`].
+    /// The detector's patterns, each with its check. Character classes and word boundaries are ASCII. The patterns are
+    /// tried only where there are [`hints`].
     pub(crate) const fn patterns(self) -> &'static [(&'static str, Check)] {
         match self {
             Self::Secrets => secrets::PATTERNS,
@@ -69,11 +72,12 @@ impl Detector {
 }
 
 impl Candidate<'_> {
+    /// The result of a check that either accepts the whole candidate or rejects it.
     pub(crate) fn whole_if(self, is_valid: bool) -> Option<Range<usize>> {
         is_valid.then_some(0..self.text.len())
     }
 
-    /// Whether one of these labels is a word before it.
+    /// Whether one of these labels is a word shortly before the candidate.
     fn follows(self, labels: &[&str]) -> bool {
         labels::is_any_in(labels, self.before)
     }

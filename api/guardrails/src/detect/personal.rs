@@ -1,14 +1,16 @@
-//! Personal data that has a structure.
+//! Detects personal data that has a fixed structure: addresses, and phone, card, account and social security numbers.
+//!
+//! Each `pub(super)` function is a [`Check`] for the matches of one of the patterns.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
-use super::{CONTEXT_BYTES, Candidate, hints, labels};
+use super::{CONTEXT_BYTES, Candidate, Check, hints, labels};
 
 pub(super) const EMAIL: &str =
     r"(?:[A-Za-z0-9]|[OoDd]')(?:[A-Za-z0-9._%+-]|\.[OoDd]')*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,24}";
-/// A whole run of digits and separators, so that no part of a longer number is taken for a value. Word processors and web
-/// pages have non-breaking ones. The bound keeps a stream of numbers moving.
+/// A whole run of digits and separators, so that no part of a longer number is taken for a value. Word processors and
+/// web pages use non-breaking separators. The length is bounded so that a stream of numbers is not held back forever.
 pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,47}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
 pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{4}){2,7}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{1,3})?\b";
 pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
@@ -19,7 +21,7 @@ const FILE_EXTENSIONS: [&str; 10] =
     ["png", "jpg", "jpeg", "gif", "svg", "webp", "js", "css", "json", "service"];
 
 impl Candidate<'_> {
-    /// Whether it continues a number, a path or a name.
+    /// Whether the candidate continues a number, a path or a name.
     fn is_attached(self) -> bool {
         match self.before.as_bytes() {
             [.., last, b'.' | b'-' | b'/' | b'+'] => last.is_ascii_alphanumeric(),
@@ -28,7 +30,7 @@ impl Candidate<'_> {
         }
     }
 
-    /// Whether it is the rest of a run that is longer than [`NUMBER`] allows.
+    /// Whether the candidate is the rest of a run that is longer than [`NUMBER`] allows.
     fn continues_run(self) -> bool {
         let in_run = |c: char| c.is_ascii_digit() || " .-".contains(c);
         self.before.len() == CONTEXT_BYTES
@@ -41,10 +43,12 @@ impl Candidate<'_> {
     }
 }
 
+/// The runs of digits in `text`.
 fn groups(text: &str) -> Vec<&str> {
     text.split(|c: char| !c.is_ascii_digit()).filter(|group| !group.is_empty()).collect()
 }
 
+/// The number of digits in each group.
 fn shape(groups: &[&str]) -> Vec<usize> {
     groups.iter().map(|group| group.len()).collect()
 }
@@ -53,85 +57,103 @@ pub(super) fn email(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let (local, domain) = candidate.text.split_once('@')?;
     let is_login = local == "git" || candidate.before.ends_with("://");
     let is_product = domain.starts_with("self."); // Python multiplies matrices with `@`.
-    candidate.whole_if(
-        local.len() <= 64
-            && !is_login
-            && !is_product
-            && !FILE_EXTENSIONS.contains(&domain.rsplit('.').next()?),
-    )
+    let is_file_name = FILE_EXTENSIONS.contains(&domain.rsplit('.').next()?);
+    candidate.whole_if(local.len() <= 64 && !is_login && !is_product && !is_file_name)
 }
 
-/// Checks a run of numbers, and then each word of it that has hyphens, as in a table's row.
-fn whole_or_word(
-    candidate: Candidate<'_>,
-    check: fn(Candidate<'_>) -> Option<Range<usize>>,
-) -> Option<Range<usize>> {
-    let in_word = |(start, word): (usize, &str)| {
-        let part = check(Candidate { before: if start == 0 { candidate.before } else { "" }, text: word })?;
-        Some(start + part.start..start + part.end)
-    };
-    check(candidate).or_else(|| {
-        words(candidate.text)
-            .filter(|(_, word)| word.matches('-').count() == 2 && word.len() < candidate.text.len())
-            .find_map(in_word)
+/// Checks a whole run of numbers. If that fails, checks each word of the run that has two hyphens, because the run may
+/// be a row of a table.
+fn whole_or_word(candidate: Candidate<'_>, check: Check) -> Option<Range<usize>> {
+    if let Some(value) = check(candidate) {
+        return Some(value);
+    }
+
+    for (start, word) in words(candidate.text) {
+        if word.matches('-').count() != 2 || word.len() == candidate.text.len() {
+            continue;
+        }
+        let before = if start == 0 { candidate.before } else { "" };
+        if let Some(value) = check(Candidate { before, text: word }) {
+            return Some(start + value.start..start + value.end);
+        }
+    }
+    None
+}
+
+/// The parts between spaces, with their offsets.
+fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut next_start = 0;
+    text.split(' ').map(move |word| {
+        let start = next_start;
+        next_start += word.len() + 1;
+        (start, word)
     })
 }
 
-/// The parts between spaces, with their positions.
-fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.split(' ').scan(0, |start, word| Some((std::mem::replace(start, *start + word.len() + 1), word)))
-}
-
-/// A card number may follow another number, except within a longer row of four-digit ones.
+/// Finds a card number. It may follow another number, except within a longer row of four-digit numbers.
 pub(super) fn card(candidate: Candidate<'_>) -> Option<Range<usize>> {
-    let after = |(start, word): (usize, &str)| {
-        let next = start + word.len() + 1;
-        let text = candidate.text.get(next..)?;
-        let is_row = start > 0 && word.len() == 4 && text.find(' ') == Some(4);
-        let part = (!is_row && text.starts_with(['2', '3', '4', '5', '6']))
-            .then(|| leading_card(Candidate { before: "", text }))??;
-        Some(next + part.start..next + part.end)
-    };
-    leading_card(candidate).or_else(|| words(candidate.text).find_map(after))
+    if let Some(value) = leading_card(candidate) {
+        return Some(value);
+    }
+
+    for (word_start, word) in words(candidate.text) {
+        let start = word_start + word.len() + 1;
+        let rest = candidate.text.get(start..)?;
+        let is_in_row = word_start > 0 && word.len() == 4 && rest.find(' ') == Some(4);
+        if is_in_row || !rest.starts_with(['2', '3', '4', '5', '6']) {
+            continue;
+        }
+        if let Some(value) = leading_card(Candidate { before: "", text: rest }) {
+            return Some(start + value.start..start + value.end);
+        }
+    }
+    None
 }
 
-/// ISO/IEC 7812. A card number may be followed by its expiry date or another number.
+/// Finds the longest card number (ISO/IEC 7812) at the start of the candidate. An expiry date or another number may
+/// follow it.
 fn leading_card(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    if candidate.is_attached() {
+        return None;
+    }
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
-    let ends = text.match_indices(' ').map(|(at, _)| at).take(6).chain([text.len()]);
-    let is_card = |end: &usize| {
-        let text = &text[..*end];
-        let groups = groups(text);
-        let is_named = candidate.follows(labels::CARD);
-        let digits = groups.concat();
-        let is_grouped =
-            matches!(shape(&groups)[..], [_] | [4, 4, 4, 1..=4] | [4, 4, 4, 4, 1..=3] | [4, 6, 4 | 5]);
-        let is_issued = matches!(
-            (digits.as_bytes(), digits.len()),
-            ([b'4', ..], 13 | 16 | 19)
-                | ([b'3', ..], 14..=16)
-                | ([b'5' | b'6', ..] | [b'2', b'2'..=b'7', ..], 16)
-        );
-        is_grouped
-            && !text.contains(['+', '(', 'x'])
-            && (!text.contains('.') || !text.contains([' ', '-']))
-            && (is_issued || is_named && (12..=19).contains(&digits.len()))
-            && has_luhn_digit(&digits)
-    };
-    ends.filter(|end| *end <= 32 && !candidate.is_attached())
-        .filter(is_card)
-        .max()
-        .map(|end| start..start + end)
+
+    let word_ends = text.match_indices(' ').map(|(at, _)| at).take(6).chain([text.len()]);
+    let end = word_ends.filter(|end| *end <= 32 && is_card_number(&text[..*end], candidate)).max()?;
+    Some(start..start + end)
 }
 
+/// Whether `text`, a part of `candidate`, is exactly one card number.
+fn is_card_number(text: &str, candidate: Candidate<'_>) -> bool {
+    let groups = groups(text);
+    let is_grouped =
+        matches!(shape(&groups)[..], [_] | [4, 4, 4, 1..=4] | [4, 4, 4, 4, 1..=3] | [4, 6, 4 | 5]);
+    let looks_like_phone = text.contains(['+', '(', 'x']);
+    let mixes_separators = text.contains('.') && text.contains([' ', '-']);
+    if !is_grouped || looks_like_phone || mixes_separators {
+        return false;
+    }
+
+    let digits = groups.concat();
+    let has_known_issuer = matches!(
+        (digits.as_bytes(), digits.len()),
+        ([b'4', ..], 13 | 16 | 19)
+            | ([b'3', ..], 14..=16)
+            | ([b'5' | b'6', ..] | [b'2', b'2'..=b'7', ..], 16)
+    );
+    let is_labelled = candidate.follows(labels::CARD) && (12..=19).contains(&digits.len());
+    (has_known_issuer || is_labelled) && has_luhn_digit(&digits)
+}
+
+/// Whether the last digit is the check digit of the Luhn algorithm.
 fn has_luhn_digit(digits: &str) -> bool {
-    let weighted = digits
-        .bytes()
-        .rev()
-        .zip([1, 2].into_iter().cycle())
-        .map(|(digit, weight)| u32::from(digit - b'0') * weight);
-    weighted.map(|value| value / 10 + value % 10).sum::<u32>() % 10 == 0
+    let mut sum = 0;
+    for (digit, weight) in digits.bytes().rev().zip([1, 2].into_iter().cycle()) {
+        let product = u32::from(digit - b'0') * weight;
+        sum += product / 10 + product % 10;
+    }
+    sum % 10 == 0
 }
 
 pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
@@ -150,11 +172,16 @@ fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
         _ => false,
     };
     let is_whole = !text.starts_with('+') && !candidate.is_attached() && !candidate.continues_run();
-    let digits = Some(groups.concat()).filter(|_| has_shape && is_whole)?;
-    let is_assigned = !["000", "666"].contains(&&digits[..3])
-        && !digits.starts_with('9')
-        && &digits[3..5] != "00"
-        && &digits[5..] != "0000";
+    if !has_shape || !is_whole {
+        return None;
+    }
+
+    let digits = groups.concat();
+    let area = &digits[..3];
+    let group = &digits[3..5];
+    let serial = &digits[5..];
+    let is_assigned =
+        area != "000" && area != "666" && !area.starts_with('9') && group != "00" && serial != "0000";
     is_assigned.then_some(start..candidate.text.len())
 }
 
@@ -162,43 +189,59 @@ pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     whole_or_word(candidate, whole_phone)
 }
 
-/// E.164 numbers, those of the North American plan, national ones with a trunk prefix, and any after a word for a phone.
+/// Accepts a candidate that is exactly one phone number, with an optional extension.
 fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
-    let start = usize::from(candidate.text.starts_with('(') && !candidate.text.contains(')'));
-    let text = candidate.text[start..].split(['x', 'e']).next()?;
-    let groups = groups(text);
-    let shape = shape(&groups);
-    let count = groups.concat().len();
-    let is_date = matches!(shape[..], [4, 1 | 2, 1 | 2, ..] | [1 | 2, 1 | 2, 4, ..])
-        && text.matches(['-', '.']).count() >= 2;
-    let is_other = text.parse::<Ipv4Addr>().is_ok()
-        || shape == [3, 2, 4]
-        || text.matches('.').count() == 1 && shape.len() == 2;
-    let is_valid = if text.trim_start_matches('(').starts_with('+') {
-        let is_plain = shape.len() == 1;
-        (8..=15).contains(&count)
-            && !groups[0].starts_with('0')
-            && (!is_plain || count >= 11)
-            && !(shape.len() == 2 && text.contains('.'))
+    let has_unmatched_parenthesis = candidate.text.starts_with('(') && !candidate.text.contains(')');
+    let start = usize::from(has_unmatched_parenthesis);
+    // An extension starts with `x` or `ext`.
+    let number = candidate.text[start..].split(['x', 'e']).next()?;
+
+    let is_phone = if number.trim_start_matches('(').starts_with('+') {
+        is_international_phone(number)
     } else {
-        let is_american =
-            matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4]) && text.contains(['-', '\u{2011}', '.', '(']);
-        let has_trunk_prefix = groups[0].starts_with('0')
-            && groups[0].bytes().any(|digit| digit != b'0')
-            && (2..=5).contains(&shape.len())
-            && (10..=12).contains(&count)
-            && shape.iter().all(|length| *length > 1);
-        !is_date
-            && !is_other
-            && (is_american
-                || has_trunk_prefix
-                || (7..=15).contains(&count) && candidate.follows(labels::PHONE))
+        is_national_phone(number, candidate)
     };
-    (is_valid && !candidate.is_attached() && !candidate.continues_run())
-        .then_some(start..candidate.text.len())
+    if !is_phone || candidate.is_attached() || candidate.continues_run() {
+        return None;
+    }
+    Some(start..candidate.text.len())
 }
 
-/// ISO 13616. The pattern may have taken the next words for groups.
+/// Whether a number that starts with `+` conforms to E.164.
+fn is_international_phone(number: &str) -> bool {
+    let groups = groups(number);
+    let digit_count = groups.concat().len();
+    let min_digits = if groups.len() == 1 { 11 } else { 8 };
+    let is_decimal = groups.len() == 2 && number.contains('.');
+    (min_digits..=15).contains(&digit_count) && !groups[0].starts_with('0') && !is_decimal
+}
+
+/// Whether a number is in the North American plan, has a trunk prefix, or follows a word such as "phone".
+fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
+    let groups = groups(number);
+    let shape = shape(&groups);
+    let digit_count = groups.concat().len();
+
+    let is_date = matches!(shape[..], [4, 1 | 2, 1 | 2, ..] | [1 | 2, 1 | 2, 4, ..])
+        && number.matches(['-', '.']).count() >= 2;
+    let is_ssn = shape == [3, 2, 4];
+    let is_decimal = shape.len() == 2 && number.matches('.').count() == 1;
+    if is_date || is_ssn || is_decimal || number.parse::<Ipv4Addr>().is_ok() {
+        return false;
+    }
+
+    let is_american =
+        matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4]) && number.contains(['-', '\u{2011}', '.', '(']);
+    let has_trunk_prefix = groups[0].starts_with('0')
+        && groups[0].bytes().any(|digit| digit != b'0')
+        && (2..=5).contains(&shape.len())
+        && (10..=12).contains(&digit_count)
+        && shape.iter().all(|length| *length > 1);
+    is_american || has_trunk_prefix || ((7..=15).contains(&digit_count) && candidate.follows(labels::PHONE))
+}
+
+/// Finds the shortest valid IBAN (ISO 13616) at the start of the candidate, because the pattern may also have matched
+/// the words that follow it.
 pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let ends = text.match_indices(is_separator).map(|(at, _)| at).chain([text.len()]);
@@ -207,7 +250,7 @@ pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>
         .map(|end| 0..end)
 }
 
-/// These addresses, and netmasks, identify nobody. A version can look like an address.
+/// Rejects version numbers, and what identifies nobody: netmasks, and unspecified and loopback addresses.
 pub(super) fn ipv4(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let address: Ipv4Addr = candidate.text.parse().ok()?;
     let is_version = candidate.follows(labels::VERSION) || candidate.before.ends_with('.');

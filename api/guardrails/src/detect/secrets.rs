@@ -1,4 +1,4 @@
-//! Credentials. Vendors give them prefixes so that they can be found.
+//! Detects credentials. Most vendors give theirs a prefix so that scanners can find them.
 
 use std::ops::Range;
 
@@ -30,10 +30,12 @@ pub(super) const PATTERNS: &[(&str, Check)] = &[
     (r"-----BEGIN [A-Z ]{0,20}PRIVATE KEY(?: BLOCK)?-----(?:[A-Za-z0-9+/=\s\\:,.()]|-[A-Za-z0-9])+(?:-----END [A-Z ]{0,40}-----)?", private_key),
 ];
 
-/// Documentation has values such as `sk-xxxxxxxx…` and `AKIAIOSFODNN7EXAMPLE`, and names may start like a key.
+/// Whether `text` looks like a real key. Documentation has values such as `sk-xxxxxxxx…` and `AKIAIOSFODNN7EXAMPLE`,
+/// and ordinary names may start like a key.
 fn is_random(text: &str) -> bool {
-    let distinct = text.bytes().fold(0_u128, |seen, byte| seen | 1 << (byte & 127)).count_ones();
-    distinct >= 10
+    // Each ASCII character that occurs sets one bit.
+    let seen_characters = text.bytes().fold(0_u128, |seen, byte| seen | (1 << (byte & 127)));
+    seen_characters.count_ones() >= 10
         && !text.contains("EXAMPLE")
         && text.bytes().any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
 }
@@ -42,12 +44,13 @@ fn token(candidate: Candidate<'_>) -> Option<Range<usize>> {
     candidate.whole_if(is_random(candidate.text))
 }
 
+/// Accepts only the value of a `name = value` assignment.
 fn assigned(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
     let start = text.trim_end_matches('=').rfind([':', '=', ' ', '"', '\''])? + 1;
     is_random(&text[start..]).then_some(start..text.len())
 }
 
-/// A parser's source has the first line alone.
+/// Requires a long line of base64, because the source code of a key parser contains the `BEGIN` line without a key.
 fn private_key(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let mut lines = candidate.text.split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c));
     candidate.whole_if(lines.any(|line| line.len() >= 40))
