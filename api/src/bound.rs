@@ -263,7 +263,7 @@ fn field_cost(
             found.is_thread = true;
             found.is_continuation |= lookahead.member_text("type").as_deref() != Some("create");
         }
-        "n" | "best_of" => found.choices = found.choices.max({ lookahead }.take_raw().parse().unwrap_or(1)),
+        "n" | "best_of" => found.choices = found.choices.max(lookahead.peek_raw().parse().unwrap_or(1)),
         "generationConfig" | "generation_config" => {
             found.choices = found.choices.max(gemini::candidate_count(lookahead));
         }
@@ -272,7 +272,7 @@ fn field_cost(
         }
         "audio" => found.has_hidden_output = true,
         // OpenAI bills the rejected part of a prediction as output.
-        "prediction" => found.uncapped_output += length({ lookahead }.take_raw().as_bytes()),
+        "prediction" => found.uncapped_output += length(lookahead.peek_raw().as_bytes()),
         _ => {
             tools::read_field(name, lookahead, max_tokens, &mut found.hosted);
             match (classes::request_field(name), counter.measure) {

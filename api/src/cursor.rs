@@ -1,13 +1,12 @@
-//! A forward-only cursor over JSON text. The text should already be validated. On invalid JSON the cursor stops early, and
-//! never panics.
+//! A forward-only cursor over JSON text. The text should already be validated. On invalid JSON the cursor stops early,
+//! and never panics.
 
 use std::borrow::Cow;
 
 use memchr::memchr2;
 
 use crate::scan::index::LongValue;
-use crate::scan::unescape;
-use crate::scan::{skip_space, string_end, value_end, visited};
+use crate::scan::{skip_space, string_end, unescape, value_end, visited};
 
 /// A position before a JSON value, or at the end of the text.
 #[derive(Clone, Copy)]
@@ -46,8 +45,9 @@ impl<'a> JsonCursor<'a> {
     /// move.
     pub(crate) fn take_measured_string(&mut self) -> Option<u64> {
         let LongValue { end, text_bytes, .. } = self.long_value()?;
-        self.at = text_bytes.map(|_| end as usize)?;
-        text_bytes.map(u64::from)
+        let text_bytes = text_bytes?;
+        self.at = end as usize;
+        Some(u64::from(text_bytes))
     }
 
     /// The first byte of the next value.
@@ -61,6 +61,12 @@ impl<'a> JsonCursor<'a> {
         let known_end = self.long_value().map(|value| value.end as usize);
         self.at = known_end.or_else(|| value_end(self.text.as_bytes(), start)).unwrap_or(self.text.len());
         &self.text[start..self.at]
+    }
+
+    /// The raw JSON of the next value. The cursor does not move.
+    pub(crate) fn peek_raw(&self) -> &'a str {
+        let mut copy = *self;
+        copy.take_raw()
     }
 
     /// Consumes a string without escapes, the common case, and returns its text. For other values the cursor does not

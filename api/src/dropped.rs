@@ -57,13 +57,19 @@ impl Dropped {
 
     /// The value of [`HEADER`], or `None` if nothing was dropped.
     pub fn header_value(&self) -> Option<HeaderValue> {
-        (!self.names.is_empty()).then(|| HeaderValue::try_from(self.names.join(", ")).ok())?
+        if self.names.is_empty() {
+            return None;
+        }
+        HeaderValue::try_from(self.names.join(", ")).ok()
     }
 
     /// Fails if an unknown field was dropped.
     pub fn refuse_unknown(&self) -> Result<(), Untranslatable> {
         let reason = "the model's API has no such field, and this route refuses unknown fields.";
-        self.first_unknown.as_ref().map_or(Ok(()), |path| Err(Untranslatable::unsupported(path, reason)))
+        match &self.first_unknown {
+            Some(path) => Err(Untranslatable::unsupported(path, reason)),
+            None => Ok(()),
+        }
     }
 
     /// Records a known field that only tunes or hints.
@@ -96,8 +102,12 @@ impl Dropped {
 
     /// Adds what another step of the translation dropped.
     pub(crate) fn merge(&mut self, other: &Self) {
-        other.names.iter().for_each(|name| self.hint(name));
-        self.first_unknown = self.first_unknown.take().or_else(|| other.first_unknown.clone());
+        for name in &other.names {
+            self.hint(name);
+        }
+        if self.first_unknown.is_none() {
+            self.first_unknown.clone_from(&other.first_unknown);
+        }
     }
 }
 
@@ -127,14 +137,20 @@ pub(crate) fn normalize(name: &str) -> String {
 
 /// Removes array indexes from a path, and replaces characters that could be read as syntax.
 fn printable(path: &str) -> String {
-    let mut is_index = false;
-    let chars = path.chars().filter_map(|ch| {
-        let is_skipped = is_index && ch.is_ascii_digit();
-        is_index = is_skipped || ch == '[';
+    let mut name = String::new();
+    let mut is_in_index = false;
+    for ch in path.chars() {
+        if is_in_index && ch.is_ascii_digit() {
+            continue;
+        }
+        is_in_index = ch == '[';
+
         let is_plain = ch.is_ascii_alphanumeric() || "_-.[]$".contains(ch);
-        (!is_skipped).then_some(if is_plain { ch } else { '?' })
-    });
-    let name: String = chars.take(MAX_NAME_CHARS).collect();
+        name.push(if is_plain { ch } else { '?' });
+        if name.len() == MAX_NAME_CHARS {
+            break;
+        }
+    }
     if name.is_empty() { "?".to_owned() } else { name }
 }
 

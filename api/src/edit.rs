@@ -72,7 +72,10 @@ impl From<Bytes> for Segments {
 pub(crate) fn json_list<'a>(elements: impl Iterator<Item = &'a [u8]>) -> Bytes {
     let mut parts = vec![&b"["[..]];
     for element in elements {
-        parts.extend((parts.len() > 1).then_some(&b","[..]).into_iter().chain([element]));
+        if parts.len() > 1 {
+            parts.push(b",");
+        }
+        parts.push(element);
     }
     parts.push(b"]");
     parts.concat().into()
@@ -102,7 +105,9 @@ impl Draft {
 
     /// The JSON value of `field` after the edits. For a duplicate field the last value wins, as in most parsers.
     pub(crate) fn value(&self, field: &str) -> Option<Bytes> {
-        if let Some((_, number)) = self.addition.filter(|(name, _)| *name == field) {
+        if let Some((name, number)) = self.addition
+            && name == field
+        {
             return Some(Bytes::from(number.to_string()));
         }
         if let Some((_, change)) = self.changes.iter().find(|(name, _)| name == field) {
@@ -173,12 +178,20 @@ impl Draft {
         let kept_end = splice.retain(self.members(), |splice, member| {
             let Some(at) = self.changes.iter().position(|(field, _)| member.is(field)) else { return true };
             // The duplicates of a replaced field are removed.
-            let value = self.changes[at].1.clone().filter(|_| !std::mem::replace(&mut applied[at], true));
-            value.map(|value| splice.replace(member.value, value)).is_some()
+            if applied[at] {
+                return false;
+            }
+            let (_, Some(value)) = &self.changes[at] else { return false };
+            splice.replace(member.value, value.clone());
+            applied[at] = true;
+            true
         });
-        let (end, mut comma) = kept_end.map_or((start, &b""[..]), |end| (end, b","));
+
+        // Fields that the body did not have are appended.
+        let end = kept_end.unwrap_or(start);
+        let mut comma: &[u8] = if kept_end.is_some() { b"," } else { b"" };
         for ((field, value), applied) in self.changes.iter().zip(applied) {
-            if let (Some(value), false) = (value, applied) {
+            if !applied && let Some(value) = value {
                 splice.replace_range(end..end, Bytes::from([comma, &key(field)].concat()));
                 splice.replace_range(end..end, value.clone());
                 comma = b",";
@@ -213,6 +226,7 @@ impl Draft {
         }
     }
 
+    /// The members of the unedited body: from the index if there is one, and otherwise from a new scan.
     fn members(&self) -> impl Iterator<Item = Member<'_>> {
         let body = &*self.body;
         let index = self.index.get_or_init(|| {
@@ -220,14 +234,16 @@ impl Draft {
                 key: scan::range(body, member.key),
                 value: scan::range(body, member.value),
             });
-            Some(positions.collect::<Vec<_>>()).filter(|index| index.len() <= MAX_INDEXED_MEMBERS)
+            let positions: Vec<_> = positions.collect();
+            if positions.len() > MAX_INDEXED_MEMBERS { None } else { Some(positions) }
         });
         let indexed = index.iter().flatten().map(|Position { key, value }| Member {
             key: &body[key.clone()],
             value: &body[value.clone()],
             json: &body[key.start..value.end],
         });
-        indexed.chain(scan::members(if index.is_none() { body } else { b"" }))
+        let unindexed = if index.is_none() { body } else { b"" };
+        indexed.chain(scan::members(unindexed))
     }
 }
 

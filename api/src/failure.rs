@@ -101,22 +101,21 @@ impl ApiError {
         self
     }
 
-    /// The kind follows the HTTP status if there is one, and otherwise the error's code or type.
+    /// Classifies the error in a parsed body or event. The kind follows the HTTP status if there is one, and otherwise
+    /// the error's code or type.
     pub(crate) fn classify(json: &Value, status: Option<StatusCode>) -> Self {
-        // For streaming requests, Google wraps the error in an array.
-        let json = json.get(0).unwrap_or(json);
-        // OpenRouter puts the error of an unstreamed generation into the choice (its guide "Errors").
-        let choices = json["choices"].as_array().into_iter().flatten();
-        let mut holders = [json, &json["response"]].into_iter().chain(choices);
-        let holder = holders.find(|holder| !holder["error"].is_null()).unwrap_or(json);
+        let holder = error_holder(json);
         let error = if holder["error"].is_object() { &holder["error"] } else { holder };
-        let fallback = || match status {
-            Some(status) => format!("the upstream returned {status}"),
-            None => "the upstream failed".to_owned(),
+        let message = match (message(holder), status) {
+            (Some(message), _) => message.into_owned(),
+            (None, Some(status)) => format!("the upstream returned {status}"),
+            (None, None) => "the upstream failed".to_owned(),
         };
-        let message = message(holder).map_or_else(fallback, Cow::into_owned);
-        let stated = || ["code", "type", "status"].into_iter().find_map(|field| kind_of(&error[field]));
-        let mut kind = status.map(ErrorKind::from_status).or_else(stated).unwrap_or(ErrorKind::Upstream);
+        let mut kind = match status {
+            Some(status) => ErrorKind::from_status(status),
+            None => stated_kind(error).unwrap_or(ErrorKind::Upstream),
+        };
+
         let mut code = error["code"].as_str();
         if is_account_limit(error, &message) {
             kind = ErrorKind::QuotaExhausted;
@@ -129,6 +128,7 @@ impl ApiError {
         } else if kind == ErrorKind::NotFound && message.starts_with("model:") {
             code = Some("model_not_found"); // Anthropic's message for an unknown model.
         }
+
         let code = code.map(str::to_owned);
         let param = error["param"].as_str().map(str::to_owned);
         Self { status: status.unwrap_or(kind.status()), kind, message, code, param }
@@ -141,8 +141,23 @@ impl From<ApiError> for Malformed {
     }
 }
 
-/// Anthropic's monthly cap is a 429 with an error code. A customer's own limit and an empty balance are a 400 without one
-/// (its guide "Rate limits").
+/// The object that has the `error` member, or the whole body if none has.
+fn error_holder(json: &Value) -> &Value {
+    // For streaming requests, Google wraps the error in an array.
+    let json = json.get(0).unwrap_or(json);
+    // OpenRouter puts the error of an unstreamed generation into the choice (its guide "Errors").
+    let choices = json["choices"].as_array().into_iter().flatten();
+    let mut holders = [json, &json["response"]].into_iter().chain(choices);
+    holders.find(|holder| !holder["error"].is_null()).unwrap_or(json)
+}
+
+/// The kind that an error object's own fields state.
+fn stated_kind(error: &Value) -> Option<ErrorKind> {
+    ["code", "type", "status"].into_iter().find_map(|field| kind_of(&error[field]))
+}
+
+/// Whether an error says that the provider account is out of credit or over a spend limit. Anthropic's monthly cap is a
+/// 429 with an error code. A customer's own limit and an empty balance are a 400 without one (its guide "Rate limits").
 fn is_account_limit(error: &Value, message: &str) -> bool {
     let is_own_limit =
         message.starts_with("You have reached your specified") && message.contains("usage limits");
@@ -191,13 +206,14 @@ fn kind_of(code: &Value) -> Option<ErrorKind> {
 fn message(json: &Value) -> Option<Cow<'_, str>> {
     let error = &json["error"];
     let candidates = [&error["message"], error, &json["message"], &json["Message"], &json["detail"]];
-    let texts = candidates.into_iter().find_map(Value::as_str).filter(|message| !message.is_empty());
-    let details = || {
-        let candidates =
-            [&json["detail"], &json["message"]["detail"], &error["message"]["detail"], &error["detail"]];
-        candidates.into_iter().find_map(details)
-    };
-    texts.map(Cow::Borrowed).or_else(|| details().map(Cow::Owned))
+    if let Some(message) = candidates.into_iter().find_map(Value::as_str)
+        && !message.is_empty()
+    {
+        return Some(Cow::Borrowed(message));
+    }
+
+    let lists = [&json["detail"], &json["message"]["detail"], &error["message"]["detail"], &error["detail"]];
+    lists.into_iter().find_map(details).map(Cow::Owned)
 }
 
 /// Formats the validation errors of FastAPI servers (vLLM, Mistral): `[{loc: [body, store], msg: …}]`.

@@ -59,7 +59,11 @@ pub(crate) fn indexed_object<'a>(
         }
         Some(())
     });
-    valid.ok_or_else(|| check_depth(body).err().unwrap_or_else(|| explain(text)))
+    if valid.is_some() {
+        return Ok(());
+    }
+    check_depth(body)?;
+    Err(explain(text))
 }
 
 /// Like [`object`], but returns the values of `names`. Null counts as absent, and a duplicate is an error.
@@ -76,8 +80,10 @@ pub(crate) fn members<'a, const N: usize>(
             duplicate = Some(names[at]);
         }
     })?;
-    let values = values.map(|value| value.filter(|value| *value != b"null"));
-    duplicate.map_or(Ok(values), |name| Err(given_twice(name)))
+    if let Some(name) = duplicate {
+        return Err(given_twice(name));
+    }
+    Ok(values.map(|value| value.filter(|value| *value != b"null")))
 }
 
 pub(crate) fn given_twice(path: &str) -> Malformed {
@@ -114,8 +120,8 @@ impl<'de> Visitor<'de> for AnyObject {
     }
 }
 
-/// Replaces a long string, for a parser that expects another type. The error of `serde_json` quotes the whole string, in
-/// up to six times its size.
+/// Replaces a long string with a short one before it goes to a parser that expects another type. The error of
+/// `serde_json` would quote the whole string, in up to six times its size.
 pub(crate) fn abridged(json: &str) -> &str {
     const MAX_QUOTED_BYTES: usize = 256;
     if json.len() > MAX_QUOTED_BYTES && json.starts_with('"') { "\"…\"" } else { json }

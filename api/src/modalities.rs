@@ -42,18 +42,16 @@ static GEMINI_KEY: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modali
 
 /// Records the modality counts in an event or complete response in format `wire`.
 pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
-    let found = if wire == Wire::GenerateContent {
-        GEMINI_KEY
-            .find(data)
-            .and_then(|_| serde_json::from_slice::<GeminiResponse<'_>>(data).ok())
-            .map(Modalities::from)
-    } else if OPENAI_KEYS.iter().any(|name| has_nonzero_count(data, name)) {
-        serde_json::from_slice::<OpenAiResponse>(data).ok().map(|response| response.usage.into())
-    } else {
-        None
-    };
-    if let Some(found) = found {
-        *modalities = found;
+    if wire == Wire::GenerateContent {
+        if GEMINI_KEY.find(data).is_some()
+            && let Ok(response) = serde_json::from_slice::<GeminiResponse<'_>>(data)
+        {
+            *modalities = response.into();
+        }
+    } else if OPENAI_KEYS.iter().any(|name| has_nonzero_count(data, name))
+        && let Ok(response) = serde_json::from_slice::<OpenAiResponse>(data)
+    {
+        *modalities = response.usage.into();
     }
 }
 

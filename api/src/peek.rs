@@ -189,10 +189,13 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
 
 /// The ID of a prompt stored at OpenAI. A request that has one does not need a model.
 fn stored_prompt(endpoint: Endpoint, body: &[u8]) -> Option<String> {
-    let takes_prompts = matches!(endpoint, Endpoint::Responses | Endpoint::InputTokens);
-    let prompt = scan::unique_member(body, &["prompt"]).ok()?.filter(|_| takes_prompts)?;
-    let id = scan::text(scan::unique_member(prompt, &["id"]).ok()??)?;
-    Some(id.into_owned()).filter(|id| !id.is_empty())
+    if !matches!(endpoint, Endpoint::Responses | Endpoint::InputTokens) {
+        return None;
+    }
+    let Ok(Some(prompt)) = scan::unique_member(body, &["prompt"]) else { return None };
+    let Ok(Some(id)) = scan::unique_member(prompt, &["id"]) else { return None };
+    let id = scan::text(id)?;
+    if id.is_empty() { None } else { Some(id.into_owned()) }
 }
 
 /// Whether the endpoint supports the `stream` field. Other endpoints ignore it.

@@ -60,7 +60,7 @@ pub(crate) struct Duplicate;
 pub(crate) fn unique_member<'a>(object: &'a [u8], names: &[&str]) -> Result<Option<&'a [u8]>, Duplicate> {
     let mut found = members(object).filter(|member| names.iter().any(|name| member.is(name)));
     let first = found.next().map(|member| member.value);
-    found.next().map_or(Ok(first), |_| Err(Duplicate))
+    if found.next().is_some() { Err(Duplicate) } else { Ok(first) }
 }
 
 /// The elements of `array`, or none if it is not an array.
@@ -116,25 +116,27 @@ pub(crate) fn visited(start: usize, end: usize) -> usize {
     end
 }
 
+/// The offset after `at`, if the byte there is `expected`.
 pub(crate) fn after(text: &[u8], at: usize, expected: u8) -> Option<usize> {
     (text.get(at) == Some(&expected)).then_some(at + 1)
 }
 
+/// The offset of the first byte at or after `from` that is not whitespace.
 pub(crate) fn skip_space(text: &[u8], from: usize) -> usize {
     let space = text[from..].iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
     visited(from, from + space.count())
 }
 
+/// The offset after the value that starts at `start`.
 pub(crate) fn value_end(text: &[u8], start: usize) -> Option<usize> {
     match text.get(start)? {
         b'"' => string_end(text, start),
         b'{' | b'[' => nested_end(text, start),
         _ => {
-            let end = |byte: &u8| matches!(byte, b',' | b'}' | b']' | b' ' | b'\t' | b'\n' | b'\r');
-            Some(visited(
-                start,
-                text[start..].iter().position(end).map_or(text.len(), |length| start + length),
-            ))
+            let is_delimiter = |byte: &u8| matches!(byte, b',' | b'}' | b']' | b' ' | b'\t' | b'\n' | b'\r');
+            let rest = &text[start..];
+            let length = rest.iter().position(is_delimiter).unwrap_or(rest.len());
+            Some(visited(start, start + length))
         }
     }
 }

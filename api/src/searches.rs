@@ -149,13 +149,17 @@ struct Action<'a> {
 
 impl Event<'_> {
     fn record(self, billed: &mut Searches) {
-        if let Some(item) = self.item.filter(|_| &*self.r#type == "response.output_item.done") {
+        if &*self.r#type == "response.output_item.done"
+            && let Some(item) = self.item
+        {
             item.count(billed);
         }
         // The last event repeats all items, although some servers omit them.
         let mut all = Searches::default();
         let output = self.output.or_else(|| self.response?.output);
-        output.iter().flatten().for_each(|item| item.count(&mut all));
+        for item in output.iter().flatten() {
+            item.count(&mut all);
+        }
         *billed = Searches { web: billed.web.max(all.web), files: billed.files.max(all.files) };
     }
 }

@@ -1,7 +1,9 @@
-//! Turns a request or a response of any dialect into messages for people to read. It never fails: a body that is cut off
-//! or has unknown parts gives what can be read.
+//! Turns a request or a response of any dialect into messages for people to read. It never fails: a body that is cut
+//! off or has unknown parts gives what can be read.
 //!
 //! The messages serialize as `gen_ai.input.messages` and `gen_ai.output.messages` of OpenTelemetry's GenAI conventions.
+
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 
@@ -32,9 +34,9 @@ const CONVERSATION: [&str; 9] = [
 pub struct Message {
     /// `system`, `user`, `assistant` or `tool`.
     pub role: &'static str,
-    /// In order.
+    /// The message's content, in order.
     pub parts: Vec<Part>,
-    /// Set for a response.
+    /// Why the model stopped. Only a response has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finish_reason: Option<&'static str>,
 }
@@ -53,12 +55,15 @@ pub enum Part {
 /// The messages of a request. Without an endpoint, its texts become one message.
 pub fn of_request(endpoint: Option<Endpoint>, body: &[u8]) -> Vec<Message> {
     let members = scan::members(body).filter(|member| CONVERSATION.iter().any(|name| member.is(name)));
-    let conversation =
-        [b"{", &members.map(|member| member.json).collect::<Vec<_>>().join(&b',')[..], b"}"].concat();
+    let members: Vec<&[u8]> = members.map(|member| member.json).collect();
+    let conversation = [b"{", &members.join(&b',')[..], b"}"].concat();
+
     let request = codec(endpoint).and_then(|codec| (codec.decode_request)(&conversation).ok());
-    match request.filter(|request| !request.turns.is_empty()) {
-        Some(request) => request.turns.into_iter().flat_map(messages_of).collect(),
-        None => vec![Message { role: "user", parts: texts(body), finish_reason: None }],
+    match request {
+        Some(request) if !request.turns.is_empty() => {
+            request.turns.into_iter().flat_map(messages_of).collect()
+        }
+        Some(_) | None => vec![Message { role: "user", parts: texts(body), finish_reason: None }],
     }
 }
 
@@ -66,7 +71,7 @@ pub fn of_request(endpoint: Option<Endpoint>, body: &[u8]) -> Vec<Message> {
 pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
     let mut message = Message { role: "assistant", parts: Vec::new(), finish_reason: Some("error") };
     if !body.trim_ascii_start().starts_with(b"{") {
-        read_stream(codec(endpoint), body, &mut message);
+        append_events(stream_events(codec(endpoint), body), &mut message);
     } else if let Some(reply) = codec(endpoint).and_then(|codec| (codec.decode_reply)(body).ok()) {
         message.finish_reason = Some(finish_reason(reply.stop.reason));
         message.parts.extend(reply.blocks.into_iter().filter_map(|block| match block {
@@ -85,7 +90,7 @@ pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
 }
 
 impl Part {
-    /// Its longest field.
+    /// The field that holds the part's content.
     pub const fn text_mut(&mut self) -> &mut String {
         match self {
             Self::Text { content: text }
@@ -94,13 +99,17 @@ impl Part {
             | Self::ToolCallResponse { response: text, .. } => text,
         }
     }
+
+    fn into_text(mut self) -> String {
+        std::mem::take(self.text_mut())
+    }
 }
 
 fn codec(endpoint: Option<Endpoint>) -> Option<&'static Codec> {
     dialects::codec(Wire::of(endpoint?))
 }
 
-/// A tool's result is a message of its own.
+/// Converts a turn to messages. Each tool result becomes a message of its own.
 fn messages_of(Turn { role, parts }: Turn) -> Vec<Message> {
     let role = match role {
         Role::System => "system",
@@ -110,9 +119,9 @@ fn messages_of(Turn { role, parts }: Turn) -> Vec<Message> {
     let mut messages: Vec<Message> = Vec::new();
     for part in parts.into_iter().filter_map(|part| part_of(part.content)) {
         let role = if matches!(part, Part::ToolCallResponse { .. }) { "tool" } else { role };
-        match messages.last_mut().filter(|last| last.role == role && role != "tool") {
-            Some(last) => last.parts.push(part),
-            None => messages.push(Message { role, parts: vec![part], finish_reason: None }),
+        match messages.last_mut() {
+            Some(last) if last.role == role && role != "tool" => last.parts.push(part),
+            Some(_) | None => messages.push(Message { role, parts: vec![part], finish_reason: None }),
         }
     }
     messages
@@ -131,34 +140,50 @@ fn part_of(content: Content) -> Option<Part> {
         Content::RedactedThinking { .. } => return None,
         Content::ToolCall { id, name, arguments } => Part::ToolCall { id, name, arguments },
         Content::ToolResult { call_id, parts, .. } => {
-            let texts =
-                parts.into_iter().filter_map(|part| Some(std::mem::take(part_of(part.content)?.text_mut())));
+            let texts = parts.into_iter().filter_map(|part| part_of(part.content)).map(Part::into_text);
             Part::ToolCallResponse { id: call_id, response: texts.collect::<Vec<_>>().join("\n") }
         }
     })
 }
 
-/// Reads server-sent events, or Gemini's list of events.
-fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
+/// Decodes server-sent events, or Gemini's JSON array of events.
+fn stream_events(codec: Option<&Codec>, body: &[u8]) -> Vec<Event> {
     let mut decoder = codec.map(|codec| (codec.decoder)());
     let mut events = Vec::new();
     let mut decode = |name: Option<&str>, data: &[u8]| {
-        if decoder.as_mut().is_none_or(|decoder| decoder.decode(name, data, &mut events).is_err()) {
-            let fragments = Deltas::read(data).fragments;
-            if fragments.is_empty() && scan::member(data, "jsonrpc").is_some() {
-                events
-                    .extend(texts(data).iter_mut().map(|part| Event::Text(std::mem::take(part.text_mut()))));
-            }
-            events.extend(fragments.into_iter().map(|fragment| Event::Text(fragment.text)));
+        let is_decoded = match &mut decoder {
+            Some(decoder) => decoder.decode(name, data, &mut events).is_ok(),
+            None => false,
+        };
+        if !is_decoded {
+            events.extend(texts_of_unknown_event(data).into_iter().map(Event::Text));
         }
     };
-    scan::elements(body).for_each(|data| decode(None, data));
+
+    for data in scan::elements(body) {
+        decode(None, data);
+    }
     let mut splitter = Splitter::new();
     let mut at = 0;
     while let Ok(Some(event)) = splitter.next(body, &mut at) {
         decode(event.name, &event.data);
     }
-    let mut calls = std::collections::BTreeMap::new();
+    events
+}
+
+/// The texts of an event that no codec decodes. An MCP message has no fragments, so all its prose is taken.
+fn texts_of_unknown_event(data: &[u8]) -> Vec<String> {
+    let fragments = Deltas::read(data).fragments;
+    if fragments.is_empty() && scan::member(data, "jsonrpc").is_some() {
+        return texts(data).into_iter().map(Part::into_text).collect();
+    }
+    fragments.into_iter().map(|fragment| fragment.text).collect()
+}
+
+/// Joins the events of a stream into parts of `message`.
+fn append_events(events: Vec<Event>, message: &mut Message) {
+    // Maps the index of a tool call to the index of its part.
+    let mut calls = BTreeMap::new();
     for event in events {
         match (event, message.parts.last_mut()) {
             (Event::Text(more), Some(Part::Text { content }))
@@ -173,7 +198,9 @@ fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
                 message.parts.push(Part::ToolCall { id, name, arguments: String::new() });
             }
             (Event::ToolCallArguments { index, text }, _) => {
-                calls.get(&index).into_iter().for_each(|at| message.parts[*at].text_mut().push_str(&text));
+                if let Some(&at) = calls.get(&index) {
+                    message.parts[at].text_mut().push_str(&text);
+                }
             }
             (Event::Stopped(stop), _) => message.finish_reason = Some(finish_reason(stop.reason)),
             _ => {}
@@ -181,12 +208,14 @@ fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
     }
 }
 
-/// The prose of any body. That of JSON which is cut off is the text as it stands.
+/// The prose of any body. JSON that is cut off is returned as one plain text.
 fn texts(body: &[u8]) -> Vec<Part> {
     let mut parts = Vec::new();
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok();
     spans::visit(body, if is_json { Format::API } else { Format::File }, &mut |span| {
-        parts.extend((!span.is_keyword && !span.text.is_empty()).then(|| text(span.text)));
+        if !span.is_keyword && !span.text.is_empty() {
+            parts.push(text(span.text));
+        }
         Vec::new()
     });
     parts

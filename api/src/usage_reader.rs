@@ -32,61 +32,89 @@ pub(crate) fn record_if_present(wire: Wire, data: &[u8], stats: &mut ResponseSta
 /// Records the details in an event or complete response in format `wire`.
 pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
     let event = JsonCursor::new(std::str::from_utf8(data).unwrap_or_default());
-    // The events of these formats wrap the response.
-    let wrappers = [(Wire::Responses, "response"), (Wire::Messages, "message"), (Wire::CohereChat, "delta")];
-    let container =
-        wrappers.into_iter().find(|(wrapping, _)| *wrapping == wire).and_then(|(_, name)| event.member(name));
-    let Some(mut response) = container.or(Some(event)).filter(|response| response.peek_byte() == Some(b'{'))
-    else {
+    let response = response_in(wire, event);
+    if response.peek_byte() != Some(b'{') {
         return;
-    };
-    let full_response = response;
-    response.members(|name, value| {
-        let lookahead = *value;
-        match name {
-            "usage" | "usageMetadata" => {
-                find_unknown(
-                    value,
-                    &mut String::with_capacity(MAX_PATH_BYTES),
-                    &mut stats.details.unknown_fields,
-                );
-            }
-            "tool_usage" => find_unknown(value, &mut name.to_owned(), &mut stats.details.unknown_fields),
-            _ => _ = value.take_raw(),
-        }
+    }
+
+    let mut walker = response;
+    walker.members(|name, cursor| {
+        // Every arm must move `cursor` past the value. `value` stays at its start, so that it can be read again.
+        let value = *cursor;
         match name {
             "usage" => {
-                if wire == Wire::Messages {
-                    record_iterations(lookahead, &mut stats.details);
-                }
-                stats.details.stated = stated_charge(lookahead).or(stats.details.stated);
+                find_unknown_in_usage(cursor, &mut stats.details);
+                record_usage(wire, value, &mut stats.details);
             }
             "usageMetadata" => {
-                stats.record_tier(gemini_tier(lookahead));
-                // `TrafficType` in the `google-genai` SDK.
-                stats.details.is_provisioned |=
-                    lookahead.member_text("trafficType").is_some_and(|kind| kind == "PROVISIONED_THROUGHPUT");
+                find_unknown_in_usage(cursor, &mut stats.details);
+                record_gemini_usage(value, stats);
             }
-            "tool_usage" => record_tools(lookahead, full_response, stats),
+            "tool_usage" => {
+                find_unknown(cursor, &mut name.to_owned(), &mut stats.details.unknown_fields);
+                record_tools(value, response, stats);
+            }
             "serviceTier" if wire == Wire::Converse => {
-                stats.record_tier(lookahead.member_text("type").map(|tier| TermValue::new(&tier)));
+                cursor.take_raw();
+                stats.record_tier(value.member_text("type").map(|tier| TermValue::new(&tier)));
             }
             "service_tier" => {
-                stats.record_tier(
-                    unescape::string({ lookahead }.take_raw()).map(|tier| TermValue::new(&tier)),
-                );
+                let tier = unescape::string(cursor.take_raw());
+                stats.record_tier(tier.map(|tier| TermValue::new(&tier)));
             }
-            _ => {}
+            _ => {
+                cursor.take_raw();
+            }
         }
     });
 }
 
-/// Consumes `value`, and adds the paths of its unknown non-zero numbers to `unknown`.
+/// The object that has the usage. The stream events of some formats wrap it in a member.
+fn response_in(wire: Wire, event: JsonCursor<'_>) -> JsonCursor<'_> {
+    const WRAPPERS: [(Wire, &str); 3] =
+        [(Wire::Responses, "response"), (Wire::Messages, "message"), (Wire::CohereChat, "delta")];
+    match WRAPPERS.into_iter().find(|(format, _)| *format == wire) {
+        Some((_, member)) => event.member(member).unwrap_or(event),
+        None => event,
+    }
+}
+
+/// Records the model calls and the charge in a `usage` object.
+fn record_usage(wire: Wire, usage: JsonCursor<'_>, details: &mut UsageDetails) {
+    if wire == Wire::Messages {
+        record_iterations(usage, details);
+    }
+    if let Some(charge) = stated_charge(usage) {
+        details.stated = Some(charge);
+    }
+}
+
+/// Records the service tier in Gemini's `usageMetadata`. The Gemini API reports `serviceTier`, and Vertex AI a
+/// `trafficType` such as `ON_DEMAND_FLEX` (`TrafficType` in the `google-genai` SDK).
+fn record_gemini_usage(usage: JsonCursor<'_>, stats: &mut ResponseStats) {
+    let traffic_type = usage.member_text("trafficType");
+    stats.details.is_provisioned |= traffic_type.as_deref() == Some("PROVISIONED_THROUGHPUT");
+
+    let tier = usage.member_text("serviceTier").or(traffic_type);
+    stats.record_tier(tier.map(|tier| TermValue::from_gemini(&tier)));
+}
+
+/// Consumes a usage object, and records its unknown fields.
+fn find_unknown_in_usage(usage: &mut JsonCursor<'_>, details: &mut UsageDetails) {
+    let mut path = String::with_capacity(MAX_PATH_BYTES);
+    find_unknown(usage, &mut path, &mut details.unknown_fields);
+}
+
+/// Consumes `value`, whose dotted path is `path`, and adds the paths of its unknown non-zero numbers to `unknown`.
 fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec<String>) {
     match value.peek_byte() {
         Some(b'{') if path.len() < MAX_PATH_BYTES => value.members(|name, value| {
             let parent_bytes = path.len();
-            path.extend([if parent_bytes == 0 && !name.is_empty() { "" } else { "." }, name]);
+            // An empty name also gets a dot, so that the path grows and its limit bounds the recursion.
+            if parent_bytes > 0 || name.is_empty() {
+                path.push('.');
+            }
+            path.push_str(name);
             find_unknown(value, path, unknown);
             path.truncate(parent_bytes);
         }),
@@ -109,17 +137,25 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
     }
 }
 
-/// xAI states ten-billionths of a dollar: <https://docs.x.ai/developers/cost-tracking>. OpenRouter states dollars, and
-/// with the customer's own provider key only its fee: <https://openrouter.ai/docs/use-cases/usage-accounting>.
+/// The charge that the provider states in a `usage` object, if any.
+///
+/// xAI states ten-billionths of a dollar: <https://docs.x.ai/developers/cost-tracking>. OpenRouter states dollars:
+/// <https://openrouter.ai/docs/use-cases/usage-accounting>.
 fn stated_charge(usage: JsonCursor<'_>) -> Option<StatedCharge> {
+    // Most providers state no charge, which one substring search shows.
     static COST: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"cost"));
-    COST.find({ usage }.take_raw().as_bytes())?;
-    if let Some(ticks) = scaled_member(usage, "cost_in_usd_ticks", 0.1) {
-        return (ticks > 0).then_some(StatedCharge { nano_usd: ticks, is_unit_known: true });
+    COST.find(usage.peek_raw().as_bytes())?;
+
+    if let Some(nano_usd) = scaled_member(usage, "cost_in_usd_ticks", 0.1) {
+        return (nano_usd > 0).then_some(StatedCharge { nano_usd, is_unit_known: true });
     }
-    let is_byok = usage.member("is_byok").map(|mut value| value.take_raw() == "true");
-    let upstream = || scaled_member(usage.member("cost_details")?, "upstream_inference_cost", 1e9);
-    let nano_usd = scaled_member(usage, "cost", 1e9)? + if is_byok == Some(true) { upstream()? } else { 0 };
+
+    let mut nano_usd = scaled_member(usage, "cost", 1e9)?;
+    // Only OpenRouter sends `is_byok`. With the customer's own provider key, its `cost` is only its fee.
+    let is_byok = usage.member("is_byok").map(|value| value.peek_raw());
+    if is_byok == Some("true") {
+        nano_usd += scaled_member(usage.member("cost_details")?, "upstream_inference_cost", 1e9)?;
+    }
     Some(StatedCharge { nano_usd, is_unit_known: is_byok.is_some() })
 }
 
@@ -141,6 +177,7 @@ fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
         let usage = serde_json::from_str::<AnthropicTokens>(iteration.take_raw()).unwrap_or_default().usage();
         all.push((kind, CallUsage { model: model.map(Cow::into_owned), usage, ..CallUsage::default() }));
     });
+
     details.includes_main_call = all.iter().any(|(kind, _)| kind == "fallback_message");
     all.retain(|(kind, _)| details.includes_main_call || kind != "message");
     details.calls = all.into_iter().map(|(_, call)| call).collect();
@@ -152,45 +189,43 @@ fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mu
         let value = path.split('.').try_fold(tool_usage, JsonCursor::member);
         value.and_then(|mut value| value.take_raw().parse::<u64>().ok())
     };
-    let searches = &mut stats.searches.billed.web;
-    *searches = count("web_search.num_requests").unwrap_or(0).max(*searches);
-    let [input, cached_input, output, image_input, cached_images] = [
-        "image_gen.input_tokens",
-        "image_gen.cached_tokens",
-        "image_gen.output_tokens",
-        "image_gen.input_tokens_details.image_tokens",
-        "image_gen.cached_tokens_details.cached_image_tokens",
-    ]
-    .map(|path| count(path).unwrap_or(0));
-    let usage =
-        Usage { input, cached_input, output, total: input.saturating_add(output), ..Usage::default() };
-    if usage.total == 0 {
+
+    let web_searches = count("web_search.num_requests").unwrap_or(0);
+    stats.searches.billed.web = stats.searches.billed.web.max(web_searches);
+
+    let input = count("image_gen.input_tokens").unwrap_or(0);
+    let output = count("image_gen.output_tokens").unwrap_or(0);
+    let total = input.saturating_add(output);
+    if total == 0 {
         return;
     }
-    let mut model = Cow::Borrowed(DEFAULT_IMAGE_MODEL);
-    if let Some(tools) = response.member("tools") {
-        tools.for_each_object(|tool| {
-            if let (Some("image_generation"), Some(named)) =
-                (tool.member_text("type").as_deref(), tool.member_text("model"))
-            {
-                model = named;
-            }
-        });
-    }
-    let image_output = count("image_gen.output_tokens_details.image_tokens").unwrap_or(output);
-    let images = Tokens { input: image_input, cached_input: cached_images, output: image_output };
+    let cached_input = count("image_gen.cached_tokens").unwrap_or(0);
+    let images = Tokens {
+        input: count("image_gen.input_tokens_details.image_tokens").unwrap_or(0),
+        cached_input: count("image_gen.cached_tokens_details.cached_image_tokens").unwrap_or(0),
+        output: count("image_gen.output_tokens_details.image_tokens").unwrap_or(output),
+    };
     stats.details.calls = vec![CallUsage {
-        model: Some(model.into_owned()),
-        usage,
+        model: Some(image_model(response).into_owned()),
+        usage: Usage { input, cached_input, output, total, ..Usage::default() },
         modalities: Modalities { images, ..Modalities::default() },
         audio_ms: 0,
     }];
 }
 
-/// The Gemini API reports `serviceTier`, and Vertex AI a `trafficType` such as `ON_DEMAND_FLEX`.
-fn gemini_tier(usage: JsonCursor<'_>) -> Option<TermValue> {
-    let tier = usage.member_text("serviceTier").or_else(|| usage.member_text("trafficType"))?;
-    Some(TermValue::from_gemini(&tier))
+/// The model of the image generation tool that a response lists, or OpenAI's default.
+fn image_model(response: JsonCursor<'_>) -> Cow<'_, str> {
+    let mut model = Cow::Borrowed(DEFAULT_IMAGE_MODEL);
+    if let Some(tools) = response.member("tools") {
+        tools.for_each_object(|tool| {
+            if tool.member_text("type").as_deref() == Some("image_generation")
+                && let Some(named) = tool.member_text("model")
+            {
+                model = named;
+            }
+        });
+    }
+    model
 }
 
 #[cfg(test)]

@@ -46,12 +46,10 @@ impl TextCounter<'_> {
     pub(super) fn add_image(&mut self, data: Option<&str>, detail: Option<&str>) {
         let rule = self.images;
         let data = data.unwrap_or_default();
-        let known = rule.low_detail.filter(|_| detail == Some("low")).or_else(|| {
-            let mut headers =
-                HEADER_CHARS.into_iter().filter_map(|chars| decode_start(split_url(data).1, chars));
-            let size = headers.find_map(|header| imagesize::blob_size(&header).ok())?;
-            Some(rule.tokens(size.width as u64, size.height as u64))
-        });
+        let known = match rule.low_detail {
+            Some(tokens) if detail == Some("low") => Some(tokens),
+            Some(_) | None => image_size(data).map(|size| rule.tokens(size.width as u64, size.height as u64)),
+        };
         let typical = known.unwrap_or_else(|| rule.tokens(TYPICAL_IMAGE_PIXELS, TYPICAL_IMAGE_PIXELS));
         self.found.attachments.add(known.unwrap_or(rule.max), typical, data);
     }
@@ -67,7 +65,11 @@ impl TextCounter<'_> {
         let bytes = length(base64.as_bytes()) * 3 / 4;
         let (max, typical) = if header.starts_with(b"%PDF") {
             let is_counting = matches!(self.measure, Measure::Tokens(_));
-            let pages = is_counting.then(|| pdf::pages(&decode_start(base64, usize::MAX)?)).flatten();
+            let pages = if is_counting {
+                decode_start(base64, usize::MAX).and_then(|file| pdf::pages(&file))
+            } else {
+                None
+            };
             self.found.attachments.has_documents = true;
             let likely_pages = pages.unwrap_or(bytes.div_ceil(TYPICAL_PAGE_BYTES));
             (
@@ -75,10 +77,10 @@ impl TextCounter<'_> {
                 likely_pages.saturating_mul(TYPICAL_PAGE_TOKENS),
             )
         } else if media_type.starts_with("audio/") && !header.is_empty() {
-            let rates = wav_byte_rate(&header)
-                .map_or([MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND], |rate| [rate; 2]);
-            let [max, typical] = rates.map(|rate| bytes.div_ceil(rate) * AUDIO_TOKENS_PER_SECOND);
-            (Some(max), typical)
+            let known_rate = wav_byte_rate(&header);
+            let max_seconds = bytes.div_ceil(known_rate.unwrap_or(MIN_AUDIO_BYTES_PER_SECOND));
+            let typical_seconds = bytes.div_ceil(known_rate.unwrap_or(TYPICAL_AUDIO_BYTES_PER_SECOND));
+            (Some(max_seconds * AUDIO_TOKENS_PER_SECOND), typical_seconds * AUDIO_TOKENS_PER_SECOND)
         } else if media_type.starts_with("text/") || media_type == "application/json" {
             (Some(bytes), bytes / TYPICAL_BYTES_PER_TOKEN)
         } else {
@@ -95,6 +97,13 @@ impl TextCounter<'_> {
         let max = if matches!(self.measure, Measure::Bytes) { bytes } else { bytes / 2 };
         self.found.attachments.add(max, bytes / TYPICAL_BYTES_PER_TOKEN, json);
     }
+}
+
+/// The dimensions in the header of an inline image.
+fn image_size(data: &str) -> Option<imagesize::ImageSize> {
+    let (_, base64) = split_url(data);
+    let mut headers = HEADER_CHARS.into_iter().filter_map(|chars| decode_start(base64, chars));
+    headers.find_map(|header| imagesize::blob_size(&header).ok())
 }
 
 /// Splits a data URL into its media type and its base64 text. Other text is returned as it is.

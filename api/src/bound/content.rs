@@ -100,7 +100,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
                 match name {
                     "id" => part.has_id = true,
                     "data" | "redactedContent" => part.has_content = true,
-                    "detail" => part.detail = unescape::string({ lookahead }.take_raw()),
+                    "detail" => part.detail = unescape::string(lookahead.peek_raw()),
                     "audio" => counter.found.has_references = true, // An earlier spoken response, stored at OpenAI.
                     _ => {}
                 }

@@ -94,7 +94,10 @@ impl MediaRequest {
     /// Returns `None` if the request is ambiguous or malformed.
     fn of_images(body: &[u8]) -> Option<Self> {
         let [prompt, count, images, mask] = json::members(body, ["prompt", "n", "images", "mask"]).ok()?;
-        let images = Some(images.unwrap_or(b"[]")).filter(|images| images.starts_with(b"["))?;
+        let images = images.unwrap_or(b"[]");
+        if !images.starts_with(b"[") {
+            return None;
+        }
         let count = count.filter(|count| matches!(count, [b'-' | b'0'..=b'9', ..])).unwrap_or(b"1");
         Some(Self {
             text_bytes: text_bytes(prompt)?,

@@ -2,7 +2,6 @@
 //!
 //! Only `Usage` is public.
 
-mod echo;
 mod event;
 mod extension;
 mod image;
@@ -10,8 +9,8 @@ mod json;
 mod logprobs;
 mod reply;
 mod request;
+mod retained;
 
-pub(crate) use echo::{ClientTool, Echo, ToolKind};
 pub(crate) use event::Event;
 pub(crate) use extension::{ExtensionKind, Vendor, VendorExtension};
 pub(crate) use image::{Image, ImageOutput};
@@ -22,4 +21,5 @@ pub(crate) use request::{
     Audio, Content, Document, Effort, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode,
     Request, Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
+pub(crate) use retained::{ClientTool, Retained, ToolKind};
 pub use tollgate_api_types::canonical::{Usage, usage};

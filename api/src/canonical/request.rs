@@ -4,7 +4,7 @@
 //! so encoders never have to guess. Vendor-specific fields sent by a client of another dialect are kept unparsed in
 //! `extensions`.
 
-use super::{Echo, ImageOutput, Json, JsonPath, LogprobsRequest, VendorExtension};
+use super::{ImageOutput, Json, JsonPath, LogprobsRequest, Retained, VendorExtension};
 
 /// A request, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,7 +36,7 @@ pub(crate) struct Request {
     /// Vendor-specific fields and tools.
     pub(crate) extensions: Vec<VendorExtension>,
     /// Used to encode the response. Never sent upstream.
-    pub(crate) echo: Echo,
+    pub(crate) retained: Retained,
 }
 
 /// Token sampling parameters.

@@ -11,7 +11,7 @@ use super::feature_probes::{CLIENTS, Client, Probe, REQUESTS, RESPONSES, UPSTREA
 use super::random::SeededRng;
 use super::roundtrip_test::{collected, streamed};
 use super::{ChatFields, EncodeTarget};
-use crate::canonical::{Echo, Event, Reply};
+use crate::canonical::{Event, Reply, Retained};
 
 const INTRODUCTION: &str = "\
 # Translation support
@@ -122,10 +122,10 @@ fn response_cell(
     reply: &Reply,
     is_there: fn(&Reply) -> bool,
 ) -> String {
-    let echo = Echo::default();
-    let sent = (upstream.codec.encode_reply)(reply, &echo);
+    let retained = Retained::default();
+    let sent = (upstream.codec.encode_reply)(reply, &retained);
     let read = (upstream.codec.decode_reply)(&sent).unwrap();
-    let whole = (client.codec.decode_reply)(&(client.codec.encode_reply)(&read, &echo)).unwrap();
+    let whole = (client.codec.decode_reply)(&(client.codec.encode_reply)(&read, &retained)).unwrap();
     let events = streamed(reply, &[upstream.codec, client.codec], &mut SeededRng::new(1));
     let streamed = collected(&events);
     assert!(!events.iter().any(|event| matches!(event, Event::Failed(_))));

@@ -58,19 +58,23 @@ impl Fitting<'_> {
 
     /// Changes or removes the effort at `path`, unless it is `fitted` already.
     pub(super) fn set_effort(&mut self, path: &[&str], fitted: Option<Effort>) {
+        if fitted == self.effort(path) {
+            return;
+        }
         match fitted {
-            _ if fitted == self.effort(path) => {}
             Some(effort) => self.set(path, &effort.name()),
             None => self.remove(path, "reasoning_effort"),
         }
     }
 }
 
+/// Sets the field at `path`, or removes it if `value` is `None`. An object that becomes empty is removed too.
 fn write(draft: &mut Draft, path: &[&str], mut value: Option<Bytes>) {
     if path.len() > 1 {
         let mut object = draft.nested(path[0]);
         write(&mut object, &path[1..], value);
-        value = Some(object.finish().concat()).filter(|object| !is_empty(object));
+        let object = object.finish().concat();
+        value = if is_empty(&object) { None } else { Some(object) };
     }
     match value {
         Some(value) => draft.set(path[0], value),

@@ -18,7 +18,7 @@ use super::{
     ChatFields, Codec, EncodeTarget, EncoderOptions, anthropic_messages, bedrock_converse, gemini,
     openai_chat, openai_responses,
 };
-use crate::canonical::{Echo, Event};
+use crate::canonical::{Event, Retained};
 
 /// Finding fewer cases means that the test data was not read correctly.
 const MIN_CASES: usize = 6;
@@ -91,17 +91,17 @@ fn run(directory: &str, client: &Codec, upstream: &Codec, model: &str) {
         std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), directory.display());
     for case in cases {
-        let echo = check_request(&case, client, upstream, model);
+        let retained = check_request(&case, client, upstream, model);
         if let Some(body) = read(&case.join("upstream_reply.json")) {
             let reply = (upstream.decode_reply)(body.as_bytes()).unwrap();
-            compare_json(&case.join("client_reply.json"), &(client.encode_reply)(&reply, &echo));
+            compare_json(&case.join("client_reply.json"), &(client.encode_reply)(&reply, &retained));
         }
-        check_stream(&case, (client, upstream), echo);
+        check_stream(&case, (client, upstream), retained);
     }
 }
 
-/// Checks the translated request and returns the data that its response must echo.
-fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> Arc<Echo> {
+/// Checks the translated request and returns the data that its response must repeat.
+fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> Arc<Retained> {
     let Some(body) = read(&case.join("client.json")) else {
         return Arc::default();
     };
@@ -119,15 +119,15 @@ fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> 
     let sent = (upstream.encode_request)(&request, &target)
         .unwrap_or_else(|error| panic!("{}: {error}", case.display()));
     compare_json(&case.join("upstream.json"), &sent);
-    Arc::new(request.echo)
+    Arc::new(request.retained)
 }
 
-fn check_stream(case: &Path, (client, upstream): (&Codec, &Codec), echo: Arc<Echo>) {
+fn check_stream(case: &Path, (client, upstream): (&Codec, &Codec), retained: Arc<Retained>) {
     let Some(stream) = read(&case.join("upstream_stream.sse")) else {
         return;
     };
     let asks = read(&case.join("client.json")).is_some_and(|body| body.contains("include_usage"));
-    let mut encoder = (client.encoder)(&EncoderOptions { show_usage: asks, created_s: 0, echo });
+    let mut encoder = (client.encoder)(&EncoderOptions { show_usage: asks, created_s: 0, retained });
     let mut decoder = (upstream.decoder)();
     let mut events = Vec::new();
     let mut out = Vec::new();

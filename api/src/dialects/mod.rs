@@ -196,7 +196,7 @@ pub(crate) use writer::to_json;
 use writer::to_sized_json;
 
 use crate::borrowed::Text;
-use crate::canonical::{Echo, Event, Part, Reply, Request};
+use crate::canonical::{Event, Part, Reply, Request, Retained};
 use crate::error::{Malformed, Untranslatable};
 
 /// The decoders and encoders of one wire format.
@@ -208,7 +208,7 @@ pub(crate) struct Codec {
     /// Decodes a non-streaming response.
     pub(crate) decode_reply: fn(&[u8]) -> Result<Reply, Malformed>,
     /// Encodes a non-streaming response, using the data retained from its request.
-    pub(crate) encode_reply: fn(&Reply, &Echo) -> Vec<u8>,
+    pub(crate) encode_reply: fn(&Reply, &Retained) -> Vec<u8>,
     /// Creates a stream decoder.
     pub(crate) decoder: fn() -> Box<dyn EventDecoder + Send>,
     /// Creates a stream encoder.
@@ -243,7 +243,7 @@ pub(crate) struct EncoderOptions {
     /// The response's creation time, used if the dialect has one and the upstream reports none.
     pub(crate) created_s: u64,
     /// The data retained from the request.
-    pub(crate) echo: Arc<Echo>,
+    pub(crate) retained: Arc<Retained>,
 }
 
 /// Decodes an upstream's stream.

@@ -3,8 +3,8 @@
 use serde_json::value::RawValue;
 
 use crate::canonical::{
-    Audio, Block, Content, Document, Echo, Effort, Json, JsonPath, JsonSchema, LogprobsRequest, OutputFormat,
-    Part, Reasoning, ReasoningMode, Reply, Request, Role, Sampling, Source, Stop, StopReason, Tier, Tool,
+    Audio, Block, Content, Document, Effort, Json, JsonPath, JsonSchema, LogprobsRequest, OutputFormat, Part,
+    Reasoning, ReasoningMode, Reply, Request, Retained, Role, Sampling, Source, Stop, StopReason, Tier, Tool,
     ToolChoice, Turn, Usage,
 };
 
@@ -142,7 +142,7 @@ pub(super) fn request(rng: &mut SeededRng, wire_format: WireFormat) -> Request {
         logprobs: logprobs(rng, wire_format),
         extensions: Vec::new(),
         image_output: None,
-        echo: Echo::default(),
+        retained: Retained::default(),
     }
 }
 
@@ -381,7 +381,8 @@ fn file(rng: &mut SeededRng, wire_format: WireFormat) -> Part {
             Content::Document(Document { source, title })
         }
         _ => {
-            let title = Some(rng.identifier("file")).filter(|_| wire_format != WireFormat::Gemini);
+            let name = rng.identifier("file");
+            let title = if wire_format == WireFormat::Gemini { None } else { Some(name) };
             Content::Document(Document { source: data("application/pdf"), title })
         }
     };

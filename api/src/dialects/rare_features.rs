@@ -10,9 +10,13 @@ pub(super) const BUCKET_SCHEME: &str = "gs://";
 
 /// Fails if the request uses a feature that `wire` lacks.
 pub(super) fn refuse_unsupported(request: &Request, wire: Wire) -> Result<(), Untranslatable> {
-    if let Some(Tier::Priced(name)) = request.tier.filter(|_| wire != Wire::Converse) {
+    if let Some(Tier::Priced(name)) = request.tier
+        && wire != Wire::Converse
+    {
         return Err(unsupported_tier(name));
     }
+
+    // Only Gemini has the remaining features.
     if wire == Wire::GenerateContent {
         return Ok(());
     }
@@ -31,17 +35,18 @@ pub(super) fn unsupported_tier(name: &str) -> Untranslatable {
     Untranslatable::unsupported("service_tier", &reason)
 }
 
+/// Fails if an image, also one in a tool result, is in Google Cloud Storage.
 fn refuse_buckets(parts: &[Part]) -> Result<(), Untranslatable> {
-    parts.iter().try_for_each(|part| {
+    for part in parts {
         if let Content::ToolResult { parts, .. } = &part.content {
-            return refuse_buckets(parts);
+            refuse_buckets(parts)?;
         }
-        if matches!(&part.content, Content::Image(Source::Url(url)) if url.starts_with(BUCKET_SCHEME)) {
-            return Err(refuse(
-                part,
-                "only Gemini reads from Cloud Storage; send an http(s) URL or the data.",
-            ));
+        if let Content::Image(Source::Url(url)) = &part.content
+            && url.starts_with(BUCKET_SCHEME)
+        {
+            let reason = "only Gemini reads from Cloud Storage; send an http(s) URL or the data.";
+            return Err(refuse(part, reason));
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }

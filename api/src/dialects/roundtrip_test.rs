@@ -5,7 +5,7 @@ use super::{
     ChatFields, Codec, EncodeTarget, EncoderOptions, anthropic_messages, bedrock_converse, cohere_chat,
     gemini, openai_chat, openai_responses,
 };
-use crate::canonical::{Block, Echo, Event, Reply, StopReason, Usage};
+use crate::canonical::{Block, Event, Reply, Request, Retained, StopReason, Usage};
 
 const SEEDS: u64 = 200;
 
@@ -51,6 +51,8 @@ fn requests_round_trip() {
             let text = String::from_utf8_lossy(&body);
             let read = (codec.decode_request)(&body)
                 .unwrap_or_else(|error| panic!("{carrier:?} {seed}: {error} in {text}"));
+            // What a decoder retains for the response is not part of the request's meaning.
+            let read = Request { retained: Retained::default(), ..read };
             assert_eq!(read, request, "{carrier:?} {seed}: {text}");
         }
     }
@@ -61,7 +63,7 @@ fn replies_round_trip() {
     for (carrier, codec) in CODECS {
         for seed in 0..SEEDS {
             let reply = reply(&mut SeededRng::new(seed), &[carrier]);
-            let body = (codec.encode_reply)(&reply, &Echo::default());
+            let body = (codec.encode_reply)(&reply, &Retained::default());
             let read = (codec.decode_reply)(&body).unwrap();
             let text = String::from_utf8_lossy(&body);
             assert_eq!(read, carried(carrier, reply), "{carrier:?} {seed}: {text}");

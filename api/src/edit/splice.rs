@@ -71,7 +71,7 @@ impl<'a> Splice<'a> {
         self.copy.map_or(self.slices, |copy| Segments::from(Bytes::from(copy)))
     }
 
-    /// The part of `range` that an earlier edit covered is ignored.
+    /// Replaces `range` of the text. Any part of it that an earlier edit covered is ignored.
     pub(super) fn replace_range(&mut self, range: Range<usize>, with: Bytes) {
         if range.start > self.done {
             self.push(self.text.slice(self.done..range.start));
@@ -83,7 +83,9 @@ impl<'a> Splice<'a> {
     fn push(&mut self, part: Bytes) {
         if self.copy.is_none() && self.slices.parts().len() == MAX_SLICES {
             let mut copy = Vec::with_capacity(self.text.len() + Self::room(self.text));
-            self.slices.parts().iter().for_each(|slice| copy.extend_from_slice(slice));
+            for slice in self.slices.parts() {
+                copy.extend_from_slice(slice);
+            }
             self.copy = Some(copy);
         }
         match &mut self.copy {

@@ -50,7 +50,7 @@ enum IdFormat {
     Unrestricted,
 }
 
-/// Adapts the request to a model and API. Records renamed tools in `request.echo` for the response.
+/// Adapts the request to a model and API. Records renamed tools in `request.retained` for the response.
 pub(super) fn adapt(
     request: &mut Request,
     wire: Wire,
@@ -88,7 +88,7 @@ pub(super) fn adapt(
         let is_open = |tool: &&mut Tool| tool.schema.as_ref().is_some_and(|schema| !is_closed(schema));
         request.tools.iter_mut().filter(is_open).for_each(|tool| tool.strict = None);
     }
-    request.echo.is_text_quoted =
+    request.retained.is_text_quoted =
         request.constraint.as_ref().is_some_and(|constraint| matches!(constraint.rule, TextRule::Regex(_)));
     if wire == Wire::CohereChat && request.format.is_some() {
         add_json_instruction(&mut request.turns);
@@ -197,7 +197,7 @@ fn rename_tools(request: &mut Request, max_len: usize) {
             rename(name);
         }
     }
-    request.echo.original_names = originals;
+    request.retained.original_names = originals;
 }
 
 /// Adds an instruction to generate JSON, unless the prompt already mentions JSON. "Otherwise the model may end up
@@ -333,7 +333,7 @@ mod tests {
                 "{}",
                 tool.name
             );
-            assert_eq!(request.echo.original_names.get(&tool.name), Some(originals));
+            assert_eq!(request.retained.original_names.get(&tool.name), Some(originals));
         }
         assert_ne!(request.tools[0].name, request.tools[1].name);
     }

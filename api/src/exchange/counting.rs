@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::prepare::{Target, translate};
-use crate::canonical::Echo;
+use crate::canonical::Retained;
 use crate::dialects::embeddings::google::Api;
 use crate::edit::Draft;
 use crate::error::Untranslatable;
@@ -123,16 +123,16 @@ pub(super) fn translate_request(
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Echo), Untranslatable>> {
+) -> Option<Result<(Bytes, Retained), Untranslatable>> {
     let from = envelope(client)?;
     let to = envelope(wire)?;
     let chat = (from.unwrap_chat)(body);
     let translated = if from.inner == to.inner {
-        Ok((chat, Echo::default()))
+        Ok((chat, Retained::default()))
     } else {
         translate((from.inner, to.inner), &{ chat }, peek, target)?
     };
-    Some(translated.map(|(chat, echo)| ((to.wrap_chat)(&Draft::read(chat), target), echo)))
+    Some(translated.map(|(chat, retained)| ((to.wrap_chat)(&Draft::read(chat), target), retained)))
 }
 
 /// Builds an object that contains only the listed members.

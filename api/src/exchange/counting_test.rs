@@ -23,7 +23,7 @@ fn exchanged(
     (schema, prefix): (Schema, Option<&str>),
     response: &Value,
 ) -> (String, Value, Value) {
-    let project = Some(Project { name: "p", region: "r" }).filter(|_| prefix.is_none());
+    let project = prefix.is_none().then_some(Project { name: "p", region: "r" });
     let edits = BodyEdits::new(vec![("temperature".to_owned(), "1".to_owned())], Vec::new()).unwrap();
     let target = Target {
         schema,

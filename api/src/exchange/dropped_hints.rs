@@ -13,7 +13,9 @@ use crate::scan;
 pub(super) struct Hint {
     /// The name in Chat Completions.
     name: &'static str,
+    /// Whether the client's request has the setting.
     is_set: fn(&Request) -> bool,
+    /// How to recognize the setting in the encoded body.
     sign: Sign,
 }
 
@@ -95,6 +97,7 @@ pub(super) fn record_missing(hints: &[&Hint], body: &[u8], dropped: &mut Dropped
     }
 }
 
+/// The normalized names of an object's members, and of those in up to `depth` levels of [`SETTINGS`] objects.
 fn member_names(object: &[u8], depth: usize) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for member in scan::members(object) {

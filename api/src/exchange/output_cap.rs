@@ -16,7 +16,7 @@ pub(super) fn default_cap_field(wire: Wire, fields: ChatFields) -> Option<&'stat
 }
 
 /// Lowers every output cap in the body to `cap`, or adds one if there is none.
-pub(super) fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
+pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap: u64) {
     if wire == Wire::GenerateContent {
         return cap_generation(draft, cap);
     }
@@ -25,6 +25,7 @@ pub(super) fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), 
     }
     let Some(endpoint) = wire.endpoint() else { return };
     let is_given = |draft: &Draft, field: &str| draft.value(field).is_some_and(|value| *value != *b"null");
+
     // Move the cap to `max_tokens` if the upstream may ignore `max_completion_tokens`.
     let cap_field = default_cap_field(wire, fields);
     let newer = MaxTokensField::MaxCompletionTokens.name();
@@ -38,6 +39,7 @@ pub(super) fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), 
         draft.remove(newer);
         draft.set(older, client_cap);
     }
+
     let names = output_cap_fields(endpoint);
     let lowered: Vec<_> = if names.iter().any(|field| is_given(draft, field)) {
         names

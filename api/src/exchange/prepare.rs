@@ -16,7 +16,7 @@ use super::output_cap::{cap_output, default_cap_field};
 use super::wire_choice::upstream_wire;
 use super::{Additions, ResponseContext, billing_line, counting, dropped_hints, foreign};
 use crate::bound::media::MediaRequest;
-use crate::canonical::{Echo, Request};
+use crate::canonical::{Request, Retained};
 use crate::dialects::anthropic_messages::{NO_THREADS, default_max_tokens};
 use crate::dialects::embeddings::{self, Encoding};
 use crate::dialects::fitting::Fitting;
@@ -150,23 +150,23 @@ pub fn prepare(
         .then(|| default_max_tokens(target.model, target.model_max_output, target.output_cap));
 
     let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
-    let (mut draft, mut echo, encoding) = if is_encoded || wire == Wire::CountContents {
+    let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
         let encoded = encode_body((client, wire), body, peek, target);
-        let (body, echo, encoding) =
+        let (body, retained, encoding) =
             encoded.ok_or_else(|| unsupported_endpoint(endpoint, target.schema))??;
-        (Draft::read(body), echo, encoding)
+        (Draft::read(body), retained, encoding)
     } else {
         let mut draft = passthrough_draft(wire, body, peek, target)?;
         if let Some(cap) = default_cap {
-            cap_output(&mut draft, (wire, *fields), cap);
+            cap_output(&mut draft, wire, *fields, cap);
         }
         if gathers && wire != Wire::GenerateContent {
             draft.set("stream", Bytes::from_static(b"true")); // Gemini selects streaming by the path.
         }
-        (draft, Echo::default(), Encoding::default())
+        (draft, Retained::default(), Encoding::default())
     };
-    echo.dropped.merge(&peek.dropped);
-    let forwarded_headers = Some(client_headers).filter(|_| !translated);
+    retained.dropped.merge(&peek.dropped);
+    let forwarded_headers = if translated { None } else { Some(client_headers) };
     let address = Address { client: forwarded_headers, ..target.address(wire, peek) };
     (provider.body)(&mut draft, &address);
     // Token counting requests accept no generation settings, so the edits do not apply to them.
@@ -176,8 +176,11 @@ pub fn prepare(
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
     let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
     if !is_encoded && !names_model(peek, target.model) {
-        added =
-            fit(Fitting { draft: &mut draft, edits: target.edits, dropped: &mut echo.dropped }, wire, target);
+        added = fit(
+            Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped },
+            wire,
+            target,
+        );
     }
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
         added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
@@ -194,7 +197,8 @@ pub fn prepare(
         }
     }
 
-    let context = ResponseContext::new(client, wire, wants_usage).with_echo(echo).with_encoding(encoding);
+    let context =
+        ResponseContext::new(client, wire, wants_usage).with_retained(retained).with_encoding(encoding);
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
         headers: (provider.headers)(forwarded_headers),
@@ -248,7 +252,7 @@ fn write_cap(draft: &mut Draft, (wire, fields): (Wire, ChatFields), peek: &Peek,
     let is_only_edit = !draft.is_changed() && !peek.has_output_cap_field && wire != Wire::Messages;
     match default_cap_field(wire, fields).filter(|_| is_only_edit) {
         Some(field) => draft.add(field, cap),
-        None => cap_output(draft, (wire, fields), cap),
+        None => cap_output(draft, wire, fields, cap),
     }
 }
 
@@ -373,7 +377,7 @@ fn encode_body(
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Echo, Encoding), Untranslatable>> {
+) -> Option<Result<(Bytes, Retained, Encoding), Untranslatable>> {
     if let Some(codec) = dialects::embeddings_codec(wire) {
         let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
         let embeddings_target = embeddings::Target { model: target.model, google };
@@ -383,17 +387,17 @@ fn encode_body(
             let body = (codec.encode_request)(&request, &embeddings_target)?;
             Ok((
                 Bytes::from(body),
-                Echo { dropped: request.dropped, ..Echo::default() },
+                Retained { dropped: request.dropped, ..Retained::default() },
                 if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding },
             ))
         }));
     }
     if counting::envelope(client).is_some() {
         let request = counting::translate_request((client, wire), body, peek, target)?;
-        return Some(request.map(|(body, echo)| (body, echo, Encoding::default())));
+        return Some(request.map(|(body, retained)| (body, retained, Encoding::default())));
     }
     let translated = translate((client, wire), body, peek, target)?;
-    Some(translated.map(|(body, echo)| (body, echo, Encoding::default())))
+    Some(translated.map(|(body, retained)| (body, retained, Encoding::default())))
 }
 
 /// Whether a header is specific to `dialect`.
@@ -415,7 +419,7 @@ pub(super) fn translate(
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Echo), Untranslatable>> {
+) -> Option<Result<(Bytes, Retained), Untranslatable>> {
     let from = dialects::codec(client)?;
     let to = dialects::codec(wire)?;
     // The gateway itself reads a request that it converted from Converse.
@@ -430,9 +434,9 @@ pub(super) fn translate(
         let hints = dropped_hints::requested(&request);
         adapt(&mut request, wire, (target.schema, target.model))?;
         if client == Wire::Messages && peek.stream {
-            request.echo.input_tokens = rough_input_tokens(&request);
+            request.retained.input_tokens = rough_input_tokens(&request);
         }
-        let extensions = extensions::supported(&request.extensions, wire, &mut request.echo.dropped)?;
+        let extensions = extensions::supported(&request.extensions, wire, &mut request.retained.dropped)?;
         let encode = EncodeTarget {
             model: target.model,
             output_cap: target.output_cap,
@@ -444,8 +448,8 @@ pub(super) fn translate(
         let encoded = (to.encode_request)(&request, &encode)?;
         drop(request.turns); // The extensions copy the encoded body.
         let body = extensions::apply(encoded, &extensions);
-        dropped_hints::record_missing(&hints, &body, &mut request.echo.dropped);
-        Ok((body, request.echo))
+        dropped_hints::record_missing(&hints, &body, &mut request.retained.dropped);
+        Ok((body, request.retained))
     }))
 }
 

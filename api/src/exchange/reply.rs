@@ -13,7 +13,7 @@ use super::refusal::{self, DialectPair};
 use super::translation::TranslatedStream;
 use crate::bound::media::MediaEstimate;
 use crate::canonical::StopReason;
-use crate::canonical::{Echo, Usage};
+use crate::canonical::{Retained, Usage};
 use crate::dialects::EncoderOptions;
 use crate::dialects::embeddings::Encoding;
 use crate::dropped::Dropped;
@@ -49,7 +49,7 @@ pub struct ResponseContext {
     id: String,
     model: String,
     /// Request data needed to encode the response.
-    echo: Arc<Echo>,
+    retained: Arc<Retained>,
     /// The embedding encoding that the client requested.
     encoding: Encoding,
     /// The input token count from the response headers.
@@ -108,7 +108,7 @@ impl ResponseContext {
             now_s: 0,
             id: String::new(),
             model: String::new(),
-            echo: Arc::default(),
+            retained: Arc::default(),
             encoding: Encoding::default(),
             input_tokens: None,
             estimate: None,
@@ -126,7 +126,7 @@ impl ResponseContext {
 
     /// The request fields that the translation dropped.
     pub fn dropped(&self) -> &Dropped {
-        &self.echo.dropped
+        &self.retained.dropped
     }
 
     /// Sets the requested model.
@@ -135,8 +135,8 @@ impl ResponseContext {
     }
 
     /// Sets the request data needed to encode the response.
-    pub(super) fn with_echo(mut self, echo: Echo) -> Self {
-        *Arc::make_mut(&mut self.echo) = echo;
+    pub(super) fn with_retained(mut self, retained: Retained) -> Self {
+        *Arc::make_mut(&mut self.retained) = retained;
         self
     }
 
@@ -177,7 +177,7 @@ impl ResponseContext {
     /// Like `with_time`, but a translated response can also report when it was completed.
     #[must_use]
     pub fn with_clock(mut self, now_s: fn() -> u64) -> Self {
-        Arc::make_mut(&mut self.echo).clock = Some(now_s);
+        Arc::make_mut(&mut self.retained).clock = Some(now_s);
         self.with_time(now_s())
     }
 
@@ -185,7 +185,7 @@ impl ResponseContext {
     #[must_use]
     pub fn with_node(mut self, node: u64) -> Self {
         if self.client == Wire::Responses && self.upstream != self.client {
-            Arc::make_mut(&mut self.echo).item_id_stem = Some(items::id_stem(node, &self.id));
+            Arc::make_mut(&mut self.retained).item_id_stem = Some(items::id_stem(node, &self.id));
         }
         self
     }
@@ -252,8 +252,8 @@ impl ResponseContext {
         if self.client == self.upstream {
             return Some(BodyState::Stream(PassthroughStream::new(self.observer(self.client)?)));
         }
-        let echo = Arc::clone(&self.echo);
-        let options = EncoderOptions { show_usage: self.wants_usage, created_s: self.now_s, echo };
+        let retained = Arc::clone(&self.retained);
+        let options = EncoderOptions { show_usage: self.wants_usage, created_s: self.now_s, retained };
         let stream = TranslatedStream::new(self.upstream, self.client, &options)?;
         Some(BodyState::Translate(Box::new(stream.with_defaults(&self.id, &self.model))))
     }

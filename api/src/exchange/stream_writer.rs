@@ -11,12 +11,17 @@ use crate::sse::Event;
 use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
-/// Follows what a client has received, which can be less than the provider has sent.
+/// Tracks what a client has received, which can be less than the provider has sent, so that it can end the stream
+/// correctly at any point.
 pub struct StreamWriter {
     stream: ClientStream,
+    /// Reads the written events, and encodes those that end the stream. `None` if the format has no streams.
     observer: Option<Box<dyn StreamObserver + Send>>,
+    /// What the observer has seen in the written events.
     stats: ResponseStats,
+    /// Whether an event with data has been written.
     has_started: bool,
+    /// Set if the client wants the events as one JSON array.
     list: Option<JsonList>,
 }
 
@@ -28,11 +33,13 @@ impl StreamWriter {
         Self { stream, observer, stats: ResponseStats::default(), has_started: false, list }
     }
 
-    /// Writes `block`, which has `event`.
+    /// Writes one event. `block` is its bytes, and `event` is its parsed form.
     pub fn write(&mut self, block: Bytes, event: &Event<'_>, out: &mut Vec<Bytes>) {
         if event.data.is_empty() {
-            return out.push(block);
-        } else if let Some(observer) = &mut self.observer {
+            out.push(block);
+            return;
+        }
+        if let Some(observer) = &mut self.observer {
             observer.observe(event, &mut self.stats);
         }
         self.has_started = true;
@@ -46,32 +53,38 @@ impl StreamWriter {
             self.stream.wire,
             ChatCompletions | Completions | Responses | Messages | GenerateContent
         );
-        match self.observer.as_ref().filter(|_| has_ending && self.has_started && !self.stats.stopped) {
-            Some(observer) => {
+        let is_generating = self.has_started && !self.stats.stopped;
+        match &self.observer {
+            Some(observer) if has_ending && is_generating => {
                 let usage = self.stats.usage.unwrap_or_default();
-                self.frame(vec![observer.truncation_events(&usage, StopReason::Refusal, &self.stats)], out);
+                let ending = observer.truncation_events(&usage, StopReason::Refusal, &self.stats);
+                self.frame(vec![ending], out);
             }
-            None => self.fail(error, request_id, out),
+            Some(_) | None => self.fail(error, request_id, out),
         }
     }
 
     /// Ends the stream with an error event.
     pub fn fail(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
-        let events = match self.observer.as_ref().filter(|_| self.has_started) {
-            Some(observer) => vec![observer.error(error, request_id)],
-            None => ClientStream { as_list: false, ..self.stream }.error(error, request_id),
+        let events = match &self.observer {
+            Some(observer) if self.has_started => vec![observer.error(error, request_id)],
+            Some(_) | None => ClientStream { as_list: false, ..self.stream }.error(error, request_id),
         };
         self.frame(events, out);
     }
 
-    /// Call it after the last event.
+    /// Closes the JSON array, if the client wants one. Call this after the last event.
     pub fn close(&mut self, out: &mut Vec<Bytes>) {
-        self.list.iter_mut().for_each(|list| list.close(out));
+        if let Some(list) = &mut self.list {
+            list.close(out);
+        }
     }
 
+    /// Writes server-sent events as they are, or as elements of the JSON array.
     fn frame(&mut self, events: Vec<Bytes>, out: &mut Vec<Bytes>) {
         match &mut self.list {
-            Some(list) => _ = list.extend(&events, out), // The events have been parsed before.
+            // This cannot fail, because the events have been parsed before.
+            Some(list) => _ = list.extend(&events, out),
             None => out.extend(events),
         }
     }

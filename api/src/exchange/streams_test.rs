@@ -382,16 +382,57 @@ fn truncate_sends_the_dialects_terminal_events() {
     assert_eq!(events[0].0, "message_delta", "no block to end: {events:?}");
 }
 
+/// Feeds one chunk, and returns what the client receives at once.
+fn sent_at_once(reply: &mut ResponseProcessor, chunk: &str) -> String {
+    let mut out = Vec::new();
+    reply.feed(Bytes::from(chunk.to_owned()), &mut out).unwrap();
+    String::from_utf8(out.concat()).unwrap()
+}
+
 #[test]
-fn streams_have_a_mode() {
-    assert_eq!(begin(Wire::Messages, true).mode(), Mode::Stream);
-    assert_eq!(begin(Wire::Embeddings, true).mode(), Mode::Pass, "embeddings have no streams");
-    assert_eq!(
-        ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(true).mode(),
-        Mode::Stream
-    );
-    assert_eq!(
-        ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false).mode(),
-        Mode::Collect
-    );
+fn streams_are_forwarded_in_whole_events_as_they_arrive() {
+    let mut reply = begin(Wire::Messages, true);
+    assert_eq!(reply.mode(), Mode::Stream);
+
+    let (first_half, second_half) = MESSAGES_START.split_at(MESSAGES_START.len() / 2);
+    assert_eq!(sent_at_once(&mut reply, first_half), "");
+    assert_eq!(sent_at_once(&mut reply, second_half), MESSAGES_START);
+}
+
+#[test]
+fn embeddings_are_forwarded_byte_for_byte_even_if_labelled_as_a_stream() {
+    let mut reply = begin(Wire::Embeddings, true);
+    assert_eq!(reply.mode(), Mode::Pass, "embeddings have no streams");
+
+    for chunk in [r#"{"data":[],"usage":{"prompt_"#, r#"tokens":7}}"#] {
+        assert_eq!(sent_at_once(&mut reply, chunk), chunk);
+    }
+    let (_, stats, ended) = pass(reply, &[]);
+    assert_eq!(ended, Ok(()));
+    assert_eq!(stats.usage.unwrap().input, 7);
+}
+
+#[test]
+fn translated_streams_reach_the_client_before_they_end() {
+    let mut reply = ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(true);
+    assert_eq!(reply.mode(), Mode::Stream);
+
+    let sent = sent_at_once(&mut reply, CHAT);
+    assert!(sent.starts_with("event: message_start\n"), "{sent}");
+    assert!(sent.contains(r#""text":"Hé\n""#), "{sent}");
+}
+
+#[test]
+fn translated_bodies_are_held_until_they_end() {
+    let mut reply = ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
+    assert_eq!(reply.mode(), Mode::Collect);
+
+    let choice = json!({"message": {"role": "assistant", "content": "Hi"}, "finish_reason": "stop"});
+    let completion = json!({"id": "c1", "model": "m-1", "choices": [choice]});
+    assert_eq!(sent_at_once(&mut reply, &completion.to_string()), "");
+
+    let (sent, _, ended) = pass(reply, &[]);
+    assert_eq!(ended, Ok(()));
+    let message: Value = serde_json::from_str(&sent).unwrap();
+    assert_eq!(message["content"], json!([{"type": "text", "text": "Hi"}]));
 }

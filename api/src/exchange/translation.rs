@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::unquote::Unquoter;
-use crate::canonical::{Echo, Event, Stop, StopReason, Usage};
+use crate::canonical::{Event, Retained, Stop, StopReason, Usage};
 use crate::dialects::{self, EncoderOptions, EventDecoder, EventEncoder};
 use crate::error::{ApiError, Malformed};
 use crate::framing::sse::Splitter;
@@ -30,7 +30,7 @@ pub(super) struct TranslatedStream {
     id: String,
     model: String,
     /// Request data needed to encode the response.
-    echo: Arc<Echo>,
+    retained: Arc<Retained>,
     unquoter: Unquoter,
 }
 
@@ -47,7 +47,7 @@ impl TranslatedStream {
             events: Vec::new(),
             id: String::new(),
             model: String::new(),
-            echo: Arc::clone(&options.echo),
+            retained: Arc::clone(&options.retained),
             unquoter: Unquoter::default(),
         })
     }
@@ -140,14 +140,14 @@ impl TranslatedStream {
                     set_if_empty(id, &self.id);
                     set_if_empty(model, &self.model);
                     // Clients that display context usage read it from the first event.
-                    let input = self.echo.input_tokens;
+                    let input = self.retained.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }
-                if let (Event::Text(text), true) = (&mut event, self.echo.is_text_quoted) {
+                if let (Event::Text(text), true) = (&mut event, self.retained.is_text_quoted) {
                     self.unquoter.decode(text);
                 }
                 if let Event::ToolCallStarted { name, .. } = &mut event {
-                    self.echo.restore_tool_name(name);
+                    self.retained.restore_tool_name(name);
                 }
                 if let (Event::Failed(error), Some(dialect)) = (&mut event, self.client.dialect()) {
                     *error = error.clone().for_dialect(dialect);

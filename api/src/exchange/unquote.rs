@@ -6,6 +6,7 @@ const MAX_ESCAPE_BYTES: usize = 12;
 /// The decoding state of one string.
 #[derive(Default)]
 pub(super) struct Unquoter {
+    /// Whether the opening quote has arrived.
     is_open: bool,
     /// An incomplete escape, or the closing quote.
     pending: String,
@@ -18,13 +19,23 @@ impl Unquoter {
         let Some(text) = text else { return };
         self.is_open = true;
         self.pending.push_str(text);
+
+        *piece = self.take_decodable();
+    }
+
+    /// Removes and decodes the longest valid start of `pending`. If more than an incomplete escape would remain, the
+    /// text is not a JSON string, and all of it is returned as it is.
+    fn take_decodable(&mut self) -> String {
         let length = self.pending.len();
-        let longest = (length.saturating_sub(MAX_ESCAPE_BYTES)..=length).rev().find_map(|end| {
-            Some((end, serde_json::from_str(&format!("\"{}\"", self.pending.get(..end)?)).ok()?))
-        });
-        let (end, decoded) = longest.unwrap_or_else(|| (length, self.pending.clone()));
-        self.pending.drain(..end);
-        *piece = decoded;
+        for end in (length.saturating_sub(MAX_ESCAPE_BYTES)..=length).rev() {
+            if let Some(start) = self.pending.get(..end)
+                && let Ok(decoded) = serde_json::from_str(&format!("\"{start}\""))
+            {
+                self.pending.drain(..end);
+                return decoded;
+            }
+        }
+        std::mem::take(&mut self.pending)
     }
 }
 

@@ -12,7 +12,11 @@ use crate::wire::Wire;
 /// Whether [`prepare`](super::prepare) may decode the body, which takes up to
 /// [`parsed_bytes`](crate::json::parsed_bytes). Otherwise it needs at most about the body's size.
 pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> bool {
-    let Some(wire) = default_wire(endpoint, target).filter(|_| peek.form.is_none()) else { return false };
+    let Some(wire) = default_wire(endpoint, target) else { return false };
+    if peek.form.is_some() {
+        return false;
+    }
+
     wire != Wire::of(endpoint)
         || wire == Wire::CountContents
         || (wire == Wire::ChatCompletions && peek.is_adapted)
@@ -29,7 +33,7 @@ pub(super) fn upstream_wire(
 ) -> Option<Wire> {
     let client = Wire::of(endpoint);
     let wire = default_wire(endpoint, target)?;
-    // Gemini's `responseModalities` is nested, so `peek` does not see it.
+    // Gemini's `responseModalities` is nested, so `peek` does not see it. The search matches both of its spellings.
     let has_modalities = || {
         peek.has_modalities
             || (client == Wire::GenerateContent && memchr::memmem::find(body, b"odalities\"").is_some())
@@ -58,6 +62,11 @@ fn model_with_both_apis<'a>(wire: Wire, target: &Target<'a>) -> Option<Cow<'a, s
     let has_both = wire == Wire::ChatCompletions
         && target.api_support == ApiSupport::Responses
         && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses);
-    let deployed = || openai_chat::deployed_model(target.model).into();
-    has_both.then(|| if target.schema == Schema::AzureOpenAi { deployed() } else { target.model.into() })
+    if !has_both {
+        return None;
+    }
+    if target.schema == Schema::AzureOpenAi {
+        return Some(openai_chat::deployed_model(target.model).into());
+    }
+    Some(target.model.into())
 }

@@ -8,6 +8,7 @@ const FIXED_BYTES: usize = 48 * 1024;
 const OBJECT_BYTES: usize = 768;
 /// An element can become a part, in a list that takes three times its size while it doubles.
 const ELEMENT_BYTES: usize = 1_024;
+/// The cost of each member of an object after the first.
 const MEMBER_BYTES: usize = 256;
 /// The members with prompts and files. Their strings are decoded, perhaps wrapped in a data URL, and encoded.
 #[rustfmt::skip]
@@ -34,65 +35,122 @@ pub fn forwarded_message_bytes(body: &[u8]) -> usize {
     estimate(body, Some(b"arguments"))
 }
 
-/// The value of a member of a top-level member that is named `opaque` counts as text.
+/// Estimates the peak memory in one pass. A second-level member that is named `opaque` is not parsed, so its whole value
+/// counts as content.
 fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
+    let mut estimator = Estimator {
+        body,
+        opaque,
+        content_bytes: 0,
+        structure_bytes: FIXED_BYTES,
+        depth: 0,
+        array_bits: 0,
+        is_in_content: false,
+        schema_depth: None,
+    };
     let mut at = 0;
-    let mut content_bytes = 0;
-    let mut structure_bytes = FIXED_BYTES;
-    // Bit 0 says whether the innermost container is an array.
-    let mut arrays = 0_u128;
-    let mut depth = 0_usize;
-    // `schema_depth` is that of the member with schemas that is being read.
-    let mut is_content = false;
-    let mut schema_depth = usize::MAX;
-    while let Some(byte) = body.get(at) {
-        let mut end = at + 1;
-        let mut bytes = 0;
-        match byte {
-            b'"' => {
-                end = scan::string_end(body, at).unwrap_or(body.len());
-                if body.get(scan::skip_space(body, end)) != Some(&b':') {
-                    content_bytes += if is_content { end - at } else { 0 };
-                } else if depth == 2 && opaque == Some(&body[at + 1..end - 1]) {
-                    let start = scan::skip_space(body, scan::skip_space(body, end) + 1);
-                    end = scan::value_end(body, start).unwrap_or(start).min(body.len());
-                    content_bytes += end - at;
-                } else if depth <= schema_depth {
-                    let name = &body[at + 1..end - 1];
-                    let is_in = |names: &[&str]| names.iter().any(|known| known.as_bytes() == name);
-                    // An item of a conversation can add tools, and an escape can disguise that name.
-                    let may_be_schema = if depth == 1 {
-                        !is_in(&CONVERSATION)
-                    } else {
-                        name == b"tools" || name.contains(&b'\\')
-                    };
-                    schema_depth = if may_be_schema { depth } else { usize::MAX };
-                    is_content = !may_be_schema && is_in(&CONTENT);
-                }
+    while let Some(&byte) = body.get(at) {
+        if byte == b'"' {
+            at = estimator.read_string(at);
+        } else {
+            estimator.read_punctuation(byte);
+            at += 1;
+        }
+    }
+    estimator.total()
+}
+
+/// The sums so far, and the position in the body's structure.
+struct Estimator<'a> {
+    body: &'a [u8],
+    opaque: Option<&'a [u8]>,
+    /// The size of the prompts and files in the body.
+    content_bytes: usize,
+    /// The memory for objects, members and elements.
+    structure_bytes: usize,
+    /// The number of open arrays and objects.
+    depth: usize,
+    /// A stack with one bit per open container, which is set for an array. Bit 0 is the innermost.
+    array_bits: u128,
+    /// Whether the last member name was one of [`CONTENT`], outside of a schema.
+    is_in_content: bool,
+    /// The depth of the member that is being read, if it may hold schemas.
+    schema_depth: Option<usize>,
+}
+
+impl Estimator<'_> {
+    /// Reads the name or string value at `start`, and returns the offset at which to continue.
+    fn read_string(&mut self, start: usize) -> usize {
+        let body = self.body;
+        let end = scan::string_end(body, start).unwrap_or(body.len());
+        let next = scan::skip_space(body, end);
+        let is_name = body.get(next) == Some(&b':');
+        if !is_name {
+            if self.is_in_content {
+                self.content_bytes += end - start;
             }
+            return end;
+        }
+
+        let name = &body[start + 1..end - 1];
+        if self.depth == 2 && self.opaque == Some(name) {
+            let value_start = scan::skip_space(body, next + 1);
+            let value_end = scan::value_end(body, value_start).unwrap_or(value_start).min(body.len());
+            self.content_bytes += value_end - start;
+            return value_end;
+        }
+        self.enter_member(name);
+        end
+    }
+
+    /// Decides from a member's name whether its strings are content.
+    fn enter_member(&mut self, name: &[u8]) {
+        let is_inside_schema = self.schema_depth.is_some_and(|schema_depth| self.depth > schema_depth);
+        if is_inside_schema {
+            return;
+        }
+
+        let is_one_of = |names: &[&str]| names.iter().any(|known| known.as_bytes() == name);
+        let may_be_schema = if self.depth == 1 {
+            !is_one_of(&CONVERSATION)
+        } else {
+            // An item of a conversation can add tools, and an escape can disguise that name.
+            name == b"tools" || name.contains(&b'\\')
+        };
+        self.schema_depth = may_be_schema.then_some(self.depth);
+        self.is_in_content = !may_be_schema && is_one_of(&CONTENT);
+    }
+
+    /// Reads a byte outside of strings.
+    fn read_punctuation(&mut self, byte: u8) {
+        let bytes = match byte {
             b'{' => {
-                arrays <<= 1;
-                depth += 1;
-                bytes = OBJECT_BYTES;
+                self.array_bits <<= 1;
+                self.depth += 1;
+                OBJECT_BYTES
             }
             b'[' => {
-                arrays = arrays << 1 | 1;
-                depth += 1;
-                bytes = ELEMENT_BYTES;
+                self.array_bits = (self.array_bits << 1) | 1;
+                self.depth += 1;
+                ELEMENT_BYTES
             }
             b'}' | b']' => {
-                arrays >>= 1;
-                depth = depth.saturating_sub(1);
+                self.array_bits >>= 1;
+                self.depth = self.depth.saturating_sub(1);
+                0
             }
-            b',' => bytes = if arrays & 1 == 1 { ELEMENT_BYTES } else { MEMBER_BYTES },
-            _ => {}
-        }
-        at = end;
-        structure_bytes = structure_bytes.saturating_add(bytes);
+            b',' if self.array_bits & 1 == 1 => ELEMENT_BYTES,
+            b',' => MEMBER_BYTES,
+            _ => 0,
+        };
+        self.structure_bytes = self.structure_bytes.saturating_add(bytes);
     }
-    // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again.
-    let escapes = memchr::memchr_iter(b'\\', body).count();
-    let copies =
-        3 * content_bytes + content_bytes / 4 + 6 * escapes + OTHER_COPIES * (body.len() - content_bytes);
-    structure_bytes.saturating_add(copies)
+
+    fn total(&self) -> usize {
+        let content_copies = 3 * self.content_bytes + self.content_bytes / 4;
+        let other_copies = OTHER_COPIES * (self.body.len() - self.content_bytes);
+        // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again.
+        let escapes = memchr::memchr_iter(b'\\', self.body).count();
+        self.structure_bytes.saturating_add(content_copies + other_copies + 6 * escapes)
+    }
 }

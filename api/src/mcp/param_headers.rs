@@ -39,12 +39,14 @@ impl ParamHeaders {
             // Only this value is parsed, because the arguments may be large.
             let json =
                 path.iter().try_fold(JsonCursor::new(arguments), |json, name| json.member(name))?.take_raw();
-            let value =
-                match serde_json::from_str(Some(json).filter(|json| !json.starts_with(['[', '{']))?).ok()? {
-                    Value::String(text) => text,
-                    value @ (Value::Bool(_) | Value::Number(_)) => value.to_string(),
-                    Value::Null | Value::Array(_) | Value::Object(_) => return None,
-                };
+            if json.starts_with(['[', '{']) {
+                return None;
+            }
+            let value = match serde_json::from_str(json).ok()? {
+                Value::String(text) => text,
+                value @ (Value::Bool(_) | Value::Number(_)) => value.to_string(),
+                Value::Null | Value::Array(_) | Value::Object(_) => return None,
+            };
             Some((header.as_str(), value))
         })
     }

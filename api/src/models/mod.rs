@@ -43,12 +43,18 @@ pub fn one(dialect: Dialect, model: &ListedModel) -> Bytes {
     Bytes::from(response.to_string())
 }
 
-/// Builds the response to LiteLLM's `GET /model/info` (`model_info_v1` in its proxy server). `litellm_model_id` in `query`
-/// selects one model. `litellm_params` has nothing about the backend, which clients must not learn.
+/// Builds the response to LiteLLM's `GET /model/info` (`model_info_v1` in its proxy server). `litellm_model_id` in
+/// `query` selects one model. `litellm_params` has nothing about the backend, which clients must not learn.
 pub fn litellm_info(models: &[ListedModel], query: &str) -> Bytes {
     let wanted = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "litellm_model_id");
     let selected = models.iter().filter(|model| wanted.as_ref().is_none_or(|(_, id)| *id == model.id));
-    let entry = |ListedModel { id, details, .. }: &ListedModel| json!({"model_name": id, "litellm_params": {"model": id}, "model_info": litellm_model_info(details, id)});
+    let entry = |ListedModel { id, details, .. }: &ListedModel| {
+        json!({
+            "model_name": id,
+            "litellm_params": {"model": id},
+            "model_info": litellm_model_info(details, id),
+        })
+    };
     Bytes::from(json!({"data": selected.map(entry).collect::<Vec<_>>()}).to_string())
 }
 

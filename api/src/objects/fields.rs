@@ -97,64 +97,115 @@ pub fn find_in_request(body: &[u8]) -> Result<Vec<Field<'_>>, Malformed> {
 }
 
 fn search(text: &[u8], author: Author) -> Result<Vec<Field<'_>>, Malformed> {
-    let mut fields = Vec::new();
-    let mut levels = SmallVec::<[Level<'_>; 8]>::new();
-    // An item's `type` may follow its `encrypted_content`, which therefore waits here with its depth.
-    let mut encrypted: Vec<(usize, Field<'_>)> = Vec::new();
+    let mut search = Search {
+        text,
+        author,
+        levels: SmallVec::new(),
+        key: Cow::Borrowed(""),
+        fields: Vec::new(),
+        encrypted: Vec::new(),
+    };
     let mut at = memchr(b'{', text).unwrap_or(text.len());
-    let mut key = Cow::Borrowed("");
-    while let Some(byte) = text.get(at) {
-        let end = match byte {
-            b'"' => scan::string_end(text, at).inspect(|end| {
-                let string = &text[at..*end];
-                if text.get(scan::skip_space(text, *end)) == Some(&b':') {
-                    // The user names the variables of a stored prompt, and their values can be files.
-                    let is_variable = levels.last().is_some_and(|level| level.key == "variables");
-                    let name = Some(string).filter(|name| name.len() <= MAX_KEY_BYTES && !is_variable);
-                    key = name.and_then(unescape).unwrap_or_default();
-                } else if key == "type" {
-                    if let Some(level) = levels.last_mut().filter(|level| !level.has_type) {
-                        level.has_type = true;
-                        level.encrypted_role = encrypted_role(string);
-                    }
-                } else if let Some(role) = role(string, &key, &levels, author)
-                    && let Some(value) = unescape(string).filter(|value| is_stored(&key, value))
-                {
-                    let field = Field { key: key.clone(), role, value, range: at..*end };
-                    if role == Role::Reasoning {
-                        encrypted.push((levels.len(), field));
-                    } else {
-                        fields.push(field);
-                    }
-                }
-            }),
-            b'{' if levels.last().is_some_and(|parent| is_user_data(parent, &key)) => {
-                scan::value_end(text, at)
-            }
-            b'[' if USER_DATA_LISTS.contains(&&*key) => scan::value_end(text, at),
-            b'{' | b'[' => {
-                let is_array = *byte == b'[';
-                levels.push(Level { key: key.clone(), is_array, has_type: false, encrypted_role: None });
-                Some(at + 1)
-            }
-            b'}' | b']' => {
-                let role = levels.last().and_then(|level| level.encrypted_role);
-                while let Some((_, field)) = encrypted.pop_if(|(depth, _)| *depth == levels.len()) {
-                    fields.extend(role.map(|role| Field { role, ..field }));
-                }
-                key = levels.pop().map(|level| level.key).unwrap_or_default();
-                Some(at + 1)
-            }
-            _ => Some(at + 1),
-        };
-        let Some(end) = end else { break };
+    while let Some(&byte) = text.get(at) {
+        let Some(end) = search.read_token(byte, at) else { break };
         at = end;
         if author == Author::Client && matches!(byte, b'"' | b'{' | b'[') {
-            check_limits(text, levels.len(), fields.len() + encrypted.len())?;
+            check_limits(text, search.levels.len(), search.fields.len() + search.encrypted.len())?;
         }
     }
+
+    let mut fields = search.fields;
     fields.sort_unstable_by_key(|field| field.range.start);
     Ok(fields)
+}
+
+/// The state of one pass over a text.
+struct Search<'a> {
+    text: &'a [u8],
+    author: Author,
+    /// The open objects and arrays, from the outermost to the innermost.
+    levels: SmallVec<[Level<'a>; 8]>,
+    /// The name of the member that is being read.
+    key: Cow<'a, str>,
+    fields: Vec<Field<'a>>,
+    /// An item's `type` may follow its `encrypted_content`, which therefore waits here with its depth.
+    encrypted: Vec<(usize, Field<'a>)>,
+}
+
+impl Search<'_> {
+    /// Reads the token that starts with `byte` at offset `at`. Returns its end, or `None` if the JSON is invalid.
+    fn read_token(&mut self, byte: u8, at: usize) -> Option<usize> {
+        match byte {
+            b'"' => {
+                let end = scan::string_end(self.text, at)?;
+                self.read_string(at..end);
+                return Some(end);
+            }
+            b'{' if self.levels.last().is_some_and(|parent| is_user_data(parent, &self.key)) => {
+                return scan::value_end(self.text, at);
+            }
+            b'[' if USER_DATA_LISTS.contains(&&*self.key) => return scan::value_end(self.text, at),
+            b'{' | b'[' => {
+                let key = self.key.clone();
+                self.levels.push(Level {
+                    key,
+                    is_array: byte == b'[',
+                    has_type: false,
+                    encrypted_role: None,
+                });
+            }
+            b'}' | b']' => self.close_level(),
+            _ => {}
+        }
+        Some(at + 1)
+    }
+
+    /// Reads a member's name or a string value.
+    fn read_string(&mut self, range: Range<usize>) {
+        let string = &self.text[range.clone()];
+        let is_name = self.text.get(scan::skip_space(self.text, range.end)) == Some(&b':');
+        if is_name {
+            // The user names the variables of a stored prompt, and their values can be files.
+            let is_variable = self.levels.last().is_some_and(|level| level.key == "variables");
+            let is_irrelevant = is_variable || string.len() > MAX_KEY_BYTES;
+            self.key = if is_irrelevant { Cow::Borrowed("") } else { unescape(string).unwrap_or_default() };
+            return;
+        }
+        if self.key == "type" {
+            if let Some(level) = self.levels.last_mut()
+                && !level.has_type
+            {
+                level.has_type = true;
+                level.encrypted_role = encrypted_role(string);
+            }
+            return;
+        }
+
+        let Some(role) = role(string, &self.key, &self.levels, self.author) else { return };
+        let Some(value) = unescape(string) else { return };
+        if !is_stored(&self.key, &value) {
+            return;
+        }
+        let field = Field { key: self.key.clone(), role, value, range };
+        if role == Role::Reasoning {
+            self.encrypted.push((self.levels.len(), field));
+        } else {
+            self.fields.push(field);
+        }
+    }
+
+    /// Ends the innermost object or array. Its `encrypted_content` counts only if its `type` gave that a role.
+    fn close_level(&mut self) {
+        let depth = self.levels.len();
+        let level = self.levels.pop();
+        let role = level.as_ref().and_then(|level| level.encrypted_role);
+        while let Some((_, field)) = self.encrypted.pop_if(|(field_depth, _)| *field_depth == depth) {
+            if let Some(role) = role {
+                self.fields.push(Field { role, ..field });
+            }
+        }
+        self.key = level.map(|level| level.key).unwrap_or_default();
+    }
 }
 
 fn check_limits(body: &[u8], depth: usize, fields: usize) -> Result<(), Malformed> {
@@ -183,7 +234,10 @@ pub fn has_member(text: &[u8], name: &str) -> bool {
 pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, String)>) -> Option<Vec<u8>> {
     let quote = |value: String| serde_json::Value::from(value).to_string().into_boxed_str();
     let changes: Vec<_> = changes.map(|(field, value)| (&field.range, quote(value))).collect();
-    changes.first()?;
+    if changes.is_empty() {
+        return None;
+    }
+
     let length =
         changes.iter().fold(text.len(), |length, (range, quoted)| length + quoted.len() - range.len());
     let mut out = Vec::with_capacity(length);

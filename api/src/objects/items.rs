@@ -25,6 +25,7 @@ struct Head<'a> {
     kind: Option<Cow<'a, str>>,
     id: Option<Cow<'a, str>>,
     has_role: bool,
+    /// Whether `encrypted_content` starts with [`ENVELOPE`].
     is_wrapped: bool,
 }
 
@@ -47,8 +48,12 @@ impl<'a> Head<'a> {
 
     /// The ID, if the item is a reference to an item of the gateway. A reference may omit its type.
     fn reference(self) -> Option<Cow<'a, str>> {
-        let is_reference = self.kind.map_or(!self.has_role, |kind| kind == "item_reference");
-        self.id.filter(|id| is_reference && node_of(id).is_some())
+        let is_reference = match self.kind {
+            Some(kind) => kind == "item_reference",
+            None => !self.has_role,
+        };
+        let id = self.id?;
+        (is_reference && node_of(&id).is_some()).then_some(id)
     }
 }
 
@@ -59,7 +64,9 @@ pub fn id_stem(node: u64, request_id: &str) -> String {
 
 /// The node that issued an item ID. `None` for a provider's ID.
 pub fn node_of(id: &str) -> Option<u64> {
-    u64::from_str_radix(id.split_once(MARKER)?.1.split_once('x')?.0, 16).ok()
+    let (_, after_marker) = id.split_once(MARKER)?;
+    let (node_hex, _) = after_marker.split_once('x')?;
+    u64::from_str_radix(node_hex, 16).ok()
 }
 
 /// Whether a request lets its output be stored, which is the API's default.
@@ -76,9 +83,18 @@ pub fn finished(text: &[u8]) -> Vec<(String, &str)> {
         item: Option<&'a RawValue>,
     }
     let json = text.strip_prefix(b"event: response.output_item.done\ndata: ").unwrap_or(text);
-    let holder = json.starts_with(b"{").then(|| serde_json::from_slice::<Holder<'_>>(json).ok()).flatten();
-    let items = holder.into_iter().flat_map(|holder| holder.output.into_iter().chain(holder.item));
-    items.filter_map(|item| Some((Head::of(item.get().as_bytes()).id?.into_owned(), item.get()))).collect()
+    if !json.starts_with(b"{") {
+        return Vec::new();
+    }
+    let Ok(holder) = serde_json::from_slice::<Holder<'_>>(json) else { return Vec::new() };
+
+    let mut finished = Vec::new();
+    for item in holder.output.into_iter().chain(holder.item) {
+        if let Some(id) = Head::of(item.get().as_bytes()).id {
+            finished.push((id.into_owned(), item.get()));
+        }
+    }
+    finished
 }
 
 /// The IDs of the gateway's items that a request refers to, in order.
@@ -99,8 +115,11 @@ pub fn expand(body: &Bytes, find: impl Fn(&str) -> Option<Bytes>) -> Bytes {
     let mut draft = Draft::read(body.clone());
     let mut references = 0;
     edit_input(&mut draft, |splice, item| {
-        let id = Head::of(item).reference().inspect(|_| references += 1);
-        if let Some(stored) = id.filter(|_| references <= MAX_REFERENCES).and_then(|id| find(&id)) {
+        let Some(id) = Head::of(item).reference() else { return true };
+        references += 1;
+        if references <= MAX_REFERENCES
+            && let Some(stored) = find(&id)
+        {
             splice.replace(item, stored);
         }
         true

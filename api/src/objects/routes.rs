@@ -127,8 +127,10 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         Dialect::Cohere => &[],
     };
     let (path, verb) = path.split_at(path.rfind(':').unwrap_or(path.len()));
-    let given: Vec<&str> =
-        path.strip_prefix('/')?.split('/').chain(Some(verb).filter(|verb| !verb.is_empty())).collect();
+    let mut given: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
+    if !verb.is_empty() {
+        given.push(verb);
+    }
     let is_match = |(pattern, given): (&str, &&str)| {
         pattern == *given || pattern == "%" || (matches!(pattern, "$" | "*") && is_plain(given))
     };

@@ -39,9 +39,13 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
     if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses {
         return None;
     }
-    system.inspect(|system| add_text(system, MAX_DEPTH, &mut hasher));
+    if let Some(system) = system {
+        add_text(system, MAX_DEPTH, &mut hasher);
+    }
     let messages = messages?;
-    for message in scan::elements(messages).chain(Some(messages).filter(|one| !one.starts_with(b"["))) {
+    // A value that is not a list is a single message.
+    let single_message = if messages.starts_with(b"[") { None } else { Some(messages) };
+    for message in scan::elements(messages).chain(single_message) {
         add_text(message, MAX_DEPTH, &mut hasher);
         if !scan::members(message).any(is_system_role) {
             break;

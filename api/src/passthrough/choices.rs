@@ -246,20 +246,20 @@ struct ChoiceMessage {
     reasoning: TextBytes,
     reasoning_content: TextBytes,
     tool_calls: ToolCalls,
-    function_call: Option<Call>,
+    function_call: Option<CallArguments>,
     audio: Present,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ToolCall {
-    function: Option<Call>,
-    custom: Option<Call>,
+    function: Option<CallArguments>,
+    custom: Option<CallArguments>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Call {
+struct CallArguments {
     arguments: TextBytes,
     input: TextBytes,
 }
@@ -279,12 +279,12 @@ impl Choice<'_> {
 impl ChoiceMessage {
     fn output_bytes(&self) -> u64 {
         let reasoning = self.reasoning.0.max(self.reasoning_content.0);
-        let call = self.function_call.as_ref().map_or(0, Call::output_bytes);
+        let call = self.function_call.as_ref().map_or(0, CallArguments::output_bytes);
         self.content.0 + self.refusal.0 + reasoning + self.tool_calls.0 + call
     }
 }
 
-impl Call {
+impl CallArguments {
     fn output_bytes(&self) -> u64 {
         self.arguments.0 + self.input.0
     }
@@ -350,7 +350,8 @@ impl<'de> Visitor<'de> for ToolCallsVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<ToolCalls, A::Error> {
         let mut bytes = 0;
         while let Some(call) = seq.next_element::<ToolCall>()? {
-            bytes += [call.function, call.custom].iter().flatten().map(Call::output_bytes).sum::<u64>();
+            bytes +=
+                [call.function, call.custom].iter().flatten().map(CallArguments::output_bytes).sum::<u64>();
         }
         Ok(ToolCalls(bytes))
     }

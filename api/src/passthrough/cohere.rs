@@ -114,12 +114,12 @@ pub(super) struct ChatResponse<'a> {
 struct Message {
     tool_plan: TextBytes,
     content: Option<Vec<Part>>,
-    tool_calls: Option<Vec<Call>>,
+    tool_calls: Option<Vec<ToolCall>>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Call {
+struct ToolCall {
     function: Function,
 }
 

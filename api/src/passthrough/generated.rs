@@ -132,14 +132,14 @@ struct Content {
 struct Part {
     text: TextBytes,
     /// The arguments are a JSON object, so only their string values are counted.
-    function_call: Option<Call>,
+    function_call: Option<FunctionCall>,
     executable_code: TextBytes,
     inline_data: Present,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Call {
+struct FunctionCall {
     args: TextBytes,
 }
 

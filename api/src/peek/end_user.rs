@@ -25,13 +25,15 @@ impl Peek {
     pub fn end_user<'b>(&self, body: &'b [u8]) -> Option<Cow<'b, str>> {
         let json = body.get(self.end_user.clone()?)?;
         let name = if self.form.is_some() {
-            Text(std::str::from_utf8(json).ok()?.into())
+            Cow::Borrowed(std::str::from_utf8(json).ok()?)
         } else if json.first() == Some(&b'{') {
-            Text(without_session(serde_json::from_slice::<Metadata<'_>>(json).ok()?.user_id.0))
+            let Metadata { user_id: Text(user_id) } = serde_json::from_slice(json).ok()?;
+            without_session(user_id)
         } else {
-            serde_json::from_slice::<Text<'_>>(json).ok()?
+            let Text(name) = serde_json::from_slice(json).ok()?;
+            name
         };
-        Some(name.0).filter(|name| !name.is_empty())
+        if name.is_empty() { None } else { Some(name) }
     }
 }
 

@@ -11,10 +11,17 @@ const BODY_BYTES_PER_VALUE: usize = 8 * size_of::<LongValue>();
 /// The long strings, arrays and objects of one validated body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BodyIndex {
-    /// The address and length of the body.
-    body: (usize, usize),
-    /// In the order of their starts.
+    /// The body that was indexed. It is the default if the body was too short or too long.
+    body: BodyId,
+    /// The long values, in the order of their starts.
     values: Vec<LongValue>,
+}
+
+/// Identifies a body by where it is in memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct BodyId {
+    address: usize,
+    length: usize,
 }
 
 /// The offsets of a value.
@@ -29,18 +36,18 @@ pub(crate) struct LongValue {
 impl BodyIndex {
     pub(crate) fn new(body: &[u8]) -> Self {
         let is_indexed = body.len() >= MIN_BODY_BYTES && u32::try_from(body.len()).is_ok();
-        Self { body: if is_indexed { identity(body) } else { (0, 0) }, values: Vec::new() }
+        Self { body: if is_indexed { BodyId::of(body) } else { BodyId::default() }, values: Vec::new() }
     }
 
     /// Whether the body is long enough to be indexed.
     pub(super) const fn is_used(&self) -> bool {
-        self.body.1 > 0
+        self.body.length > 0
     }
 
     /// Adds a value if it is long. An array or object is added after its contents.
     #[expect(clippy::cast_possible_truncation, reason = "only bodies below 4 GiB are indexed")]
     pub(super) fn add(&mut self, Range { start, end }: Range<usize>, text_bytes: Option<usize>) {
-        if end - start >= MIN_VALUE_BYTES && self.values.len() < self.body.1 / BODY_BYTES_PER_VALUE {
+        if end - start >= MIN_VALUE_BYTES && self.values.len() < self.body.length / BODY_BYTES_PER_VALUE {
             let start = start as u32;
             let end = end as u32;
             let text_bytes = text_bytes.map(|bytes| bytes as u32);
@@ -51,18 +58,20 @@ impl BodyIndex {
 
     /// The long values of `body`, or none if it is not the body that was indexed.
     pub(crate) fn values(&self, body: &[u8]) -> &[LongValue] {
-        if self.body == identity(body) { &self.values } else { &[] }
+        if self.body == BodyId::of(body) { &self.values } else { &[] }
     }
 
     /// Empties the index unless it is that of `body`. Call this before the indexed body is freed, because another one
     /// may get its address.
     pub fn keep_only_for(&mut self, body: &[u8]) {
-        if self.body != identity(body) {
+        if self.body != BodyId::of(body) {
             *self = Self::default();
         }
     }
 }
 
-fn identity(body: &[u8]) -> (usize, usize) {
-    (body.as_ptr().addr(), body.len())
+impl BodyId {
+    fn of(body: &[u8]) -> Self {
+        Self { address: body.as_ptr().addr(), length: body.len() }
+    }
 }

@@ -76,6 +76,7 @@ pub(crate) fn to_escape(text: &[u8]) -> impl Iterator<Item = usize> {
     positions(text, |bytes| controls(bytes) | equal(bytes, b'"') | equal(bytes, b'\\'))
 }
 
+/// The offsets of the bytes for which `mask` sets a bit.
 fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = usize> {
     let mut end = 0;
     let mut found = 0_u32;
@@ -90,6 +91,7 @@ fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = u
     })
 }
 
+/// The offset after the string that opens at `quote`. Returns `None` if it does not end, or `is_valid` rejects a block.
 fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool) -> Option<usize> {
     let mut start = after(text, quote, b'"')?;
     // Whether the previous block ended with the backslash of an escape.
@@ -157,14 +159,16 @@ fn controls(bytes: u8x32) -> u32 {
 }
 
 /// Whether the text at `at` may follow a backslash (RFC 8259, section 7).
-fn is_escape(text: &[u8], at: usize, on_unicode: impl FnMut(&[u8])) -> bool {
+fn is_escape(text: &[u8], at: usize, mut on_unicode: impl FnMut(&[u8])) -> bool {
     match text.get(at) {
         Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => true,
-        Some(b'u') => text
-            .get(at + 1..at + 5)
-            .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-            .map(on_unicode)
-            .is_some(),
+        Some(b'u') => match text.get(at + 1..at + 5) {
+            Some(digits) if digits.iter().all(u8::is_ascii_hexdigit) => {
+                on_unicode(digits);
+                true
+            }
+            Some(_) | None => false,
+        },
         Some(_) | None => false,
     }
 }

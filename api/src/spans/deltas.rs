@@ -15,14 +15,14 @@ pub struct Deltas {
     pub ends: Vec<Ending>,
     /// The position of a JSON string with audio.
     pub audio: Option<Range<usize>>,
-    /// Whether it only keeps the connection open.
+    /// Whether the event only keeps the connection open.
     pub is_ping: bool,
 }
 
 /// A part of a text that spans events.
 #[derive(Debug)]
 pub struct Fragment {
-    /// Which text it continues.
+    /// The text that this fragment continues.
     pub of: TextId,
     /// The position of its JSON string, with the quotes.
     pub range: Range<usize>,
@@ -33,11 +33,11 @@ pub struct Fragment {
 /// Identifies a text within a stream.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TextId {
-    /// The choice, content block or output item.
+    /// The choice, content block or output item that contains the text. One lane can have several texts.
     pub lane: String,
-    /// Which of the lane's texts it is.
+    /// Distinguishes the texts of one lane.
     pub name: String,
-    /// What it is.
+    /// The kind of text.
     pub kind: TextKind,
 }
 
@@ -46,16 +46,19 @@ pub struct TextId {
 pub enum Ending {
     /// One text.
     Text(TextId),
-    /// Those of one lane.
+    /// All texts of one lane.
     Lane(String),
-    /// All.
+    /// All texts of the stream.
     All,
 }
 
-/// A JSON value within the event, or none.
+/// A JSON value within the event. A missing value is empty, so paths can be followed without checks.
 #[derive(Clone, Copy)]
-struct Node<'a>(&'a [u8]);
+struct Node<'a> {
+    json: &'a [u8],
+}
 
+/// Collects the deltas of one event. It tries the shapes of all dialects, because they do not overlap.
 struct Reader<'a> {
     event: &'a [u8],
     deltas: Deltas,
@@ -65,11 +68,18 @@ impl Deltas {
     /// Reads the data of an event.
     pub fn read(event: &[u8]) -> Self {
         let mut reader = Reader { event, deltas: Self::default() };
-        let root = Node(event);
-        root.at("choices").items().for_each(|choice| reader.choice(choice));
-        root.at("candidates").items().for_each(|candidate| reader.candidate(candidate));
-        reader.typed(root, &root.at("type").text());
-        reader.deltas.ends.extend((event.trim_ascii() == b"[DONE]").then_some(Ending::All));
+        let root = Node { json: event };
+        for choice in root.at("choices").items() {
+            reader.choice(choice);
+        }
+        for candidate in root.at("candidates").items() {
+            reader.candidate(candidate);
+        }
+        reader.typed_event(root, &root.at("type").text());
+        if event.trim_ascii() == b"[DONE]" {
+            reader.end(Ending::All);
+        }
+
         reader.deltas.fragments.sort_by_key(|fragment| fragment.range.start);
         reader.deltas
     }
@@ -77,118 +87,141 @@ impl Deltas {
     /// Whether the event completes a text. Text is also complete when its lane goes on with something else. Arguments
     /// are not, because parallel calls may alternate.
     pub fn completes(&self, text: &TextId) -> bool {
-        let names = |ending: &Ending| match ending {
+        let is_ended = self.ends.iter().any(|ending| match ending {
             Ending::Text(id) => id == text,
             Ending::Lane(lane) => *lane == text.lane,
             Ending::All => true,
-        };
-        let of_lane = || self.fragments.iter().filter(|fragment| fragment.of.lane == text.lane);
-        let is_left = of_lane().next().is_some() && of_lane().all(|fragment| fragment.of != *text);
-        self.ends.iter().any(names) || is_left && text.kind != TextKind::Arguments
+        });
+        let lane_continues = self.fragments.iter().any(|fragment| fragment.of.lane == text.lane);
+        let text_continues = self.fragments.iter().any(|fragment| fragment.of == *text);
+        is_ended || (lane_continues && !text_continues && text.kind != TextKind::Arguments)
     }
 }
 
 impl Reader<'_> {
-    /// Chat completions and completions.
+    /// Reads a choice of a Chat Completions or Completions chunk.
     fn choice(&mut self, choice: Node<'_>) {
         use TextKind::{Arguments, Plain, Signed};
         let lane = choice.index("index");
         let delta = choice.at("delta");
-        self.add(&lane, ("text", Plain), choice.at("text"));
+        self.add(&lane, "text", Plain, choice.at("text"));
         for name in ["content", "refusal", "reasoning_content", "reasoning", "audio.transcript"] {
-            self.add(&lane, (name, Plain), delta.at(name));
+            self.add(&lane, name, Plain, delta.at(name));
         }
-        self.add(&lane, ("function", Arguments), delta.at("function_call.arguments"));
+        self.add(&lane, "function", Arguments, delta.at("function_call.arguments"));
         for call in delta.at("tool_calls").items() {
-            self.add(&lane, (&call.index("index"), Arguments), call.at("function.arguments"));
-            self.add(&lane, (&call.index("index"), Plain), call.at("custom.input"));
+            self.add(&lane, &call.index("index"), Arguments, call.at("function.arguments"));
+            self.add(&lane, &call.index("index"), Plain, call.at("custom.input"));
         }
         for part in delta.at("content").items() {
-            self.add(&lane, ("content", Plain), part.at("text"));
-            part.at("thinking")
-                .items()
-                .for_each(|part| self.add(&lane, ("thinking", Signed), part.at("text")));
+            self.add(&lane, "content", Plain, part.at("text"));
+            for thought in part.at("thinking").items() {
+                self.add(&lane, "thinking", Signed, thought.at("text"));
+            }
         }
         for part in delta.at("reasoning_details").items().chain(delta.at("thinking_blocks").items()) {
             for name in ["text", "summary", "thinking"] {
-                self.add(&lane, (name, Signed), part.at(name));
+                self.add(&lane, name, Signed, part.at(name));
             }
         }
-        self.deltas
-            .ends
-            .extend((!choice.at("finish_reason").text().is_empty()).then_some(Ending::Lane(lane)));
+        if !choice.at("finish_reason").text().is_empty() {
+            self.end(Ending::Lane(lane));
+        }
     }
 
-    /// Gemini.
+    /// Reads a candidate of a Gemini chunk.
     fn candidate(&mut self, candidate: Node<'_>) {
         let lane = candidate.index("index");
         for part in candidate.at("content.parts").items() {
-            let kind = if part.at("thought").0 == b"true" { TextKind::Signed } else { TextKind::Plain };
-            self.add(&lane, ("text", kind), part.at("text"));
+            let kind = if part.at("thought").json == b"true" { TextKind::Signed } else { TextKind::Plain };
+            self.add(&lane, "text", kind, part.at("text"));
             for argument in part.at("functionCall.partialArgs").items() {
-                self.add(
-                    &lane,
-                    (&argument.at("jsonPath").text(), TextKind::Plain),
-                    argument.at("stringValue"),
-                );
+                let path = argument.at("jsonPath").text();
+                self.add(&lane, &path, TextKind::Plain, argument.at("stringValue"));
             }
         }
-        self.deltas
-            .ends
-            .extend((!candidate.at("finishReason").text().is_empty()).then_some(Ending::Lane(lane)));
-    }
-
-    /// Messages, Cohere, Responses, Realtime and transcriptions.
-    fn typed(&mut self, event: Node<'_>, kind: &str) {
-        use TextKind::{Arguments, Plain, Signed};
-        #[rustfmt::skip]
-        let paths: &[_] = match kind {
-            "content_block_start" => &[("content_block.text", Plain), ("content_block.thinking", Signed)],
-            "content_block_delta" => &[("delta.text", Plain), ("delta.thinking", Signed), ("delta.partial_json", Arguments)],
-            "content-start" | "content-delta" => &[("delta.message.content.text", Plain), ("delta.message.content.thinking", Signed)],
-            "tool-plan-delta" => &[("delta.message.tool_plan", Plain)],
-            "tool-call-start" | "tool-call-delta" => &[("delta.message.tool_calls.function.arguments", Arguments)],
-            "content_block_stop" | "content-end" | "tool-call-end" => return self.deltas.ends.push(Ending::Lane(event.index("index"))),
-            "response.output_item.done" => return self.deltas.ends.push(Ending::Lane(event.item())),
-            "message_delta" | "message_stop" | "message-end" | "response.completed" | "response.incomplete"
-            | "response.failed" | "response.done" => return self.deltas.ends.push(Ending::All),
-            "ping" | "keepalive" => return self.deltas.is_ping = true,
-            _ => return self.dotted(event, kind),
-        };
-        for (path, kind) in paths {
-            self.add(&event.index("index"), (path.rsplit('.').next().unwrap_or(path), *kind), event.at(path));
+        if !candidate.at("finishReason").text().is_empty() {
+            self.end(Ending::Lane(lane));
         }
     }
 
-    /// OpenAI's events `NAME.delta` and `NAME.done`.
-    fn dotted(&mut self, event: Node<'_>, kind: &str) {
-        let Some((name, last)) = kind.rsplit_once('.') else { return };
-        let kind = match () {
-            () if name.ends_with("arguments") => TextKind::Arguments,
-            () if name.contains("reasoning") => TextKind::Signed,
-            () => TextKind::Plain,
+    /// Reads an event that has a `type`, as in Messages, Cohere, Responses, Realtime and transcriptions.
+    fn typed_event(&mut self, event: Node<'_>, event_type: &str) {
+        use TextKind::{Arguments, Plain, Signed};
+        match event_type {
+            "content_block_start" => {
+                self.add_to_block(event, "content_block.text", Plain);
+                self.add_to_block(event, "content_block.thinking", Signed);
+            }
+            "content_block_delta" => {
+                self.add_to_block(event, "delta.text", Plain);
+                self.add_to_block(event, "delta.thinking", Signed);
+                self.add_to_block(event, "delta.partial_json", Arguments);
+            }
+            "content-start" | "content-delta" => {
+                self.add_to_block(event, "delta.message.content.text", Plain);
+                self.add_to_block(event, "delta.message.content.thinking", Signed);
+            }
+            "tool-plan-delta" => self.add_to_block(event, "delta.message.tool_plan", Plain),
+            "tool-call-start" | "tool-call-delta" => {
+                self.add_to_block(event, "delta.message.tool_calls.function.arguments", Arguments);
+            }
+            "content_block_stop" | "content-end" | "tool-call-end" => {
+                self.end(Ending::Lane(event.index("index")));
+            }
+            "response.output_item.done" => self.end(Ending::Lane(event.item())),
+            "message_delta"
+            | "message_stop"
+            | "message-end"
+            | "response.completed"
+            | "response.incomplete"
+            | "response.failed"
+            | "response.done" => self.end(Ending::All),
+            "ping" | "keepalive" => self.deltas.is_ping = true,
+            _ => self.openai_event(event, event_type),
+        }
+    }
+
+    /// Adds the text at `path` to the content block that the event's `index` names.
+    fn add_to_block(&mut self, event: Node<'_>, path: &str, kind: TextKind) {
+        let name = path.rsplit('.').next().unwrap_or(path);
+        self.add(&event.index("index"), name, kind, event.at(path));
+    }
+
+    /// Reads OpenAI's events `NAME.delta` and `NAME.done`.
+    fn openai_event(&mut self, event: Node<'_>, event_type: &str) {
+        let Some((name, last)) = event_type.rsplit_once('.') else { return };
+        let kind = if name.ends_with("arguments") {
+            TextKind::Arguments
+        } else if name.contains("reasoning") {
+            TextKind::Signed
+        } else {
+            TextKind::Plain
         };
         let lane = event.item();
         let delta = event.at("delta");
         let is_audio = name.ends_with("audio");
         let name = format!("{name} {} {}", event.index("content_index"), event.index("summary_index"));
         match last {
-            "delta" if is_audio && !delta.0.is_empty() => {
-                self.deltas.audio = Some(scan::range(self.event, delta.0));
+            "delta" if is_audio && !delta.json.is_empty() => {
+                self.deltas.audio = Some(scan::range(self.event, delta.json));
             }
-            "delta" => self.add(&lane, (&name, kind), delta),
-            "done" | "completed" | "failed" => {
-                self.deltas.ends.push(Ending::Text(TextId { lane, name, kind }));
-            }
+            "delta" => self.add(&lane, &name, kind, delta),
+            "done" | "completed" | "failed" => self.end(Ending::Text(TextId { lane, name, kind })),
             _ => {}
         }
     }
 
-    fn add(&mut self, lane: &str, (name, kind): (&str, TextKind), value: Node<'_>) {
+    fn end(&mut self, ending: Ending) {
+        self.deltas.ends.push(ending);
+    }
+
+    /// Adds `value` as a fragment, if it is a string that is not empty.
+    fn add(&mut self, lane: &str, name: &str, kind: TextKind, value: Node<'_>) {
         let text = value.text();
         if !text.is_empty() {
             let of = TextId { lane: lane.to_owned(), name: name.to_owned(), kind };
-            self.deltas.fragments.push(Fragment { of, range: scan::range(self.event, value.0), text });
+            self.deltas.fragments.push(Fragment { of, range: scan::range(self.event, value.json), text });
         }
     }
 }
@@ -196,26 +229,29 @@ impl Reader<'_> {
 impl<'a> Node<'a> {
     /// Follows names that are joined by dots.
     fn at(self, path: &str) -> Self {
-        Self(path.split('.').try_fold(self.0, scan::member).unwrap_or_default())
+        Self { json: path.split('.').try_fold(self.json, scan::member).unwrap_or_default() }
     }
 
     fn items(self) -> impl Iterator<Item = Self> + use<'a> {
-        scan::elements(self.0).map(Self)
+        scan::elements(self.json).map(|json| Self { json })
     }
 
-    /// Empty unless it is a string.
+    /// The decoded string. Other values give an empty one.
     fn text(self) -> String {
-        scan::text(self.0).map(Into::into).unwrap_or_default()
+        scan::text(self.json).map(Into::into).unwrap_or_default()
     }
 
-    /// Google omits an index of 0.
+    /// The JSON of the member `name`, which is an index or an ID. The default is 0, which Google omits.
     fn index(self, name: &str) -> String {
-        std::str::from_utf8(self.at(name).0).ok().filter(|index| !index.is_empty()).unwrap_or("0").to_owned()
+        match std::str::from_utf8(self.at(name).json) {
+            Ok("") | Err(_) => "0".to_owned(),
+            Ok(index) => index.to_owned(),
+        }
     }
 
-    /// The output item that an event is about.
+    /// The lane of the output item that an event is about.
     fn item(self) -> String {
-        let index = if self.at("output_index").0.is_empty() { "item_id" } else { "output_index" };
+        let index = if self.at("output_index").json.is_empty() { "item_id" } else { "output_index" };
         self.index("response_id") + &self.index(index)
     }
 }

@@ -48,16 +48,21 @@ const REFERENCES: [&str; 7] =
 /// The lists of a conversation.
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
 
-/// Where a value is.
+/// A value's position in the body, which decides how its texts are read.
 #[derive(Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Place<'n> {
-    /// The member that has it, or its list.
+    /// The name of the member that holds the value, or that holds the list in which the value is.
     name: &'n str,
+    /// The number of arrays and objects around the value.
     depth: usize,
+    /// The index of the enclosing message of the conversation.
     message: Option<usize>,
+    /// Whether the provider has signed the value, so that it must not change.
     is_signed: bool,
+    /// Whether the value is inside one of the [`FREE_FORM`] members.
     is_free_form: bool,
+    /// Whether the value is inside an object of one of the [`ITEMS`] lists.
     is_in_item: bool,
     /// Whether the enclosing object is a file whose content is base64.
     is_in_file: bool,
@@ -68,41 +73,56 @@ struct Place<'n> {
 /// The body is not JSON, or is nested too deeply.
 struct InvalidBody;
 
+/// A recursive-descent parser that shows each text to the visitor, and collects the visitor's replacements.
 struct Walker<'w, 'v> {
     json: &'w str,
+    /// The offset of the next byte to read.
     at: usize,
     visit: &'w mut Visitor<'v>,
+    /// The positions of strings that the visitor must not see.
     skipped: &'w [Range<usize>],
-    /// What empties the log probabilities, which would reveal a replaced text.
+    /// The replacements that empty the log probabilities, which would reveal a replaced text.
     logprobs: Vec<Replacement>,
-    /// In bytes of `json`.
+    /// The visitor's replacements, escaped and with offsets in `json`.
     replacements: Vec<Replacement>,
     has_unreadable: bool,
 }
 
-/// Returns `None` if the body is not JSON. Some of its texts may have been visited by then.
+/// Visits the texts of a known API's body. Returns `None` if the body is not JSON. Some of its texts may have been
+/// visited by then.
 pub(super) fn visit_api(body: &str, skipped: &[Range<usize>], visit: &mut Visitor<'_>) -> Option<Visited> {
-    Walker::run(body, (Place::default(), skipped), visit).ok().map(Walker::finish)
+    Walker::run(body, Place::default(), skipped, visit).ok().map(Walker::finish)
 }
 
 /// Like [`visit_api`], but IDs and keywords are read too.
 pub(super) fn visit_foreign(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
-    Walker::run(body, (Place { is_foreign: true, ..Place::default() }, &[]), visit).ok().map(Walker::finish)
+    let root = Place { is_foreign: true, ..Place::default() };
+    Walker::run(body, root, &[], visit).ok().map(Walker::finish)
 }
 
 /// Like [`visit_api`], for JSON in which nothing is opaque.
 pub(super) fn visit_file(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
-    Walker::run(body, (Place { is_free_form: true, ..Place::default() }, &[]), visit).ok().map(Walker::finish)
+    let root = Place { is_free_form: true, ..Place::default() };
+    Walker::run(body, root, &[], visit).ok().map(Walker::finish)
 }
 
 /// Empties the log probabilities of an event whose text was changed.
 pub fn without_logprobs(event: &str) -> String {
     let visit = &mut |_: Span<'_>| Vec::new();
-    let logprobs = Walker::run(event, (Place::default(), &[]), visit).map(|walker| walker.logprobs);
+    let logprobs = Walker::run(event, Place::default(), &[], visit).map(|walker| walker.logprobs);
     splice(event, &logprobs.unwrap_or_default())
 }
 
 impl Place<'_> {
+    fn prose(self, text: &str) -> Span<'_> {
+        Span { text, message: self.message, is_signed: self.is_signed, is_keyword: false }
+    }
+
+    fn keyword(self, text: &str) -> Span<'_> {
+        Span { is_keyword: true, ..self.prose(text) }
+    }
+
+    /// Whether the API defines a string at this place as base64.
     fn encoding(self) -> Encoding {
         if self.is_free_form || !inline_file::MEMBERS.contains(&self.name) {
             return Encoding::Text;
@@ -111,8 +131,9 @@ impl Place<'_> {
         if self.is_foreign || is_ambiguous { Encoding::Unknown } else { Encoding::Base64 }
     }
 
+    /// The place of the member `name` of an object at this place. `first_byte` is that of the member's value.
     fn member(self, name: &str, first_byte: Option<u8>) -> Place<'_> {
-        // These two names also mean other things.
+        // `input` and `response` are free-form only as a tool's arguments and a tool's result.
         let is_arguments = name == "input" && self.depth > 1 && first_byte == Some(b'{');
         let is_result = name == "response" && matches!(self.name, "functionResponse" | "function_response");
         Place {
@@ -129,28 +150,37 @@ impl Place<'_> {
 }
 
 impl<'w, 'v> Walker<'w, 'v> {
+    /// Walks `json`, which must be exactly one value.
     fn run(
         json: &'w str,
-        (place, skipped): (Place<'_>, &'w [Range<usize>]),
+        place: Place<'_>,
+        skipped: &'w [Range<usize>],
         visit: &'w mut Visitor<'v>,
     ) -> Result<Self, InvalidBody> {
-        let (replacements, logprobs) = Default::default();
-        let mut walker = Self { json, at: 0, visit, skipped, logprobs, replacements, has_unreadable: false };
+        let mut walker = Self {
+            json,
+            at: 0,
+            visit,
+            skipped,
+            logprobs: Vec::new(),
+            replacements: Vec::new(),
+            has_unreadable: false,
+        };
         walker.value(place)?;
         if walker.peek().is_some() { Err(InvalidBody) } else { Ok(walker) }
     }
 
     fn finish(self) -> Visited {
         let Self { json, mut replacements, logprobs, has_unreadable, .. } = self;
-        let body = (!replacements.is_empty()).then(|| {
-            replacements.extend(logprobs);
-            replacements.sort_by_key(|replacement| replacement.range.start);
-            splice(json, &replacements).into()
-        });
-        Visited { body, has_unreadable }
+        if replacements.is_empty() {
+            return Visited { body: None, has_unreadable };
+        }
+        replacements.extend(logprobs);
+        replacements.sort_by_key(|replacement| replacement.range.start);
+        Visited { body: Some(splice(json, &replacements).into()), has_unreadable }
     }
 
-    /// The place within the object that starts here.
+    /// The place inside the object that starts at the current offset. It is signed if the object is thinking.
     fn enter<'n>(&self, place: Place<'n>) -> Place<'n> {
         // A thinking part of a chat message has its text in `text`. The depth keeps the cost linear.
         if place.name == "content"
@@ -182,6 +212,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         Ok(start..self.at)
     }
 
+    /// Skips whitespace, and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
         self.at = scan::skip_space(self.json.as_bytes(), self.at);
         self.json.as_bytes().get(self.at).copied()
@@ -189,10 +220,13 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     fn consume(&mut self, expected: u8) -> bool {
         let is_next = self.peek() == Some(expected);
-        self.at += usize::from(is_next);
+        if is_next {
+            self.at += 1;
+        }
         is_next
     }
 
+    /// Consumes any value, and visits its texts.
     fn value(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
         let inner = Place { depth: place.depth + 1, ..place };
         self.has_unreadable |= !place.is_free_form && REFERENCES.contains(&place.name) && self.is_reference();
@@ -215,8 +249,8 @@ impl<'w, 'v> Walker<'w, 'v> {
             Some(b'[') => {
                 let is_conversation = place.depth == 1 && CONVERSATIONS.contains(&place.name);
                 self.items(b']', |walker, index| {
-                    walker
-                        .value(Place { message: is_conversation.then_some(index).or(place.message), ..inner })
+                    let message = if is_conversation { Some(index) } else { place.message };
+                    walker.value(Place { message, ..inner })
                 })
             }
             Some(b'"') => {
@@ -231,13 +265,14 @@ impl<'w, 'v> Walker<'w, 'v> {
         }
     }
 
-    /// A data URL is no reference, and is read like a file.
+    /// Whether the next value names content outside the body. A data URL does not, and is read like a file.
     fn is_reference(&mut self) -> bool {
         self.peek();
         let rest = &self.json[self.at..];
         !rest.starts_with("null") && !rest.starts_with("\"data:")
     }
 
+    /// Consumes an array or object that ends with `close`. `item` gets each item's index, and must consume the item.
     fn items(
         &mut self,
         close: u8,
@@ -255,10 +290,11 @@ impl<'w, 'v> Walker<'w, 'v> {
         Ok(())
     }
 
+    /// Consumes one member of the object at `place`.
     fn member(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
         let (start, name) = self.string()?;
         if place.is_free_form {
-            let replacements = self.show(&name, place, true);
+            let replacements = self.show(place.keyword(&name));
             self.add_escaped(start, replacements);
         }
         if !self.consume(b':') {
@@ -271,7 +307,10 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Consumes a string. Returns the position after its opening quote, and its text.
     fn string(&mut self) -> Result<(usize, Cow<'w, str>), InvalidBody> {
-        let start = (self.peek() == Some(b'"')).then_some(self.at).ok_or(InvalidBody)?;
+        if self.peek() != Some(b'"') {
+            return Err(InvalidBody);
+        }
+        let start = self.at;
         self.at = scan::string_end(self.json.as_bytes(), start).ok_or(InvalidBody)?;
         let quoted = &self.json[start..self.at];
         let content = &self.json[start + 1..self.at - 1];
@@ -280,81 +319,96 @@ impl<'w, 'v> Walker<'w, 'v> {
         Ok((start + 1, unescape::string(quoted).unwrap_or_else(lossy)))
     }
 
-    /// A number that is replaced becomes a string.
+    /// Consumes a number, a boolean or `null`. A number that is replaced becomes a string.
     fn scalar(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
         let rest = &self.json[self.at..];
-        let text = &rest
-            [..rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count()];
+        let length =
+            rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count();
+        let text = &rest[..length];
         let range = self.at..self.at + text.len();
         let is_number = text.starts_with(|c: char| c == '-' || c.is_ascii_digit());
         self.at = range.end;
+
         if is_number && place.is_free_form {
-            let replacements = self.show(text, place, true);
-            let new =
-                (!replacements.is_empty()).then(|| format!("\"{}\"", escaped(&splice(text, &replacements))));
-            self.replacements.extend(new.map(|text| Replacement { range, text }));
+            let replacements = self.show(place.keyword(text));
+            if !replacements.is_empty() {
+                let quoted = format!("\"{}\"", escaped(&splice(text, &replacements)));
+                self.replacements.push(Replacement { range, text: quoted });
+            }
         }
         // Embeddings and completions take token IDs.
         self.has_unreadable |= is_number && !place.is_free_form && matches!(place.name, "input" | "prompt");
         if is_number || ["true", "false", "null"].contains(&text) { Ok(()) } else { Err(InvalidBody) }
     }
 
-    fn show(&mut self, text: &str, place: Place<'_>, is_keyword: bool) -> Vec<Replacement> {
-        let Place { message, is_signed, .. } = place;
-        let replacements = (self.visit)(Span { text, message, is_signed, is_keyword });
-        if is_signed { Vec::new() } else { replacements }
+    /// Shows a span to the visitor, and returns the replacements that may be applied.
+    fn show(&mut self, span: Span<'_>) -> Vec<Replacement> {
+        let replacements = (self.visit)(span);
+        if span.is_signed { Vec::new() } else { replacements }
     }
 
-    /// Reads a string's text, which may be a file, or JSON with escapes of its own.
+    /// Visits the texts of a file in base64, which ends at offset `end` of its string. If any is replaced, returns the
+    /// replacement for the base64.
+    fn read_file(&mut self, file: InlineFile, end: usize, place: Place<'_>) -> Option<Replacement> {
+        let InlineFile { start, bytes, is_file, may_be_text } = file;
+        let Place { message, is_signed, .. } = place;
+        let mut visit = |span: Span<'_>| {
+            (self.visit)(Span { message, is_signed, is_keyword: span.is_keyword || !is_file, ..span })
+        };
+        // Files can nest, but each level is smaller by a quarter.
+        let visited = match bytes {
+            Some(bytes) => super::files::visit(&bytes, &mut visit),
+            None => Visited { body: None, has_unreadable: true },
+        };
+
+        // Encrypted reasoning looks like a file, but it is the provider's own.
+        let is_reasoning = is_signed && may_be_text;
+        self.has_unreadable |= is_file && !is_reasoning && visited.has_unreadable;
+        if is_signed {
+            return None;
+        }
+        Some(Replacement { range: start..end, text: BASE64.encode(visited.body?) })
+    }
+
+    /// Visits a string's text, which may be a file, or JSON with escapes of its own. Returns the replacements in `text`.
     fn read(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
-        let mut decoded = None;
-        if let Some(InlineFile { start, bytes, is_file, may_be_text }) =
-            InlineFile::find(text, place.encoding())
-        {
-            let Place { message, is_signed, .. } = place;
-            let mut visit = |span: Span<'_>| {
-                (self.visit)(Span { message, is_signed, is_keyword: span.is_keyword || !is_file, ..span })
-            };
-            // Files can nest, but each level is smaller by a quarter.
-            let visited = match bytes {
-                Some(bytes) => super::files::visit(&bytes, &mut visit),
-                None => Visited { body: None, has_unreadable: true },
-            };
-            // Encrypted reasoning looks like a file, but it is the provider's own.
-            let is_reasoning = is_signed && may_be_text;
-            self.has_unreadable |= is_file && !is_reasoning && visited.has_unreadable;
-            let range = start..text.len();
-            decoded = visited
-                .body
-                .filter(|_| !is_signed)
-                .map(|file| vec![Replacement { range, text: BASE64.encode(file) }]);
+        let mut new_file = None;
+        if let Some(file) = InlineFile::find(text, place.encoding()) {
+            let may_be_text = file.may_be_text;
+            new_file = self.read_file(file, text.len(), place);
             if !may_be_text {
-                return decoded.unwrap_or_default();
+                return Vec::from_iter(new_file);
             }
         }
+
         let starts_like_json = text.trim_start().starts_with(['{', '[']);
         let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
         let inner = Place { is_free_form: true, ..place };
         if starts_like_json
             && (place.is_free_form || text.contains('\\'))
             && is_json()
-            && let Ok(walker) = Walker::run(text, (inner, &[]), self.visit)
+            && let Ok(walker) = Walker::run(text, inner, &[], self.visit)
         {
             self.has_unreadable |= walker.has_unreadable;
             return walker.replacements;
         }
-        let mut replacements = self.show(text, place, KEYWORDS.contains(&place.name) && !place.is_free_form);
+
+        let is_keyword = KEYWORDS.contains(&place.name) && !place.is_free_form;
+        let mut replacements = self.show(if is_keyword { place.keyword(text) } else { place.prose(text) });
         if !replacements.is_empty() && starts_like_json && is_json() {
             keep_json_valid(text, &mut replacements);
         }
-        decoded.unwrap_or(replacements)
+        match new_file {
+            Some(file) => vec![file],
+            None => replacements,
+        }
     }
 
-    /// Adds replacements in the text of the string whose content starts at `start`.
+    /// Adds replacements whose offsets refer to the decoded text of a string. The string's content starts at `start`.
     fn add_escaped(&mut self, start: usize, replacements: Vec<Replacement>) {
         let mut raw = start;
         let mut decoded = 0;
-        let mut position = |target: usize| {
+        let mut raw_offset = |target: usize| {
             while decoded < target {
                 let (raw_bytes, decoded_bytes) = next_char(&self.json[raw..]);
                 raw += raw_bytes;
@@ -363,7 +417,7 @@ impl<'w, 'v> Walker<'w, 'v> {
             raw
         };
         let moved = replacements.into_iter().map(|Replacement { range, text }| Replacement {
-            range: position(range.start)..position(range.end),
+            range: raw_offset(range.start)..raw_offset(range.end),
             text: escaped(&text),
         });
         self.replacements.extend(moved);
@@ -377,7 +431,8 @@ fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
     for Replacement { range, text } in replacements {
         quotes += json[counted..range.start].matches('"').count();
         counted = range.start;
-        if quotes % 2 == 1 {
+        let is_in_string = quotes % 2 == 1;
+        if is_in_string {
             *text = escaped(text);
         } else if json[range.clone()].bytes().all(|byte| byte.is_ascii_digit()) {
             *text = format!("\"{}\"", escaped(text));
@@ -388,8 +443,9 @@ fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
 /// The size of the first character of a valid string's content, as it is written and as UTF-8.
 fn next_char(content: &str) -> (usize, usize) {
     let mut chars = unescape::char_indices(content);
-    let size = chars.next().map_or(1, |(_, first)| first.len_utf8());
-    (chars.next().map_or(content.len(), |(at, _)| at), size)
+    let decoded_bytes = chars.next().map_or(1, |(_, first)| first.len_utf8());
+    let raw_bytes = chars.next().map_or(content.len(), |(second_start, _)| second_start);
+    (raw_bytes, decoded_bytes)
 }
 
 #[cfg(test)]

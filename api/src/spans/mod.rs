@@ -22,14 +22,14 @@ pub struct Span<'a> {
     pub message: Option<usize>,
     /// Whether the provider has signed it. Replacements are then ignored.
     pub is_signed: bool,
-    /// Whether it is a member's name, a number, or a value from a fixed list, and so no prose.
+    /// Whether it is a member's name, a number, or a value from a fixed list, instead of prose.
     pub is_keyword: bool,
 }
 
 /// Returns the replacements for a span, in order and without overlaps.
 pub type Visitor<'v> = dyn FnMut(Span<'_>) -> Vec<Replacement> + 'v;
 
-/// What a body is.
+/// The format in which a body is read.
 #[derive(Clone, Copy, Debug)]
 pub enum Format<'a> {
     /// A request, response or event of an API. The strings at these positions are skipped.
@@ -47,7 +47,7 @@ pub enum Format<'a> {
 pub struct Visited {
     /// The new body, if anything was replaced.
     pub body: Option<Vec<u8>>,
-    /// Whether the body has content that is no text: images, audio, other binary files, token IDs or references.
+    /// Whether the body has content that is not text: images, audio, other binary files, token IDs or references.
     pub has_unreadable: bool,
 }
 
@@ -55,7 +55,7 @@ impl<'a> Format<'a> {
     /// A whole body of an API.
     pub const API: Self = Self::Api(&[]);
 
-    /// The format of a form, or else this one.
+    /// Returns `Form` if `content_type` is that of a multipart form, and this format otherwise.
     #[must_use]
     pub fn unless_form(self, content_type: &'a str) -> Self {
         if crate::form::is_form(content_type) { Self::Form(content_type) } else { self }
@@ -76,7 +76,7 @@ pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Visi
 }
 
 impl Visited {
-    /// Visits the parts of `body`, which are in order.
+    /// Visits `parts`, which are slices of `body` in order, and combines the results into one for `body`.
     fn of_parts<'b>(
         body: &'b [u8],
         parts: impl IntoIterator<Item = &'b [u8]>,
@@ -93,7 +93,9 @@ impl Visited {
                 copied = range.end;
             }
         }
-        all.body.iter_mut().for_each(|new| new.extend_from_slice(&body[copied..]));
+        if let Some(new) = &mut all.body {
+            new.extend_from_slice(&body[copied..]);
+        }
         all
     }
 }

@@ -40,27 +40,28 @@ pub struct Present(pub bool);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LenientVisitor(Self::default(), |value| match value {
+        let convert = |value: Visited<'de, '_>| match value {
             Visited::Borrowed(text) => Self(Cow::Borrowed(text)),
             Visited::Transient(text) => Self(Cow::Owned(text.to_owned())),
             Visited::Number(_) | Visited::Other => Self::default(),
-        }))
+        };
+        deserializer.deserialize_any(LenientVisitor { if_null: Self::default(), convert })
     }
 }
 
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LenientVisitor(Self::default(), |value| match value {
+        let convert = |value: Visited<'de, '_>| match value {
             Visited::Number(number) => Self(Some(number)),
             Visited::Borrowed(_) | Visited::Transient(_) | Visited::Other => Self::default(),
-        }))
+        };
+        deserializer.deserialize_any(LenientVisitor { if_null: Self::default(), convert })
     }
 }
 
 impl<'de> Deserialize<'de> for Present {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // `null` deserializes to the first argument.
-        deserializer.deserialize_any(LenientVisitor(Self(false), |_| Self(true)))
+        deserializer.deserialize_any(LenientVisitor { if_null: Self(false), convert: |_| Self(true) })
     }
 }
 
@@ -72,8 +73,13 @@ enum Visited<'de, 'p> {
     Other,
 }
 
-/// Accepts any JSON value: returns the given default for `null`, and calls the given function otherwise.
-struct LenientVisitor<'de, T>(T, fn(Visited<'de, '_>) -> T);
+/// Accepts any JSON value.
+struct LenientVisitor<'de, T> {
+    /// The result for `null`.
+    if_null: T,
+    /// Converts every other value.
+    convert: fn(Visited<'de, '_>) -> T,
+}
 
 impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
     type Value = T;
@@ -83,23 +89,23 @@ impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
     }
 
     fn visit_unit<E>(self) -> Result<T, E> {
-        Ok(self.0)
+        Ok(self.if_null)
     }
 
     fn visit_borrowed_str<E>(self, text: &'de str) -> Result<T, E> {
-        Ok((self.1)(Visited::Borrowed(text)))
+        Ok((self.convert)(Visited::Borrowed(text)))
     }
 
     fn visit_str<E>(self, text: &str) -> Result<T, E> {
-        Ok((self.1)(Visited::Transient(text)))
+        Ok((self.convert)(Visited::Transient(text)))
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<T, E> {
-        Ok((self.1)(Visited::Number(number)))
+        Ok((self.convert)(Visited::Number(number)))
     }
 
     fn visit_i64<E>(self, number: i64) -> Result<T, E> {
-        Ok((self.1)(Visited::Number(u64::try_from(number).unwrap_or(0))))
+        Ok((self.convert)(Visited::Number(u64::try_from(number).unwrap_or(0))))
     }
 
     #[expect(
@@ -108,21 +114,21 @@ impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
         reason = "saturating is acceptable for an invalid count"
     )]
     fn visit_f64<E>(self, number: f64) -> Result<T, E> {
-        Ok((self.1)(Visited::Number(number as u64)))
+        Ok((self.convert)(Visited::Number(number as u64)))
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<T, E> {
-        Ok((self.1)(Visited::Other))
+        Ok((self.convert)(Visited::Other))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<T, A::Error> {
         while seq.next_element::<IgnoredAny>()?.is_some() {}
-        Ok((self.1)(Visited::Other))
+        Ok((self.convert)(Visited::Other))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<T, A::Error> {
         while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
-        Ok((self.1)(Visited::Other))
+        Ok((self.convert)(Visited::Other))
     }
 }
 

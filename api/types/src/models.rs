@@ -52,7 +52,7 @@ pub struct TokenPrices {
 }
 
 impl Mode {
-    /// LiteLLM's name for it.
+    /// LiteLLM's name for the mode.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Chat => "chat",

@@ -47,8 +47,11 @@ impl BillingTerms {
     /// reports the standard tier for it.
     #[must_use]
     pub fn billed(self, reported: Option<Self>) -> Self {
-        let window = self.tier.window_percent().map(|_| self.tier).unwrap_or_default();
-        reported.map_or(self, |reported| Self { tier: reported.tier.or(window), ..reported })
+        let Some(mut billed) = reported else { return self };
+        if billed.tier.is_empty() && self.tier.window_percent().is_some() {
+            billed.tier = self.tier;
+        }
+        billed
     }
 }
 

@@ -5,8 +5,10 @@ use super::{encode_request, models};
 use crate::canonical::{Reasoning, ReasoningMode, Sampling};
 use crate::dialects::fitting::Fitting;
 
+/// The path of the reasoning effort in a request.
 const EFFORT: &[&str] = &["output_config", "effort"];
 
+/// Fits the thinking, the effort and the sampling parameters. Requests for other vendors' models stay as they are.
 pub(crate) fn messages(body: &mut Fitting<'_>, model: &str) {
     if !model.contains(models::CLAUDE) {
         return;
@@ -14,8 +16,12 @@ pub(crate) fn messages(body: &mut Fitting<'_>, model: &str) {
     // The rules would take `claude-sonnet-4.5` for a later model.
     let model = model.replace('.', "-");
     fit_thinking(body, &model);
-    let effort = body.effort(EFFORT).map(|effort| models::closest_effort(&model, effort));
-    body.set_effort(EFFORT, effort.and_then(|effort| models::output_effort(&model, effort)));
+
+    if let Some(requested) = body.effort(EFFORT) {
+        let closest = models::closest_effort(&model, requested);
+        body.set_effort(EFFORT, models::output_effort(&model, closest));
+    }
+
     fit_sampling(body, &model);
 }
 
@@ -48,6 +54,7 @@ fn thinking_mode(body: &Fitting<'_>) -> Option<ReasoningMode> {
     }
 }
 
+/// Removes the sampling parameters that the encoder would drop for this model.
 fn fit_sampling(body: &mut Fitting<'_>, model: &str) {
     let requested = Sampling {
         temperature: body.read(&["temperature"]),

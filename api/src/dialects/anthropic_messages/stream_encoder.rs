@@ -38,7 +38,7 @@ enum OpenBlock {
     Nothing,
     Text,
     Thinking,
-    Call,
+    ToolCall,
 }
 
 #[derive(Serialize)]
@@ -174,7 +174,7 @@ impl Encoder {
                 self.tools = ToolsCalled::Some;
                 let block =
                     BlockWritten::ToolUse { id, name, input: ToolInput::Empty {}, caller: Caller::Direct };
-                self.open(OpenBlock::Call, block, out);
+                self.open(OpenBlock::ToolCall, block, out);
             }
             Event::ToolCallArguments { index: _, text } => {
                 self.delta(Delta::InputJson { partial_json: text }, out);

@@ -29,7 +29,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         output(config, &mut request)?;
     }
     fields.drop_hints(HINTS);
-    request.echo.dropped = fields.finish_body()?;
+    request.retained.dropped = fields.finish_body()?;
     Ok(request)
 }
 

@@ -48,7 +48,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         ..Request::default()
     };
     fields.drop_hints(HINTS);
-    request.echo.dropped = fields.finish_body()?;
+    request.retained.dropped = fields.finish_body()?;
     Ok(request)
 }
 

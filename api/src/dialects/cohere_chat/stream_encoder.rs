@@ -26,7 +26,7 @@ pub(super) struct Encoder {
 enum BlockKind {
     Text,
     Thinking,
-    Call,
+    ToolCall,
 }
 
 impl BlockKind {
@@ -34,7 +34,7 @@ impl BlockKind {
     const fn start_and_end_events(self) -> [&'static str; 2] {
         match self {
             Self::Text | Self::Thinking => ["content-start", "content-end"],
-            Self::Call => ["tool-call-start", "tool-call-end"],
+            Self::ToolCall => ["tool-call-start", "tool-call-end"],
         }
     }
 }
@@ -120,7 +120,7 @@ impl Encoder {
             Event::ToolCallStarted { index, id, name } => {
                 self.tools = ToolsCalled::Some;
                 let call = json!({"id": id, "type": "function", "function": {"name": name, "arguments": ""}});
-                self.open(BlockKind::Call, *index, json!({"tool_calls": call}), out);
+                self.open(BlockKind::ToolCall, *index, json!({"tool_calls": call}), out);
             }
             Event::ToolCallArguments { index, text } => {
                 let message = json!({"tool_calls": {"function": {"arguments": text}}});

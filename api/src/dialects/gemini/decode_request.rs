@@ -34,7 +34,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     fields.allow_only("cachedContent", &[r#""""#], "cached content is available only at Google.")?;
     fields.ignore(&["model"]);
     fields.drop_hints(HINTS);
-    request.echo.dropped = fields.finish_body()?;
+    request.retained.dropped = fields.finish_body()?;
     Ok(request)
 }
 
@@ -115,7 +115,7 @@ fn read_config(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untr
     let path = config.path_of("responseLogprobs");
     let enabled = config.optional("responseLogprobs")?.unwrap_or(false);
     let top_count = config.optional("logprobs")?.unwrap_or(0);
-    request.logprobs = Some(LogprobsRequest { top_count, path }).filter(|_| enabled);
+    request.logprobs = enabled.then_some(LogprobsRequest { top_count, path });
     request.image_output = image_output::from_modalities(&mut config, "responseModalities")?;
     request.max_output = config.optional("maxOutputTokens")?;
     request.sampling = Sampling {

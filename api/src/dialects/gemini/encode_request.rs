@@ -109,10 +109,14 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let conversation = encode_message::conversation(&request.turns, target.model)?;
     let has_tools = !request.tools.is_empty();
     let functions = || request.tools.iter().map(function).collect();
+    let system_instruction = if conversation.system.is_empty() {
+        None
+    } else {
+        Some(ContentWritten { role: None, parts: conversation.system })
+    };
     let body = Body {
         contents: conversation.contents,
-        system_instruction: Some(ContentWritten { role: None, parts: conversation.system })
-            .filter(|system| !system.parts.is_empty()),
+        system_instruction,
         tools: has_tools.then(|| [Tools { function_declarations: functions() }]),
         tool_config: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_config),
         generation_config: generation_config(request, target),

@@ -7,6 +7,7 @@ use crate::peek::gemini::{CONFIG, Spellings};
 const PENALTIES: [Spellings; 2] =
     [["frequencyPenalty", "frequency_penalty"], ["presencePenalty", "presence_penalty"]];
 
+/// Removes the penalties, in both spellings, if the model rejects them.
 pub(crate) fn generate_content(body: &mut Fitting<'_>, model: &str) {
     if models::accepts_penalties(model) {
         return;

@@ -55,7 +55,7 @@ pub(super) struct Part<'a> {
     pub(super) text: Option<Text<'a>>,
     pub(super) thought: Option<bool>,
     pub(super) thought_signature: Option<Text<'a>>,
-    pub(super) function_call: Option<Call<'a>>,
+    pub(super) function_call: Option<FunctionCall<'a>>,
     inline_data: Option<Blob<'a>>,
 }
 
@@ -79,7 +79,7 @@ impl Part<'_> {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Call<'a> {
+pub(super) struct FunctionCall<'a> {
     #[serde(borrow)]
     pub(super) id: Option<Text<'a>>,
     #[serde(default)]

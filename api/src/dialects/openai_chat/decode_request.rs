@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::{decode_message, guided};
 use crate::canonical::{
-    Echo, Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request, Sampling,
+    Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request, Retained, Sampling,
     Tier, Tool, ToolChoice,
 };
 use crate::dialects::fields::Fields;
@@ -55,7 +55,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         logprobs: decode_logprobs(&mut fields)?,
         image_output: image_output::from_modalities(&mut fields, "modalities")?,
         extensions,
-        echo: Echo::default(),
+        retained: Retained::default(),
     };
     guided::decode(&mut fields, &mut request)?;
     for entry in fields.objects("tools")? {
@@ -63,7 +63,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     }
     fields.ignore(&["stream_options"]);
     fields.drop_hints(HINTS);
-    request.echo.dropped = fields.finish_body()?;
+    request.retained.dropped = fields.finish_body()?;
     Ok(request)
 }
 
@@ -86,7 +86,7 @@ fn decode_logprobs(fields: &mut Fields<'_>) -> Result<Option<LogprobsRequest>, U
     let path = fields.path_of("logprobs");
     let enabled = fields.optional("logprobs")?.unwrap_or(false);
     let top_count = fields.optional("top_logprobs")?.unwrap_or(0);
-    Ok(Some(LogprobsRequest { top_count, path }).filter(|_| enabled))
+    Ok(enabled.then_some(LogprobsRequest { top_count, path }))
 }
 
 /// The larger of the two fields applies, as it does at admission.

@@ -227,7 +227,7 @@ fn reasoning_text(turn: &[Part], replay: ReasoningReplay) -> Option<Cow<'_, str>
     }
     let texts = turn.iter().filter_map(|part| {
         let Content::Thinking { text, .. } = &part.content else { return None };
-        Some(text.as_str()).filter(|text| !text.is_empty())
+        if text.is_empty() { None } else { Some(text.as_str()) }
     });
     match texts.collect::<Vec<_>>().as_slice() {
         [] => (replay == ReasoningReplay::Always).then_some(Cow::Borrowed("")),

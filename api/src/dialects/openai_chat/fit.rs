@@ -5,6 +5,7 @@ use super::{MaxTokensField, models};
 use crate::canonical::Effort;
 use crate::dialects::fitting::{Fitting, is_empty};
 
+/// Fits the reasoning effort and the sampling parameters of a Chat Completions request.
 pub(crate) fn chat(body: &mut Fitting<'_>, model: &str) {
     const EFFORT: &[&str] = &["reasoning_effort"];
     let has = |field| body.json(&[field]).is_some_and(|json| !is_empty(&json));
@@ -14,6 +15,7 @@ pub(crate) fn chat(body: &mut Fitting<'_>, model: &str) {
     fit_sampling(body, model, EFFORT);
 }
 
+/// Fits the reasoning effort and the sampling parameters of a Responses request.
 pub(crate) fn responses(body: &mut Fitting<'_>, model: &str) {
     const EFFORT: &[&str] = &["reasoning", "effort"];
     if models::never_reasons(model) && body.effort(EFFORT).is_some() {
@@ -48,6 +50,7 @@ pub(crate) fn move_cap(body: &mut Fitting<'_>, model: &str, field: MaxTokensFiel
     true
 }
 
+/// Removes the sampling parameters that a model rejects while it reasons.
 fn fit_sampling(body: &mut Fitting<'_>, model: &str, effort_path: &[&str]) {
     if models::is_reasoning(model, body.effort(effort_path)) {
         for field in ["temperature", "top_p", "frequency_penalty", "presence_penalty"] {

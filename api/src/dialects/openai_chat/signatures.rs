@@ -10,7 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use memchr::memmem;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::canonical::{Content, Part};
 use crate::dialects::gemini::{self, SKIP_SIGNATURE_VALIDATION};
@@ -26,7 +26,9 @@ const DETAILS_PREFIX: &str = "details:";
 pub(crate) struct SignatureReplay {
     /// Thinking goes into `thinking_blocks`.
     blocks: bool,
+    /// OpenRouter's details go into `reasoning_details`.
     details: bool,
+    /// Google's signatures go into the `extra_content` of tool calls.
     google: bool,
     /// The model rejects a tool call without a signature.
     placeholder: bool,
@@ -36,7 +38,7 @@ impl SignatureReplay {
     pub(crate) const NONE: Self = Self { blocks: false, details: false, google: false, placeholder: false };
     pub(super) const ALL: Self = Self { blocks: true, google: true, ..Self::NONE };
 
-    /// Derived from the model name. At OpenRouter, a name starts with the vendor and a slash.
+    /// The signatures that a model expects, judging by its name. At OpenRouter, a name starts with the vendor and a slash.
     pub(crate) fn of(model: &str) -> Self {
         Self {
             blocks: false,
@@ -48,6 +50,9 @@ impl SignatureReplay {
 
     /// The `thinking_blocks` of an assistant turn. Google's signatures go with the tool calls instead.
     pub(super) fn blocks(self, turn: &[Part]) -> Vec<Value> {
+        if !self.blocks {
+            return Vec::new();
+        }
         let block = |part: &Part| {
             if let Content::RedactedThinking { data } = &part.content {
                 return Some(json!({"type": "redacted_thinking", "data": data}));
@@ -57,43 +62,58 @@ impl SignatureReplay {
             (signature.is_some() || !text.is_empty())
                 .then(|| json!({"type": "thinking", "thinking": text, "signature": signature}))
         };
-        turn.iter().filter(|_| self.blocks).filter_map(block).collect()
+        turn.iter().filter_map(block).collect()
     }
 
     /// The `reasoning_details` of an assistant turn.
     pub(super) fn details(self, turn: &[Part]) -> Option<Box<RawValue>> {
-        let decode = |signature: &str| {
-            let json = BASE64_STANDARD.decode(signature.strip_prefix(DETAILS_PREFIX)?).ok()?;
-            let list = RawValue::from_string(String::from_utf8(json).ok()?).ok()?;
-            Some(list).filter(|list| scan::elements(list.get().as_bytes()).next().is_some())
-        };
-        let lists: Vec<_> =
-            turn.iter().filter(|_| self.details).filter_map(signature).filter_map(decode).collect();
+        if !self.details {
+            return None;
+        }
+        let lists: Vec<_> = turn.iter().filter_map(signature).filter_map(decode_details).collect();
         if lists.len() <= 1 {
             return lists.into_iter().next();
         }
-        let joined = json_list(lists.iter().map(|list| &list.get().as_bytes()[1..list.get().len() - 1]));
-        drop(lists);
+
+        let without_brackets = lists.iter().map(|list| &list.get().as_bytes()[1..list.get().len() - 1]);
+        let joined = json_list(without_brackets);
+        drop(lists); // Lowers the peak memory, because parsing makes another copy.
         serde_json::from_slice(&joined).ok()
     }
 
     /// The `extra_content` of each tool call of an assistant turn. A signature belongs to the call that follows it.
     pub(super) fn extra_contents(self, turn: &[Part], has_details: bool) -> Vec<Option<Value>> {
+        if !self.google {
+            return Vec::new();
+        }
+
         let mut signatures = Vec::new();
         let mut pending = None;
-        for part in turn.iter().filter(|_| self.google) {
+        for part in turn {
             if matches!(part.content, Content::ToolCall { .. }) {
                 signatures.push(pending.take());
-            } else {
-                pending = signature(part).and_then(gemini::as_google).or(pending);
+            } else if let Some(signature) = signature(part).and_then(gemini::as_google) {
+                pending = Some(signature);
             }
         }
-        if let Some(first) = signatures.first_mut() {
-            *first =
-                first.or(pending).or((self.placeholder && !has_details).then_some(SKIP_SIGNATURE_VALIDATION));
+
+        // An unsigned first call gets a signature that came after the last call, or else the placeholder.
+        if let Some(first) = signatures.first_mut()
+            && first.is_none()
+        {
+            let placeholder = (self.placeholder && !has_details).then_some(SKIP_SIGNATURE_VALIDATION);
+            *first = pending.or(placeholder);
         }
         signatures.into_iter().map(|signature| signature.map(extra_content)).collect()
     }
+}
+
+/// The JSON list in a `details:` signature. Returns `None` for other signatures, and for an empty list.
+fn decode_details(signature: &str) -> Option<Box<RawValue>> {
+    let json = BASE64_STANDARD.decode(signature.strip_prefix(DETAILS_PREFIX)?).ok()?;
+    let list = RawValue::from_string(String::from_utf8(json).ok()?).ok()?;
+    let has_elements = scan::elements(list.get().as_bytes()).next().is_some();
+    has_elements.then_some(list)
 }
 
 /// Adds Google's placeholder to the turns of a passthrough request whose signature the client did not keep, or that
@@ -110,11 +130,15 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
     for call in scan::elements(&messages).filter_map(unsigned_call).take(max_calls) {
         let has_members =
             splice.retain(scan::members(call), |_, member| !member.is("extra_content")).is_some();
-        let end = &call[call.len() - 1..][..0];
-        splice.replace(end, if has_members { r#","extra_content":"# } else { r#""extra_content":"# }.into());
-        splice.replace(end, placeholder.clone());
+        let key = if has_members { r#","extra_content":"# } else { r#""extra_content":"# };
+        let before_closing_brace = &call[call.len() - 1..][..0];
+        splice.replace(before_closing_brace, key.into());
+        splice.replace(before_closing_brace, placeholder.clone());
     }
-    splice.changed().map(|messages| draft.set("messages", messages)).is_some()
+
+    let Some(messages) = splice.changed() else { return false };
+    draft.set("messages", messages);
+    true
 }
 
 /// The first tool call of a message, unless the message has a signature in any known form.
@@ -151,19 +175,9 @@ impl ReasoningDetails {
     pub(super) fn extend(&mut self, details: Value) {
         let Value::Array(details) = details else { return };
         for detail in details {
-            match (self.0.last_mut().filter(|last| continues(last, &detail)), detail) {
-                (Some(Value::Object(last)), Value::Object(fragment)) => {
-                    for (name, value) in fragment.into_iter().filter(|(_, value)| !value.is_null()) {
-                        match (last.get_mut(&name), value) {
-                            (Some(Value::String(text)), Value::String(more))
-                                if name == "text" || name == "summary" =>
-                            {
-                                text.push_str(&more);
-                            }
-                            (_, value) => _ = last.insert(name, value),
-                        }
-                    }
-                }
+            let unfinished = self.0.last_mut().filter(|last| continues(last, &detail));
+            match (unfinished, detail) {
+                (Some(Value::Object(last)), Value::Object(fragment)) => merge_fragment(last, fragment),
                 (_, detail) => self.0.push(detail),
             }
         }
@@ -171,8 +185,26 @@ impl ReasoningDetails {
 
     /// Removes the details and returns them as a canonical signature.
     pub(super) fn take_signature(&mut self) -> Option<String> {
-        let details = Some(std::mem::take(&mut self.0)).filter(|details| !details.is_empty())?;
+        if self.0.is_empty() {
+            return None;
+        }
+        let details = std::mem::take(&mut self.0);
         Some(format!("{DETAILS_PREFIX}{}", BASE64_STANDARD.encode(Value::Array(details).to_string())))
+    }
+}
+
+/// Appends a fragment's texts to those of `detail`. Its other members replace those of `detail`, unless they are null.
+fn merge_fragment(detail: &mut Map<String, Value>, fragment: Map<String, Value>) {
+    for (name, value) in fragment {
+        match (detail.get_mut(&name), value) {
+            (_, Value::Null) => {}
+            (Some(Value::String(text)), Value::String(more)) if name == "text" || name == "summary" => {
+                text.push_str(&more);
+            }
+            (_, value) => {
+                detail.insert(name, value);
+            }
+        }
     }
 }
 

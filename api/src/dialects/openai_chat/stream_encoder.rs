@@ -85,7 +85,7 @@ struct Delta<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     thinking_blocks: Option<[ThinkingWritten<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    tool_calls: Option<[Call<'a>; 1]>,
+    tool_calls: Option<[ToolCallDelta<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     images: Option<[ImageWritten<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,7 +93,7 @@ struct Delta<'a> {
 }
 
 #[derive(Serialize)]
-struct Call<'a> {
+struct ToolCallDelta<'a> {
     index: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
@@ -109,7 +109,7 @@ struct Function<'a> {
     arguments: &'a str,
 }
 
-impl<'a> Call<'a> {
+impl<'a> ToolCallDelta<'a> {
     const fn started(index: usize, id: &'a str, name: &'a str) -> Self {
         let function = Function { name: Some(name), arguments: "" };
         Self { index, id: Some(id), r#type: Some("function"), function }
@@ -126,7 +126,7 @@ impl<'a> Delta<'a> {
         Self { thinking_blocks: Some([block]), ..Self::default() }
     }
 
-    fn call(call: Call<'a>) -> Self {
+    fn call(call: ToolCallDelta<'a>) -> Self {
         Self { tool_calls: Some([call]), ..Self::default() }
     }
 }
@@ -164,10 +164,10 @@ impl EventEncoder for Encoder {
                 self.delta(Delta::block(block), out);
             }
             Event::ToolCallStarted { index, id, name } => {
-                self.delta(Delta::call(Call::started(*index, id, name)), out);
+                self.delta(Delta::call(ToolCallDelta::started(*index, id, name)), out);
             }
             Event::ToolCallArguments { index, text } => {
-                self.delta(Delta::call(Call::continued(*index, text)), out);
+                self.delta(Delta::call(ToolCallDelta::continued(*index, text)), out);
             }
             Event::Logprobs(chosen) => {
                 let logprobs = LogprobsWritten::of(chosen);

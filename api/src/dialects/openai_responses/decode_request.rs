@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use super::tools::{ToolSet, function_name};
 use super::{decode_message, settings};
 use crate::canonical::{
-    Content, Echo, Effort, JsonPath, LogprobsRequest, OutputFormat, Part, Reasoning, ReasoningMode, Request,
-    Role, Sampling, ToolChoice, Turn,
+    Content, Effort, JsonPath, LogprobsRequest, OutputFormat, Part, Reasoning, ReasoningMode, Request,
+    Retained, Role, Sampling, ToolChoice, Turn,
 };
 use crate::dialects::fields::{Fields, TextOrParts};
 use crate::dialects::openai_chat::{json_schema, output_format, tier, tool_choice, user};
@@ -67,11 +67,11 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         tier: tier(&mut fields)?,
         logprobs,
         extensions,
-        echo: Echo { members, tools: tools.client_tools, ..Echo::default() },
+        retained: Retained { members, tools: tools.client_tools, ..Retained::default() },
     };
     fields.ignore(&["stream_options"]);
     fields.drop_hints(HINTS);
-    request.echo.dropped = fields.finish_body()?;
+    request.retained.dropped = fields.finish_body()?;
     Ok(request)
 }
 

@@ -2,7 +2,7 @@
 
 use super::signature;
 use super::wire::{ItemRead, ItemWritten, ResponseRead, ResponseWritten, Status, item_id};
-use crate::canonical::{Block, ChosenToken, Echo, Reply, Stop, ToolsCalled};
+use crate::canonical::{Block, ChosenToken, Reply, Retained, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::openai_chat::effective_stop_reason;
 use crate::dialects::signature_envelope::SignatureData;
@@ -74,10 +74,11 @@ fn thinking_block(item: &ItemRead<'_>) -> Option<Block> {
     }
 }
 
-pub(super) fn encode(reply: &Reply, echo: &Echo) -> Vec<u8> {
+pub(super) fn encode(reply: &Reply, retained: &Retained) -> Vec<u8> {
     let status = Status::Finished(reply.stop.reason);
     let blocks = reply.blocks.iter().enumerate();
-    let ids: Vec<String> = blocks.map(|(index, block)| item_id(block, (&reply.id, echo), index)).collect();
+    let ids: Vec<String> =
+        blocks.map(|(index, block)| item_id(block, (&reply.id, retained), index)).collect();
     let last = ids.len().saturating_sub(1);
     // Upstreams that return logprobs produce a single text block.
     let text = reply.blocks.iter().position(|block| matches!(block, Block::Text(_)));
@@ -85,7 +86,7 @@ pub(super) fn encode(reply: &Reply, echo: &Echo) -> Vec<u8> {
         let chosen: &[ChosenToken] = if text == Some(index) { &reply.logprobs } else { &[] };
         // Only the last item can be truncated.
         let status = if index == last { status.name() } else { "completed" };
-        ItemWritten::of((id, status), (block, chosen), echo)
+        ItemWritten::of((id, status), (block, chosen), retained)
     });
     let response = ResponseWritten {
         id: &reply.id,
@@ -95,7 +96,7 @@ pub(super) fn encode(reply: &Reply, echo: &Echo) -> Vec<u8> {
         output: items.collect(),
         usage: reply.usage,
         error: None,
-        echo,
+        retained,
     };
     writer::to_json(&response)
 }

@@ -58,10 +58,8 @@ fn complete(name: &str, value: Bytes) -> Bytes {
         "text" => {
             let mut text = Draft::read(with_defaults(value, None, &[("format", r#"{"type":"text"}"#)]));
             let defaults = [("name", r#""response""#), ("description", "null"), ("strict", "false")];
-            text.set(
-                "format",
-                with_defaults(text.value("format").unwrap_or_default(), Some(r#""json_schema""#), &defaults),
-            );
+            let format = text.value("format").unwrap_or_default();
+            text.set("format", with_defaults(format, Some(r#""json_schema""#), &defaults));
             text.finish().concat()
         }
         "tools" if value.starts_with(b"[") => {
@@ -70,7 +68,8 @@ fn complete(name: &str, value: Bytes) -> Bytes {
             let complete = |tool: &&RawValue| {
                 with_defaults(tool.get().to_owned().into(), Some(r#""function""#), &defaults)
             };
-            json_list(tools.iter().map(complete).collect::<Vec<_>>().iter().map(|tool| &**tool))
+            let completed: Vec<Bytes> = tools.iter().map(complete).collect();
+            json_list(completed.iter().map(Bytes::as_ref))
         }
         _ => value,
     }

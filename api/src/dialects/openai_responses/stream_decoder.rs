@@ -137,7 +137,8 @@ impl Decoder {
                 }
             }
             "reasoning" => {
-                let thinking = Some(item.thinking()).filter(|text| !was_streamed && !text.is_empty());
+                let text = item.thinking();
+                let thinking = if was_streamed || text.is_empty() { None } else { Some(text) };
                 let encrypted = item.encrypted_content.filter(|encrypted| !encrypted.is_empty());
                 match encrypted.map(|encrypted| signature::decode(&item.id, &encrypted)) {
                     Some(SignatureData::Redacted(data)) => out.push(Event::RedactedThinking { data }),

@@ -17,13 +17,13 @@ use serde::Serialize;
 
 use super::stream_item::{EventSink, EventWriter, Item};
 use super::wire::{ErrorWritten, ResponseWritten, Status};
-use crate::canonical::{Block, Echo, Event, Stop, Usage};
+use crate::canonical::{Block, Event, Retained, Stop, Usage};
 use crate::dialects::{EncoderOptions, EventEncoder};
 use crate::error::{ApiError, ErrorKind, OpenAiError};
 use crate::failure::CONTEXT_OVERFLOW;
 
 pub(super) struct Encoder {
-    echo: Arc<Echo>,
+    retained: Arc<Retained>,
     id: String,
     model: String,
     created_s: u64,
@@ -108,7 +108,7 @@ impl EventEncoder for Encoder {
             }
             Event::Logprobs(chosen) => {
                 if let Some(position) = self.open {
-                    let mut sink = EventSink { events: &mut self.events, echo: &self.echo, out };
+                    let mut sink = EventSink { events: &mut self.events, retained: &self.retained, out };
                     self.items[position].add_logprobs(chosen, &mut sink);
                 }
             }
@@ -124,7 +124,7 @@ impl EventEncoder for Encoder {
 impl Encoder {
     pub(super) fn new(options: &EncoderOptions) -> Self {
         Self {
-            echo: Arc::clone(&options.echo),
+            retained: Arc::clone(&options.retained),
             id: String::new(),
             model: String::new(),
             created_s: options.created_s,
@@ -164,20 +164,20 @@ impl Encoder {
         if !matches!(block, Block::ToolCall { .. }) {
             self.open = Some(position);
         }
-        let mut sink = EventSink { events: &mut self.events, echo: &self.echo, out };
+        let mut sink = EventSink { events: &mut self.events, retained: &self.retained, out };
         self.items.push(Item::begin(block, &self.id, position, &mut sink));
         position
     }
 
     fn append(&mut self, position: usize, delta: &str, out: &mut Vec<u8>) {
         self.items[position]
-            .append(delta, &mut EventSink { events: &mut self.events, echo: &self.echo, out });
+            .append(delta, &mut EventSink { events: &mut self.events, retained: &self.retained, out });
     }
 
     fn finish(&mut self, position: usize, status: &'static str, out: &mut Vec<u8>) {
         self.open = self.open.filter(|open| *open != position);
         self.items[position]
-            .finish(status, &mut EventSink { events: &mut self.events, echo: &self.echo, out });
+            .finish(status, &mut EventSink { events: &mut self.events, retained: &self.retained, out });
     }
 
     /// Ends the stream. If the response was truncated, open items are marked incomplete.
@@ -225,10 +225,10 @@ impl Encoder {
             model: &self.model,
             created_s: self.created_s,
             status,
-            output: self.items.iter().map(|item| item.to_wire(&self.echo)).collect(),
+            output: self.items.iter().map(|item| item.to_wire(&self.retained)).collect(),
             usage: self.usage.filter(|_| is_finished),
             error,
-            echo: &self.echo,
+            retained: &self.retained,
         };
         self.events.write(name, &ResponseEvent { response }, out);
     }

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::tools;
 use super::wire::{ItemWritten, PartWritten, SummaryWritten, item_id};
-use crate::canonical::{Block, ChosenToken, Echo, ToolKind};
+use crate::canonical::{Block, ChosenToken, Retained, ToolKind};
 use crate::dialects::json_depth::JsonDepth;
 use crate::dialects::logprobs::TokenWritten;
 use crate::dialects::writer;
@@ -86,7 +86,7 @@ enum Part<'a> {
 /// The destination of an item's events, and the data retained from the request.
 pub(super) struct EventSink<'a> {
     pub(super) events: &'a mut EventWriter,
-    pub(super) echo: &'a Echo,
+    pub(super) retained: &'a Retained,
     pub(super) out: &'a mut Vec<u8>,
 }
 
@@ -104,7 +104,7 @@ impl Item {
         output_index: usize,
         sink: &mut EventSink<'_>,
     ) -> Self {
-        let id = item_id(&block, (response_id, sink.echo), output_index);
+        let id = item_id(&block, (response_id, sink.retained), output_index);
         let chosen = Vec::new();
         let arguments_depth = JsonDepth::default();
         let item = Self { id, output_index, block, logprobs: chosen, arguments_depth, status: "in_progress" };
@@ -112,8 +112,8 @@ impl Item {
         item
     }
 
-    pub(super) fn to_wire<'a>(&'a self, echo: &'a Echo) -> ItemWritten<'a> {
-        ItemWritten::of((&self.id, self.status), (&self.block, &self.logprobs), echo)
+    pub(super) fn to_wire<'a>(&'a self, retained: &'a Retained) -> ItemWritten<'a> {
+        ItemWritten::of((&self.id, self.status), (&self.block, &self.logprobs), retained)
     }
 
     /// False only for a tool call whose arguments are incomplete.
@@ -143,7 +143,7 @@ impl Item {
             Block::Thinking { .. } => {
                 ("response.reasoning_summary_part.added", "response.reasoning_summary_text.delta")
             }
-            Block::ToolCall { name, .. } => match kind(name, sink.echo) {
+            Block::ToolCall { name, .. } => match kind(name, sink.retained) {
                 ToolKind::Function => ("", "response.function_call_arguments.delta"),
                 // Their input can be extracted only from the complete arguments.
                 ToolKind::Custom | ToolKind::Search => return,
@@ -203,9 +203,9 @@ impl Item {
     }
 
     fn write_call_done(&self, name: &str, arguments: &str, sink: &mut EventSink<'_>) {
-        match kind(name, sink.echo) {
+        match kind(name, sink.retained) {
             ToolKind::Function => {
-                let client_tool = sink.echo.tools.get(name).map_or(name, |client_tool| &client_tool.name);
+                let client_tool = sink.retained.tools.get(name).map_or(name, |client_tool| &client_tool.name);
                 let done = ContentEvent {
                     name: Some(client_tool),
                     arguments: Some(arguments),
@@ -225,7 +225,7 @@ impl Item {
     }
 
     fn write_item_event(&self, name: &'static str, sink: &mut EventSink<'_>) {
-        let event = ItemEvent { output_index: self.output_index, item: self.to_wire(sink.echo) };
+        let event = ItemEvent { output_index: self.output_index, item: self.to_wire(sink.retained) };
         sink.write(name, &event);
     }
 
@@ -256,6 +256,6 @@ impl Item {
     }
 }
 
-fn kind(name: &str, echo: &Echo) -> ToolKind {
-    echo.tools.get(name).map_or(ToolKind::Function, |client_tool| client_tool.kind)
+fn kind(name: &str, retained: &Retained) -> ToolKind {
+    retained.tools.get(name).map_or(ToolKind::Function, |client_tool| client_tool.kind)
 }

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use super::settings::DEFAULTS;
 use super::{images, signature, stop_reason, tools};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Block, ChosenToken, Echo, Image, Json, StopReason, ToolKind, Usage};
+use crate::canonical::{Block, ChosenToken, Image, Json, Retained, StopReason, ToolKind, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
 use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
@@ -101,7 +101,7 @@ pub(super) struct ResponseWritten<'a> {
     pub(super) output: Vec<ItemWritten<'a>>,
     pub(super) usage: Option<Usage>,
     pub(super) error: Option<ErrorWritten<'a>>,
-    pub(super) echo: &'a Echo,
+    pub(super) retained: &'a Retained,
 }
 
 /// The status of a response.
@@ -152,7 +152,7 @@ impl Serialize for ResponseWritten<'_> {
         map.serialize_entry("id", self.id)?;
         map.serialize_entry("object", "response")?;
         map.serialize_entry("created_at", &self.created_s)?;
-        let now_s = || self.echo.clock.map_or(0, |clock| clock()).max(self.created_s);
+        let now_s = || self.retained.clock.map_or(0, |clock| clock()).max(self.created_s);
         map.serialize_entry("completed_at", &(status == "completed").then(now_s))?;
         map.serialize_entry("status", status)?;
         map.serialize_entry("background", &false)?;
@@ -165,11 +165,11 @@ impl Serialize for ResponseWritten<'_> {
         // The gateway does not store responses.
         map.serialize_entry("store", &false)?;
         map.serialize_entry("usage", &self.usage.map(UsageWritten::from))?;
-        for (name, value) in &self.echo.members {
+        for (name, value) in &self.retained.members {
             map.serialize_entry(name, value)?;
         }
         for (name, default) in DEFAULTS {
-            if !self.echo.members.contains_key(name) {
+            if !self.retained.members.contains_key(name) {
                 let value: &RawValue = serde_json::from_str(default).expect("DEFAULTS are valid JSON");
                 map.serialize_entry(name, value)?;
             }
@@ -294,7 +294,7 @@ impl<'a> ItemWritten<'a> {
     pub(super) fn of(
         (id, status): (&'a str, &'static str),
         (block, chosen): (&'a Block, &'a [ChosenToken]),
-        echo: &'a Echo,
+        retained: &'a Retained,
     ) -> Self {
         match block {
             Block::Text(text) => {
@@ -317,7 +317,7 @@ impl<'a> ItemWritten<'a> {
                 Self::Reasoning { id, summary: Vec::new(), encrypted_content }
             }
             Block::ToolCall { id: call_id, name, arguments } => {
-                let Some(client_tool) = echo.tools.get(name) else {
+                let Some(client_tool) = retained.tools.get(name) else {
                     return Self::FunctionCall { id, status, call_id, namespace: None, name, arguments };
                 };
                 let namespace = client_tool.namespace.as_deref();
@@ -341,7 +341,7 @@ impl<'a> ItemWritten<'a> {
 }
 
 /// An item's ID: a prefix for its type, then a stem and the index, which make it unique in the conversation.
-pub(super) fn item_id(block: &Block, (response_id, echo): (&str, &Echo), index: usize) -> String {
+pub(super) fn item_id(block: &Block, (response_id, retained): (&str, &Retained), index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
         Block::Image(_) => "ig",
@@ -352,7 +352,7 @@ pub(super) fn item_id(block: &Block, (response_id, echo): (&str, &Echo), index: 
         Block::Thinking { signature: None, .. } | Block::RedactedThinking { .. } => "rs",
         Block::ToolCall { .. } => "fc",
     };
-    let stem = echo.item_id_stem.as_deref().unwrap_or(response_id);
+    let stem = retained.item_id_stem.as_deref().unwrap_or(response_id);
     let stem: String = stem.chars().filter(char::is_ascii_alphanumeric).collect();
     format!("{kind}_{stem}_{index}")
 }

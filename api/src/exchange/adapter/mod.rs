@@ -170,8 +170,8 @@ impl Adapter {
             gathers: false,
         };
         let translated = prepare::translate((Wire::Converse, Wire::of(self.endpoint)), body, &peek, &target);
-        let (translated, echo) = translated.expect("all three formats have a codec")?;
-        *dropped = echo.dropped;
+        let (translated, retained) = translated.expect("all three formats have a codec")?;
+        *dropped = retained.dropped;
         let mut translated = Draft::read(translated);
         let original = Draft::read(body.clone());
         if let Some(additional) =
@@ -196,11 +196,10 @@ fn move_to_headers(draft: &mut Draft, headers: &mut HeaderMap) -> Result<(), Unt
         .ok()
         .and_then(|betas| HeaderValue::try_from(betas.join(",")).ok());
     let invalid = || Untranslatable::at("anthropic_beta", "`anthropic_beta` must be a list of beta names");
-    headers.extend(
-        Some(betas.ok_or_else(invalid)?)
-            .filter(|betas| !betas.is_empty())
-            .map(|betas| (header::HeaderName::from_static("anthropic-beta"), betas)),
-    );
+    let betas = betas.ok_or_else(invalid)?;
+    if !betas.is_empty() {
+        headers.append(header::HeaderName::from_static("anthropic-beta"), betas);
+    }
     draft.remove("anthropic_beta");
     Ok(())
 }

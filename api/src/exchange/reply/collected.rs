@@ -47,12 +47,12 @@ impl ResponseContext {
         let others = reply.other_choices.iter_mut().flat_map(|choice| &mut choice.blocks);
         for block in reply.blocks.iter_mut().chain(others) {
             if let Block::ToolCall { name, .. } = block {
-                self.echo.restore_tool_name(name);
-            } else if let (Block::Text(text), true) = (block, self.echo.is_text_quoted) {
+                self.retained.restore_tool_name(name);
+            } else if let (Block::Text(text), true) = (block, self.retained.is_text_quoted) {
                 Unquoter::default().decode(text);
             }
         }
-        Ok(Bytes::from((to.encode_reply)(&reply, &self.echo)))
+        Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
     }
 
     /// Converts an aggregated response to the client's format.

@@ -1,6 +1,6 @@
 //! The kinds of text that a stream delivers in pieces.
 
-/// What a text is.
+/// The kind of a streamed text, which decides how it may be rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TextKind {
     /// Any text.

@@ -7,7 +7,7 @@ use std::ops::Range;
 /// Replaces a part of a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// In bytes of the span's text.
+    /// The bytes of the text to replace.
     pub range: Range<usize>,
     /// The new text.
     pub text: String,
@@ -24,7 +24,7 @@ pub fn splice(text: &str, replacements: &[Replacement]) -> String {
     result + &text[copied..]
 }
 
-/// The content of a JSON string with this text.
+/// Escapes `text` as a JSON string, without the enclosing quotes.
 pub fn escaped(text: &str) -> String {
     let quoted = serde_json::Value::from(text).to_string();
     quoted[1..quoted.len() - 1].to_owned()

@@ -1,45 +1,48 @@
-//! Request data needed to encode the response. Some dialects repeat request fields in the response, and tool calls must
-//! use the client's tool names.
+//! What the gateway retains from a translated request in order to process its response.
+#![expect(
+    unpredictable_function_pointer_comparisons,
+    reason = "only tests compare requests, and those have no clock"
+)]
 
 use std::collections::BTreeMap;
 
 use super::Json;
 use crate::dropped::Dropped;
 
-/// Request data that is kept until the response arrives. It does not affect the request's meaning, so all values
-/// compare equal.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Echo {
-    /// Request members that the response repeats.
+/// The facts about a request that are still needed when its response arrives. None of them is sent upstream.
+///
+/// Three steps fill it in turn: the client's decoder, the translation for the upstream, and the `ResponseContext`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Retained {
+    // Set by the decoder of the client's request.
+    /// The request settings that a response of the Responses API repeats, keyed by member name.
     pub(crate) members: BTreeMap<&'static str, Json>,
     /// The client's tools, keyed by the function name that the model sees.
     pub(crate) tools: BTreeMap<String, ClientTool>,
+    /// The request fields that did not reach the upstream. Later steps add to them.
+    pub(crate) dropped: Dropped,
+
+    // Set by the translation for the upstream.
     /// Estimated input tokens, for dialects that report usage in the first event.
     pub(crate) input_tokens: u64,
     /// The original names of tools that were renamed because the upstream rejects them, keyed by the new name.
     pub(crate) original_names: BTreeMap<String, String>,
     /// The upstream writes the text as a JSON string, and the client expects it without quotes.
     pub(crate) is_text_quoted: bool,
-    /// The request fields that did not reach the upstream.
-    pub(crate) dropped: Dropped,
+
+    // Set by the `ResponseContext`.
     /// The common part of the IDs of output items. The default is the response's ID.
     pub(crate) item_id_stem: Option<String>,
     /// Returns the Unix time in seconds, for dialects that report when a response was completed.
     pub(crate) clock: Option<fn() -> u64>,
 }
 
-impl Echo {
+impl Retained {
     /// Replaces the upstream's name for a tool with the client's name.
     pub(crate) fn restore_tool_name(&self, name: &mut String) {
         if let Some(original) = self.original_names.get(name) {
             original.clone_into(name);
         }
-    }
-}
-
-impl PartialEq for Echo {
-    fn eq(&self, _other: &Self) -> bool {
-        true
     }
 }
 
