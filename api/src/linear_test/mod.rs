@@ -326,6 +326,38 @@ fn long_forms_take_linear_time_and_memory() {
 }
 
 #[test]
+fn stored_objects_are_found_in_linear_time() {
+    const CONTENT: &str = r#""encrypted_content":"a""#;
+    /// Builds a body with this many repetitions.
+    type Body = fn(usize) -> String;
+
+    let repeated: Body = |count| format!(r#"{{{},"type":"reasoning"}}"#, vec![CONTENT; count].join(","));
+    let nested: Body = |count| {
+        let item_start = format!(r#"{{"type":"reasoning",{CONTENT},"x":"#);
+        item_start.repeat(count) + "0" + &"}".repeat(count)
+    };
+    let long_name: Body = |count| {
+        let name = "a".repeat(100 * count);
+        format!(r#"{{"\n{name}":[{}]}}"#, vec!["{}"; count].join(","))
+    };
+    #[rustfmt::skip]
+    let rows = [
+        // body     fields per repetition  why
+        (repeated,  1,                     "each value needs the type that follows all of them"),
+        (nested,    1,                     "each item contains all later ones"),
+        (long_name, 0,                     "each element has the name of its list"),
+    ];
+
+    for (body, fields_per_repetition, why) in rows {
+        assert_eq!(fields::find(body(1_000).as_bytes()).len(), 1_000 * fields_per_repetition, "{why}");
+
+        // Only the work is checked, because `find` has no memory limit.
+        let steps = |meter: &mut Meter| meter.measure("find", usize::MAX, |body| fields::find(body).len());
+        assert_eq!(violations(why, |bytes| body(bytes / 32), steps), [""; 0]);
+    }
+}
+
+#[test]
 fn the_bound_is_tight_for_a_long_prompt() {
     let body = format!(
         r#"{{"model":"m","messages":[{{"role":"user","content":"{}"}}]}}"#,

@@ -7,7 +7,6 @@ use tollgate_api::bound::{ImageRule, bound};
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::exchange::prepare;
-use tollgate_api::objects::fields;
 use tollgate_api::peek::Peek;
 
 use super::corpus;
@@ -17,17 +16,6 @@ const COUNT: usize = 200_000;
 /// A list of `COUNT` elements, in each of which `@` is the element's number.
 fn list(element: &str) -> String {
     (0..COUNT).map(|number| element.replace('@', &format!("{number:06}"))).collect::<Vec<_>>().join(",")
-}
-
-#[test]
-fn stored_objects_are_found_in_linear_time() {
-    let content = r#""encrypted_content":"a""#;
-    let nested = format!(r#"{{"type":"reasoning",{content},"x":"#).repeat(COUNT) + "0" + &"}".repeat(COUNT);
-    let long_name = format!(r#"{{"\n{}":[{}]}}"#, "a".repeat(100 * COUNT), list("{}"));
-    let repeated = format!(r#"{{{},"type":"reasoning"}}"#, list(content));
-    for (body, found) in [(repeated, COUNT), (nested, COUNT), (long_name, 0)] {
-        assert_eq!(fields::find(body.as_bytes()).len(), found);
-    }
 }
 
 #[test]
