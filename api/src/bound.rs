@@ -206,6 +206,7 @@ fn bound_with(
     if cursor.peek_byte() != Some(b'{') {
         return Bound::from_input(REQUEST_TOKENS + length(body));
     }
+
     let mut input = counter.template.request;
     let mut prompts = 1;
     let mut max_tool_calls = None::<u64>;
@@ -215,7 +216,7 @@ fn bound_with(
     cursor.members(|name, value| {
         match name {
             "prompt" if endpoint == Endpoint::Completions => prompts = prompt_count(*value),
-            "max_tool_calls" => max_tool_calls = { *value }.take_raw().parse().ok(),
+            "max_tool_calls" => max_tool_calls = value.peek_raw().parse().ok(),
             _ => {}
         }
         input = input.saturating_add(field_cost(name, value, &|| *max_tokens, &mut counter));
@@ -224,13 +225,20 @@ fn bound_with(
         let texts = request.member("input").unwrap_or(request);
         input = input.saturating_add(repeated_titles(texts, title_bytes(request), 2));
     }
+
     let mut bound = counter.found;
-    if let Some(max) = max_tool_calls.filter(|_| endpoint == Endpoint::Responses) {
+    if endpoint == Endpoint::Responses
+        && let Some(max) = max_tool_calls
+    {
         tools::limit_calls(&mut bound.hosted, max);
     }
-    // A System One response is little more than the question names from the request.
-    bound.uncapped_output += if endpoint == Endpoint::SystemOne { length(body) } else { 0 };
-    bound.uncapped_output += if endpoint == Endpoint::Compact { COMPACTION_TOKENS } else { 0 };
+    if endpoint == Endpoint::SystemOne {
+        // A System One response is little more than the question names from the request.
+        bound.uncapped_output += length(body);
+    }
+    if endpoint == Endpoint::Compact {
+        bound.uncapped_output += COMPACTION_TOKENS;
+    }
     Bound { input, choices: bound.choices.max(1).saturating_mul(prompts), ..bound }
 }
 

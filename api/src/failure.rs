@@ -41,12 +41,14 @@ pub(crate) const OVERFLOW_MESSAGES: [&str; 14] = [
 
 /// Whether a response's `error` member holds an error. Some servers send an empty one with every response.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct HasError(pub(crate) bool);
+pub(crate) struct HasError {
+    pub(crate) is_set: bool,
+}
 
 impl<'de> Deserialize<'de> for HasError {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = <&RawValue>::deserialize(deserializer)?.get();
-        Ok(Self(!matches!(json, "null" | "false" | "{}" | r#""""#)))
+        Ok(Self { is_set: !matches!(json, "null" | "false" | "{}" | r#""""#) })
     }
 }
 

@@ -119,9 +119,9 @@ impl From<OpenAiUsage> for Modalities {
         let output = parsed.completion_tokens_details.unwrap_or_default();
         let cached = input.cached_tokens_details.unwrap_or_default();
         let tokens = |input: Count, cached: Count, output: Count| Tokens {
-            input: input.0.unwrap_or(0),
-            cached_input: cached.0.unwrap_or(0),
-            output: output.0.unwrap_or(0),
+            input: input.or_zero(),
+            cached_input: cached.or_zero(),
+            output: output.or_zero(),
         };
         Self {
             audio: tokens(input.audio_tokens, cached.audio_tokens, output.audio_tokens),
@@ -165,7 +165,7 @@ impl From<GeminiResponse<'_>> for Modalities {
         let usage = parsed.usage_metadata.unwrap_or_default();
         let sum = |details: &[ModalityCount<'_>], names: &[&str]| {
             let matching = details.iter().filter(|one| names.contains(&&*one.modality));
-            matching.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.0.unwrap_or(0)))
+            matching.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.or_zero()))
         };
         let tokens = |names: &[&str]| Tokens {
             input: sum(&usage.prompt_tokens_details, names)

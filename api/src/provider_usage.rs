@@ -63,11 +63,11 @@ impl OpenAiTokens {
         let output_details =
             self.completion_tokens_details.or(self.output_tokens_details).unwrap_or_default();
         let input = first([self.prompt_tokens, self.input_tokens]);
-        let reported = self.completion_tokens.0.or(self.output_tokens.0);
+        let reported = self.completion_tokens.value.or(self.output_tokens.value);
         let cached_input =
             first([input_details.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]);
         let sum = input.saturating_add(reported.unwrap_or(0));
-        let total = self.total_tokens.0.unwrap_or(sum);
+        let total = self.total_tokens.value.unwrap_or(sum);
         // Some servers count reasoning tokens or cached input tokens only in the total.
         let unlisted = if input > 0 && reported.is_some() { total.saturating_sub(sum) } else { 0 };
         let reasoning = first([output_details.reasoning_tokens]);
@@ -127,7 +127,7 @@ impl AnthropicTokens {
             (&mut self.cache_read_input_tokens, newer.cache_read_input_tokens),
             (&mut self.cache_creation_input_tokens, newer.cache_creation_input_tokens),
         ] {
-            old.0 = new.0.or(old.0);
+            old.value = new.value.or(old.value);
         }
         self.cache_creation = newer.cache_creation.or(self.cache_creation);
         self.output_tokens_details = newer.output_tokens_details.or(self.output_tokens_details);
@@ -206,7 +206,7 @@ pub(crate) fn messages_usage(usage: &Usage) -> Value {
 
 /// The first count that is present, or 0.
 fn first<const N: usize>(counts: [Count; N]) -> u64 {
-    counts.iter().find_map(|count| count.0).unwrap_or(0)
+    counts.iter().find_map(|count| count.value).unwrap_or(0)
 }
 
 #[cfg(test)]

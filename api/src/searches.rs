@@ -107,7 +107,7 @@ struct ServerToolUse {
 impl Message {
     fn record(self, stats: &mut SearchStats) {
         let usage = self.usage.or_else(|| self.message?.usage);
-        if let Some(count) = usage.and_then(|usage| usage.server_tool_use?.web_search_requests.0) {
+        if let Some(count) = usage.and_then(|usage| usage.server_tool_use?.web_search_requests.value) {
             stats.billed.web = count;
         }
     }
@@ -212,7 +212,7 @@ impl GeminiResponse<'_> {
         for query in grounded.filter_map(|metadata| metadata.web_search_queries).flatten() {
             // Empty queries are not billed.
             if !query.is_empty() && !queries.contains(&*query) {
-                queries.insert(query.0.into_owned());
+                queries.insert(query.into_string());
             }
         }
         let all = Searches { web: queries.len() as u64, ..Searches::default() };

@@ -38,13 +38,24 @@ struct Container<'a> {
 /// A value and its descendants in preorder.
 struct Tree<'a> {
     nodes: Vec<Node<'a>>,
-    /// The origin of an on-demand tree: the same value in the parent tree, or the parent array and an element index.
-    origin: Option<(Container<'a>, Option<usize>)>,
+    origin: Origin<'a>,
 }
 
+/// The place of a tree's root value in the whole text, which paths need.
+enum Origin<'a> {
+    /// The value is the whole text.
+    Root,
+    /// The value is this node of another tree, which did not index its children.
+    Node(Container<'a>),
+    /// The value is an element of an array whose elements were not indexed.
+    Element { list: Container<'a>, index: usize },
+}
+
+/// One value in a tree.
 struct Node<'a> {
     json: &'a str,
     key: Key<'a>,
+    /// The index of the enclosing object or array.
     parent: usize,
     /// The index after the last descendant, or `None` if the children were not indexed.
     end: Option<usize>,
@@ -59,24 +70,31 @@ enum Key<'a> {
 impl<'a> Slice<'a> {
     /// Parses `text`. Returns `None` unless it is exactly one value.
     pub(crate) fn of(text: &'a str) -> Option<Self> {
-        let (value, end) = Tree::read(text, skip_space(text.as_bytes(), 0), MAX_DEPTH, None)?;
+        let (value, end) = Tree::read(text, skip_space(text.as_bytes(), 0), MAX_DEPTH, Origin::Root)?;
         (skip_space(text.as_bytes(), end) == text.len()).then_some(value)
     }
 
     /// The members, if this value is an object.
     pub(crate) fn members(self) -> Option<Members<'a>> {
-        let container = self.container.filter(|_| self.json.starts_with('{'))?;
-        let object = match container.node().end {
-            Some(_) => container,
-            None => Tree::read(self.json, 0, 1, Some((container, None)))?.0.container?,
-        };
+        if !self.json.starts_with('{') {
+            return None;
+        }
+        let mut object = self.container?;
+        if object.node().end.is_none() {
+            let (indexed, _) = Tree::read(self.json, 0, 1, Origin::Node(object))?;
+            object = indexed.container?;
+        }
+        // Even a tree of its own cannot index an object that is invalid or has too many members.
         object.node().end?;
         Some(Members { remaining: object.children().collect(), object })
     }
 
     /// The elements, if this value is an array.
     pub(crate) fn elements(self) -> Option<Elements<'a>> {
-        let list = self.container.filter(|_| self.json.starts_with('['))?;
+        if !self.json.starts_with('[') {
+            return None;
+        }
+        let list = self.container?;
         let first = skip_space(self.json.as_bytes(), 1);
         let next = match list.node().end {
             Some(_) => Next::Node(list.at + 1),
@@ -111,14 +129,9 @@ impl<'a> Container<'a> {
 
 impl<'a> Tree<'a> {
     /// Indexes the value at offset `start` down to `depth`. Returns the value and its end offset.
-    fn read(
-        text: &'a str,
-        start: usize,
-        depth: usize,
-        origin: Option<(Container<'a>, Option<usize>)>,
-    ) -> Option<(Slice<'a>, usize)> {
+    fn read(text: &'a str, start: usize, depth: usize, origin: Origin<'a>) -> Option<(Slice<'a>, usize)> {
         // The text of an element's tree is its whole array.
-        let typical = if matches!(origin, Some((_, Some(_)))) { TYPICAL_MEMBERS } else { TYPICAL_VALUES };
+        let typical = if matches!(origin, Origin::Element { .. }) { TYPICAL_MEMBERS } else { TYPICAL_VALUES };
         let capacity = (text.len() / BYTES_PER_VALUE).min(typical) + 1;
         let mut reader = Reader { text, at: start, nodes: Vec::with_capacity(capacity) };
         reader.value(Key::Index(0), 0, depth)?;
@@ -145,13 +158,17 @@ impl<'a> Tree<'a> {
     }
 
     fn path(&self, at: usize) -> JsonPath {
+        if at == 0 {
+            return match &self.origin {
+                Origin::Root => JsonPath::default(),
+                Origin::Node(node) => node.path(),
+                Origin::Element { list, index } => list.path().element(*index),
+            };
+        }
         let node = &self.nodes[at];
-        match (&node.key, &self.origin) {
-            (_, Some((same, None))) if at == 0 => same.path(),
-            (_, Some((list, Some(index)))) if at == 0 => list.path().element(*index),
-            (_, None) if at == 0 => JsonPath::default(),
-            (Key::Name(name), _) => self.path(node.parent).member(name),
-            (Key::Index(index), _) => self.path(node.parent).element(*index),
+        match &node.key {
+            Key::Name(name) => self.path(node.parent).member(name),
+            Key::Index(index) => self.path(node.parent).element(*index),
         }
     }
 }
@@ -232,7 +249,9 @@ impl<'a> Iterator for Elements<'a> {
             }
             Next::Text(start) => self.read(start),
         };
-        self.index += usize::from(element.is_some());
+        if element.is_some() {
+            self.index += 1;
+        }
         element
     }
 }
@@ -242,7 +261,12 @@ impl<'a> Elements<'a> {
         self.next = Next::Nothing;
         let text = self.list.node().json;
         let (element, end) = if text[start..].starts_with(['{', '[']) {
-            Tree::read(text, start, MAX_DEPTH, Some((self.list.clone(), Some(self.index))))?
+            Tree::read(
+                text,
+                start,
+                MAX_DEPTH,
+                Origin::Element { list: self.list.clone(), index: self.index },
+            )?
         } else {
             let end = value_end(text.as_bytes(), start)?;
             (Slice { json: &text[start..end], container: None }, end)
@@ -263,6 +287,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Adds the next value and up to `depth` levels of its descendants. If they do not fit, it adds only the value.
     fn value(&mut self, key: Key<'a>, parent: usize, depth: usize) -> Option<()> {
         let start = self.at;
         let node = self.nodes.len();
@@ -337,7 +362,9 @@ impl<'a> Reader<'a> {
 
     fn consume_close(&mut self, close: u8) -> bool {
         let ends = self.text.as_bytes().get(self.at) == Some(&close);
-        self.at += usize::from(ends);
+        if ends {
+            self.at += 1;
+        }
         ends
     }
 
@@ -347,7 +374,10 @@ impl<'a> Reader<'a> {
         if self.consume_close(close) {
             return Some(false);
         }
-        (self.text.as_bytes().get(self.at) == Some(&b',')).then(|| self.skip(1))?;
+        if self.text.as_bytes().get(self.at) != Some(&b',') {
+            return None;
+        }
+        self.skip(1);
         Some(true)
     }
 }

@@ -102,7 +102,7 @@ impl MediaRequest {
         Some(Self {
             text_bytes: text_bytes(prompt)?,
             images: scan::elements(images).count() as u64 + u64::from(mask.is_some()),
-            generated_images: serde_json::from_slice::<Count>(count).ok()?.0.unwrap_or(1).max(1),
+            generated_images: serde_json::from_slice::<Count>(count).ok()?.value.unwrap_or(1).max(1),
             ..Self::default()
         })
     }

@@ -15,7 +15,10 @@ pub(super) fn pages(file: &[u8]) -> Option<u64> {
     let mut pages = page_objects(file);
     let mut remaining_bytes = MAX_INFLATED_BYTES;
     for (index, at) in memmem::find_iter(file, b"/ObjStm").enumerate() {
-        let rest = file.get(at..).filter(|_| index < MAX_OBJECT_STREAMS)?;
+        if index >= MAX_OBJECT_STREAMS {
+            return None;
+        }
+        let rest = &file[at..];
         let keyword = memmem::find(&rest[..rest.len().min(1_024)], b"stream")?;
         let compressed = rest[keyword + "stream".len()..].trim_ascii_start();
         let objects = decompress_to_vec_zlib_with_limit(compressed, remaining_bytes).ok()?;
@@ -25,6 +28,7 @@ pub(super) fn pages(file: &[u8]) -> Option<u64> {
     (pages > 0).then_some(pages)
 }
 
+/// Counts the occurrences of `/Type /Page`, but not those of `/Type /Pages`.
 fn page_objects(objects: &[u8]) -> u64 {
     let is_page = |at: &usize| {
         let is_whole_name = !objects.get(at + "/Page".len()).is_some_and(u8::is_ascii_alphanumeric);

@@ -24,7 +24,7 @@ const TOO_MANY_MODELS: &str = "(too many hosted tools)";
 /// Work that the provider may do for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostedTool {
-    /// What it does.
+    /// The kind of work.
     pub kind: ToolKind,
     /// How often it may run. `None` if the request sets no limit.
     pub max_uses: Option<u64>,
@@ -75,13 +75,15 @@ pub(super) fn read(tools: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
     tools.for_each_object(|tool| {
         // A tool that is added during an Anthropic conversation is nested in a `definition` member.
         let is_wrapped = tool.member_text("type").is_some_and(|kind| kind.ends_with("definition"));
-        let mut tool = tool.member("definition").filter(|_| is_wrapped).unwrap_or(tool);
+        let mut tool = if is_wrapped { tool.member("definition").unwrap_or(tool) } else { tool };
         if let Some(kind) = tool.member_text("type") {
             tokens += read_tool(&kind, tool, hosted);
         } else if tool.member("name").is_none() && tool.member("function").is_none() {
             // Gemini's format: each member's name is a kind of tool.
             tool.members(|kind, settings| {
-                tokens += if settings.is_null() { 0 } else { read_tool(kind, *settings, hosted) };
+                if !settings.is_null() {
+                    tokens += read_tool(kind, *settings, hosted);
+                }
                 settings.take_raw();
             });
         }
@@ -89,6 +91,7 @@ pub(super) fn read(tools: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
     tokens
 }
 
+/// Adds a tool of type `name` to `hosted` if the provider runs it. Returns the tokens that a predefined tool adds.
 fn read_tool(name: &str, tool: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
     let model = || tool.member_text("model").map(Cow::into_owned);
     let runs_at_provider = || {
@@ -110,7 +113,8 @@ fn read_tool(name: &str, tool: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> 
         Some(ToolClass::Predefined | ToolClass::Hosted) | None => ToolKind::Other,
     };
     // Only Anthropic's tools have `max_uses`. Their type names end with a date.
-    add(hosted, kind, number(tool, "max_uses").filter(|_| name.contains("_20")));
+    let max_uses = if name.contains("_20") { number(tool, "max_uses") } else { None };
+    add(hosted, kind, max_uses);
     0
 }
 
@@ -153,6 +157,7 @@ pub(super) fn limit_calls(hosted: &mut [HostedTool], max: u64) {
     }
 }
 
+/// Adds a tool, or adds its uses to those of an equal tool.
 fn add(hosted: &mut Vec<HostedTool>, kind: ToolKind, max_uses: Option<u64>) {
     let overflow = || ToolKind::Call { model: Some(TOO_MANY_MODELS.to_owned()), max_tokens: None };
     let kind = if hosted.len() < MAX_TOOLS { kind } else { overflow() };

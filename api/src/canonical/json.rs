@@ -10,9 +10,16 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug)]
 pub(crate) struct Json(pub(crate) Box<RawValue>);
 
+impl Json {
+    /// The JSON text.
+    pub(crate) fn get(&self) -> &str {
+        self.0.get()
+    }
+}
+
 impl PartialEq for Json {
     fn eq(&self, other: &Self) -> bool {
-        self.0.get() == other.0.get()
+        self.get() == other.get()
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<VendorExtension>, Untr
     for (vendor, name, is_required) in OTHER_VENDOR_FIELDS {
         let value = fields.json(name)?;
         let path = fields.path_of(name);
-        let value = value.filter(|value| value.0.get() != "[]");
+        let value = value.filter(|value| value.get() != "[]");
         let kind = ExtensionKind::Field(name);
         extensions.extend(value.map(|value| VendorExtension { vendor, kind, value, path, is_required }));
     }
@@ -71,9 +71,9 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<VendorExtension>, Untr
         let path = google.path_of("thinking_config");
         let thinking =
             google.json_as("thinking_config", |config| format!(r#"{{"thinkingConfig":{}}}"#, config.json))?;
-        extensions.extend(
-            thinking.map(|value| VendorExtension::optional_google(ExtensionKind::Settings, value, path)),
-        );
+        if let Some(value) = thinking {
+            extensions.push(VendorExtension::optional_google(ExtensionKind::Settings, value, path));
+        }
         google.finish()?;
     }
     extra.finish()?;
@@ -89,22 +89,17 @@ fn take_google_fields(
         Ok::<_, Untranslatable>(fields.json(name)?.map(|value| (value, fields.path_of(name))))
     };
     for (camel, snake, is_required) in GOOGLE_FIELDS {
-        let found = either(camel, snake)?;
-        let to_extension = |(value, path)| VendorExtension {
-            is_required,
-            ..VendorExtension::optional_google(ExtensionKind::Field(camel), value, path)
-        };
-        extensions.extend(found.map(to_extension));
-    }
-    let settings = either("generationConfig", "generation_config")?;
-    extensions.extend(settings.map(|(value, path)| {
-        let is_required =
-            members(value.0.get()).iter().any(|(name, value)| is_never_dropped(name, value.get()));
-        VendorExtension {
-            is_required,
-            ..VendorExtension::optional_google(ExtensionKind::Settings, value, path)
+        if let Some((value, path)) = either(camel, snake)? {
+            let extension = VendorExtension::optional_google(ExtensionKind::Field(camel), value, path);
+            extensions.push(VendorExtension { is_required, ..extension });
         }
-    }));
+    }
+    if let Some((value, path)) = either("generationConfig", "generation_config")? {
+        let is_required =
+            members(value.get()).iter().any(|(name, value)| is_never_dropped(name, value.get()));
+        let extension = VendorExtension::optional_google(ExtensionKind::Settings, value, path);
+        extensions.push(VendorExtension { is_required, ..extension });
+    }
     Ok(())
 }
 
@@ -156,18 +151,14 @@ pub(crate) fn supported<'a>(
     ];
     let (accepted, foreign): (Vec<_>, Vec<_>) =
         extensions.iter().partition(|entry| vendors.contains(&(wire, entry.vendor)));
-    match foreign.iter().find(|entry| entry.is_required) {
-        None => {
-            for entry in foreign {
-                dropped.hint(&entry.path);
-            }
-            Ok(accepted)
-        }
-        Some(VendorExtension { vendor, path, .. }) => {
-            let reason = format!("only {}'s API supports this feature.", vendor.name());
-            Err(Untranslatable::unsupported(path, &reason))
-        }
+    if let Some(required) = foreign.iter().find(|entry| entry.is_required) {
+        let reason = format!("only {}'s API supports this feature.", required.vendor.name());
+        return Err(Untranslatable::unsupported(&required.path, &reason));
     }
+    for entry in foreign {
+        dropped.hint(&entry.path);
+    }
+    Ok(accepted)
 }
 
 /// Adds extensions to an encoded request. They override translated values.
@@ -175,7 +166,7 @@ pub(crate) fn apply(body: Vec<u8>, extensions: &[&VendorExtension]) -> Bytes {
     let mut draft = Draft::read(Bytes::from(body));
     let mut tools = Vec::new();
     for VendorExtension { kind, value, .. } in extensions {
-        let json = value.0.get();
+        let json = value.get();
         match kind {
             ExtensionKind::Field(name) => draft.set(name, Bytes::from(json.to_owned())),
             ExtensionKind::Settings => {
@@ -201,7 +192,10 @@ fn with_settings(config: &[u8], settings: &str) -> Bytes {
 
 /// The members of `json`, or none if it is not an object.
 fn members(json: &str) -> BTreeMap<String, &RawValue> {
-    json.starts_with('{').then(|| serde_json::from_str(json).ok()).flatten().unwrap_or_default()
+    if !json.starts_with('{') {
+        return BTreeMap::new();
+    }
+    serde_json::from_str(json).unwrap_or_default()
 }
 
 #[cfg(test)]

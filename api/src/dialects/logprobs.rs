@@ -27,7 +27,7 @@ struct LogprobRead<'a> {
 
 impl From<LogprobRead<'_>> for TokenLogprob {
     fn from(read: LogprobRead<'_>) -> Self {
-        Self { text: read.token.0.into_owned(), logprob: read.logprob.unwrap_or(MIN_LOGPROB) }
+        Self { text: read.token.into_string(), logprob: read.logprob.unwrap_or(MIN_LOGPROB) }
     }
 }
 

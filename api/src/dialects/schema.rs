@@ -15,7 +15,7 @@ type Members<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Adds `"type": "object"` if the type is missing. Anthropic rejects a tool schema without it.
 pub(super) fn with_type(schema: &Json) -> Cow<'_, Json> {
-    match members(schema.0.get()) {
+    match members(schema.get()) {
         Some(members) if !members.contains_key("type") => {
             Cow::Owned(prepend_member(schema, r#""type":"object""#))
         }
@@ -32,7 +32,7 @@ pub(super) fn of_tool(tool: &Tool) -> Cow<'_, Json> {
 
 /// Adds empty `properties` to an object schema that has none. OpenAI rejects a tool schema without them.
 pub(super) fn with_properties(schema: &Json) -> Cow<'_, Json> {
-    match members(schema.0.get()) {
+    match members(schema.get()) {
         Some(members) if is_object(&members) && !members.contains_key("properties") => {
             Cow::Owned(prepend_member(schema, r#""properties":{}"#))
         }
@@ -50,7 +50,7 @@ pub(super) fn output_format(schema: Json) -> OutputFormat {
 /// Whether the schema meets OpenAI's rule for strict mode: the root is an object, and every object requires all its
 /// properties and forbids others.
 pub(crate) fn is_closed(schema: &Json) -> bool {
-    let Ok(schema) = serde_json::from_str::<Value>(schema.0.get()) else { return false };
+    let Ok(schema) = serde_json::from_str::<Value>(schema.get()) else { return false };
     schema["type"] == "object" && all_closed(&schema)
 }
 
@@ -98,7 +98,7 @@ fn members(json: &str) -> Option<Members<'_>> {
 
 /// Inserts `member` at the start of the object `schema`.
 fn prepend_member(schema: &Json, member: &str) -> Json {
-    let rest = schema.0.get().trim_start_matches('{').trim_start();
+    let rest = schema.get().trim_start_matches('{').trim_start();
     let comma = if rest == "}" { "" } else { "," };
     let text = format!("{{{member}{comma}{rest}");
     Json(RawValue::from_string(text).expect("prepending a member keeps the object valid JSON"))
@@ -128,7 +128,7 @@ mod tests {
         ];
         for (schema, typed, propertied) in cases {
             let json = Json(RawValue::from_string(schema.to_owned()).unwrap());
-            let text = |made: Cow<'_, Json>| made.0.get().to_owned();
+            let text = |made: Cow<'_, Json>| made.get().to_owned();
             assert_eq!(text(with_type(&json)), typed, "{schema}");
             assert_eq!(text(with_properties(&json)), propertied, "{schema}");
         }

@@ -21,7 +21,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{billing_line, image_history, turn_order};
-use crate::canonical::{Content, Part, Request, Role, TextRule, Tool, ToolChoice, Turn};
+use crate::canonical::{Content, Part, Request, Role, TextRule, ToolChoice, Turn};
 use crate::dialects::anthropic_messages::{JSON_OBJECT_INSTRUCTION, adapt_schemas, rejects_prefill};
 use crate::dialects::bedrock_converse::{accepts_result_images, accepts_tool_choice_none};
 use crate::dialects::is_closed;
@@ -54,24 +54,18 @@ enum IdFormat {
 pub(super) fn adapt(
     request: &mut Request,
     wire: Wire,
-    (schema, model): (Schema, &str),
+    schema: Schema,
+    model: &str,
 ) -> Result<(), Untranslatable> {
     let is_chat = wire == Wire::ChatCompletions;
     // An Azure deployment can have any name.
     let is_openai = is_openai_model(model) || schema == Schema::AzureOpenAi;
-    let ids = if matches!(wire, Wire::Messages | Wire::Converse) {
-        IdFormat::Plain { max_len: 64 }
-    } else if is_chat && is_mistral_model(model) {
-        IdFormat::Exactly(9)
-    } else if is_chat || wire == Wire::Responses {
-        IdFormat::Short { max_len: 40 }
-    } else {
-        IdFormat::Unrestricted
-    };
-    rename_calls(&mut request.turns, ids);
+
+    rename_calls(&mut request.turns, IdFormat::of(wire, model));
     // Anthropic allows names twice as long.
     let max_len = if wire == Wire::Messages { 2 * MAX_TOOL_NAME_BYTES } else { MAX_TOOL_NAME_BYTES };
     rename_tools(request, max_len);
+
     billing_line::remove_from_turns(&mut request.turns);
     image_history::relocate_images(&mut request.turns, wire, model);
     if wire == Wire::Responses {
@@ -84,26 +78,22 @@ pub(super) fn adapt(
     } else if matches!(wire, Wire::Messages | Wire::Converse | Wire::GenerateContent) {
         turn_order::demote_later_system(&mut request.turns);
     }
+
     if is_openai && (is_chat || wire == Wire::Responses) {
-        let is_open = |tool: &&mut Tool| tool.schema.as_ref().is_some_and(|schema| !is_closed(schema));
-        request.tools.iter_mut().filter(is_open).for_each(|tool| tool.strict = None);
+        for tool in &mut request.tools {
+            if tool.schema.as_ref().is_some_and(|schema| !is_closed(schema)) {
+                tool.strict = None;
+            }
+        }
     }
     request.retained.is_text_quoted =
         request.constraint.as_ref().is_some_and(|constraint| matches!(constraint.rule, TextRule::Regex(_)));
     if wire == Wire::CohereChat && request.format.is_some() {
         add_json_instruction(&mut request.turns);
     }
-    if wire == Wire::Converse
-        && !accepts_tool_choice_none(model)
-        && request.tool_choice == Some(ToolChoice::None)
-    {
-        request.tools.clear(); // Removing the tools prevents tool calls.
-    }
-    if wire == Wire::Converse && !accepts_result_images(model) {
-        turn_order::lift_result_images(&mut request.turns);
-    }
-    if wire == Wire::Converse && request.tools.is_empty() {
-        tool_calls_to_text(&mut request.turns);
+
+    if wire == Wire::Converse {
+        adapt_tools_to_converse(request, model);
     }
     if matches!(wire, Wire::Messages | Wire::Converse) && rejects_prefill(model) {
         add_continue_turn(&mut request.turns);
@@ -112,6 +102,18 @@ pub(super) fn adapt(
         adapt_schemas(request)?;
     }
     Ok(())
+}
+
+fn adapt_tools_to_converse(request: &mut Request, model: &str) {
+    if !accepts_tool_choice_none(model) && request.tool_choice == Some(ToolChoice::None) {
+        request.tools.clear(); // Removing the tools prevents tool calls.
+    }
+    if !accepts_result_images(model) {
+        turn_order::lift_result_images(&mut request.turns);
+    }
+    if request.tools.is_empty() {
+        tool_calls_to_text(&mut request.turns);
+    }
 }
 
 /// Whether the name belongs to a Mistral model family.
@@ -127,6 +129,21 @@ pub(super) fn plain_id(id: &str) -> Cow<'_, str> {
 }
 
 impl IdFormat {
+    /// The format of tool call IDs for a model and API.
+    fn of(wire: Wire, model: &str) -> Self {
+        let is_chat = wire == Wire::ChatCompletions;
+        if matches!(wire, Wire::Messages | Wire::Converse) {
+            Self::Plain { max_len: 64 }
+        } else if is_chat && is_mistral_model(model) {
+            Self::Exactly(9)
+        } else if is_chat || wire == Wire::Responses {
+            Self::Short { max_len: 40 }
+        } else {
+            Self::Unrestricted
+        }
+    }
+
+    /// Returns `id` if it has this format, and otherwise a replacement that depends only on `id`.
     fn normalize(self, id: &str) -> Cow<'_, str> {
         let (max_len, is_allowed): (usize, fn(char) -> bool) = match self {
             Self::Plain { max_len } => (max_len, is_plain),
@@ -134,10 +151,11 @@ impl IdFormat {
             Self::Exactly(length) => (length, |ch| ch.is_ascii_alphanumeric()),
             Self::Unrestricted => return Cow::Borrowed(id),
         };
-        let is_exact = !matches!(self, Self::Exactly(length) if id.len() != length);
-        if is_exact && (1..=max_len).contains(&id.len()) && id.chars().all(is_allowed) {
+        let min_len = if let Self::Exactly(length) = self { length } else { 1 };
+        if (min_len..=max_len).contains(&id.len()) && id.chars().all(is_allowed) {
             return Cow::Borrowed(id);
         }
+
         let hash = stable_hash(id);
         Cow::Owned(match self {
             Self::Exactly(length) => hash.chars().take(length).collect(),
@@ -185,10 +203,13 @@ fn rename_tools(request: &mut Request, max_len: usize) {
     let mut originals = BTreeMap::new();
     let mut rename = |name: &mut String| {
         if let Cow::Owned(renamed) = ids.normalize(name) {
-            originals.insert(renamed.clone(), std::mem::replace(name, renamed));
+            let original = std::mem::replace(name, renamed);
+            originals.insert(name.clone(), original);
         }
     };
-    request.tools.iter_mut().for_each(|tool| rename(&mut tool.name));
+    for tool in &mut request.tools {
+        rename(&mut tool.name);
+    }
     if let Some(ToolChoice::Named(name)) = &mut request.tool_choice {
         rename(name);
     }
@@ -203,7 +224,10 @@ fn rename_tools(request: &mut Request, max_len: usize) {
 /// Adds an instruction to generate JSON, unless the prompt already mentions JSON. "Otherwise the model may end up
 /// getting stuck", according to the `cohere` package's documentation of `response_format`.
 fn add_json_instruction(turns: &mut Vec<Turn>) {
-    let mentions_json = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains("JSON") || text.contains("json"));
+    let mentions_json = |part: &Part| {
+        let Content::Text(text) = &part.content else { return false };
+        text.contains("JSON") || text.contains("json")
+    };
     // Only the turns before the first assistant turn are checked, so that later turns cannot change the cached prefix.
     let opening = turns.iter().take_while(|turn| turn.role != Role::Assistant);
     if !opening.flat_map(|turn| &turn.parts).any(mentions_json) {
@@ -262,7 +286,7 @@ mod tests {
 
     fn adapt_body(body: &Value, wire: Wire, model: &str) -> Request {
         let mut request = (openai_chat::CODEC.decode_request)(body.to_string().as_bytes()).unwrap();
-        adapt(&mut request, wire, (Schema::OpenAi, model)).unwrap();
+        adapt(&mut request, wire, Schema::OpenAi, model).unwrap();
         request
     }
 

@@ -18,8 +18,9 @@ pub(super) fn remove_from_turns(turns: &mut [Turn]) {
     for turn in turns.iter_mut().filter(|turn| turn.role == Role::System) {
         turn.parts.retain_mut(|part| {
             let Content::Text(text) = &mut part.content else { return true };
-            let length = line_length(text.char_indices(), text.len());
-            length.inspect(|length| text.replace_range(..*length, "")).is_none() || !text.is_empty()
+            let Some(length) = line_length(text.char_indices(), text.len()) else { return true };
+            text.replace_range(..length, "");
+            !text.is_empty()
         });
     }
 }
@@ -60,6 +61,11 @@ fn strip(splice: &mut Splice<'_>, json: &[u8]) -> bool {
 fn line_length(chars: impl Iterator<Item = (usize, char)>, length: usize) -> Option<usize> {
     let mut chars = chars.skip_while(|(_, char)| char.is_whitespace());
     let has_prefix = chars.by_ref().take(PREFIX.len()).map(|(_, char)| char).eq(PREFIX.chars());
-    let mut rest = chars.skip_while(|(_, char)| *char != '\n');
-    has_prefix.then(|| rest.find(|(_, char)| !char.is_whitespace()).map_or(length, |(at, _)| at))
+    if !has_prefix {
+        return None;
+    }
+
+    let mut after_line = chars.skip_while(|(_, char)| *char != '\n');
+    let next_text = after_line.find(|(_, char)| !char.is_whitespace());
+    Some(next_text.map_or(length, |(at, _)| at))
 }

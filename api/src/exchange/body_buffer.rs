@@ -21,6 +21,7 @@ impl BodyBuffer {
         self.length += chunk.len();
         self.parts.push(chunk.clone());
         if self.is_over_limit() {
+            // Only the last chunks that together cover the tail are kept.
             let mut length = 0;
             let first = self.parts.iter().rposition(|part| {
                 length += part.len();
@@ -41,7 +42,10 @@ impl BodyBuffer {
 
     /// Returns the complete body, or `None` if it exceeded the limit.
     pub(super) fn take(&mut self) -> Option<Bytes> {
-        let mut parts = (!self.is_over_limit()).then(|| std::mem::take(&mut self.parts))?;
+        if self.is_over_limit() {
+            return None;
+        }
+        let mut parts = std::mem::take(&mut self.parts);
         match parts.len() {
             1 => parts.pop(),
             _ => Some(parts.concat().into()),

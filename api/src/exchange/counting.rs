@@ -119,7 +119,8 @@ pub(super) fn openai_wire(wire: Wire, model: &str) -> Wire {
 /// Translates a counting request from the `client` format to `wire`. Returns `None` if either format cannot be
 /// translated.
 pub(super) fn translate_request(
-    (client, wire): (Wire, Wire),
+    client: Wire,
+    wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
@@ -130,7 +131,9 @@ pub(super) fn translate_request(
     let translated = if from.inner == to.inner {
         Ok((chat, Retained::default()))
     } else {
-        translate((from.inner, to.inner), &{ chat }, peek, target)?
+        let translated = translate(from.inner, to.inner, &chat, peek, target)?;
+        drop(chat); // Lowers the peak memory, because wrapping makes another copy.
+        translated
     };
     Some(translated.map(|(chat, retained)| ((to.wrap_chat)(&Draft::read(chat), target), retained)))
 }

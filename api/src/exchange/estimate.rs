@@ -63,14 +63,14 @@ fn count_with(request: &Request, count: impl Fn(&str) -> u64) -> u64 {
     let turns = request.turns.iter().map(|turn| MESSAGE_TOKENS + parts(&turn.parts, &count));
     let tools = request.tools.iter().map(|tool| self::tool(tool, &count));
     let format = match &request.format {
-        Some(OutputFormat::JsonSchema(format)) => count(format.schema.0.get()),
+        Some(OutputFormat::JsonSchema(format)) => count(format.schema.get()),
         Some(OutputFormat::JsonObject) | None => 0,
     };
     PRIMING_TOKENS + turns.sum::<u64>() + tools.sum::<u64>() + format
 }
 
 fn tool(tool: &Tool, count: &impl Fn(&str) -> u64) -> u64 {
-    let schema = tool.schema.as_ref().map_or(0, |schema| count(schema.0.get()));
+    let schema = tool.schema.as_ref().map_or(0, |schema| count(schema.get()));
     TOOL_TOKENS + count(&tool.name) + count(tool.description.as_deref().unwrap_or_default()) + schema
 }
 

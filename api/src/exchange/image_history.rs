@@ -24,7 +24,8 @@ const MAX_SHORT_IMAGES: usize = 8;
 /// Puts the images of assistant turns where `model` accepts them.
 pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
     let mut short_images = 0;
-    for mut turn in std::mem::replace(turns, Vec::with_capacity(turns.len())) {
+    let original_turns = std::mem::replace(turns, Vec::with_capacity(turns.len()));
+    for mut turn in original_turns {
         let mut moved = Vec::new();
         if turn.role == Role::Assistant {
             parse_markdown(&mut turn.parts, &mut short_images);
@@ -49,17 +50,21 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
 }
 
 /// Converts images that were delivered as Markdown back to image parts. As text, an image would fill the context
-/// window.
+/// window. `short_images` counts the short images of the whole request.
 fn parse_markdown(parts: &mut Vec<Part>, short_images: &mut usize) {
     for mut part in std::mem::take(parts) {
         if let Content::Text(text) = &mut part.content {
             let mut rest = text.as_str();
+            // The text before this offset has been moved to new parts.
             let mut done = 0;
             while let Some((before, image, after)) = Image::split_markdown(rest) {
                 let is_short = image.data.len() < MIN_IMAGE_BYTES;
-                *short_images += usize::from(is_short);
+                if is_short {
+                    *short_images += 1;
+                }
                 if !is_short || *short_images <= MAX_SHORT_IMAGES {
-                    let before = &text[done..text.len() - rest.len() + before.len()];
+                    let image_start = text.len() - rest.len() + before.len();
+                    let before = &text[done..image_start];
                     parts.push(Part::new(Content::Text(before.to_owned()), part.path.clone()));
                     parts.push(Part::new(image.into(), part.path.clone()));
                     done = text.len() - after.len();
@@ -74,6 +79,7 @@ fn parse_markdown(parts: &mut Vec<Part>, short_images: &mut usize) {
     }
 }
 
+/// Whether `model` is known to accept this image in a user turn.
 fn accepts(model: &str, source: &Source) -> bool {
     let is_claude = model.contains("claude");
     let has_vision = is_claude

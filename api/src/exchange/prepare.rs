@@ -112,13 +112,15 @@ pub fn enforced_client_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>)
     let is_ignored = peek.only_max_completion_tokens
         && is_chat
         && fields.max_tokens_field != Some(MaxTokensField::MaxCompletionTokens);
-    peek.output_cap.filter(|_| !is_ignored)
+    if is_ignored { None } else { peek.output_cap }
 }
 
 /// Removes the fields that require the given Anthropic beta features, for a backend that must not receive those betas.
 pub fn without_betas<'a>(body: &Bytes, betas: impl Iterator<Item = &'a str>) -> Bytes {
     let mut draft = Draft::read(body.clone());
-    betas.for_each(|beta| providers::anthropic::remove_beta_field(&mut draft, beta));
+    for beta in betas {
+        providers::anthropic::remove_beta_field(&mut draft, beta);
+    }
     draft.finish().concat()
 }
 
@@ -131,7 +133,7 @@ pub fn prepare(
     target: &Target<'_>,
 ) -> Result<UpstreamRequest, Untranslatable> {
     if let Some(form) = &peek.form {
-        return pass_form((endpoint, form), client_headers, body, (peek, target));
+        return pass_form(endpoint, client_headers, body, form, peek, target);
     }
     let provider = providers::provider(target.schema);
     let client = Wire::of(endpoint);
@@ -151,7 +153,7 @@ pub fn prepare(
 
     let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
     let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
-        let encoded = encode_body((client, wire), body, peek, target);
+        let encoded = encode_body(client, wire, body, peek, target);
         let (body, retained, encoding) =
             encoded.ok_or_else(|| unsupported_endpoint(endpoint, target.schema))??;
         (Draft::read(body), retained, encoding)
@@ -166,6 +168,7 @@ pub fn prepare(
         (draft, Retained::default(), Encoding::default())
     };
     retained.dropped.merge(&peek.dropped);
+
     let forwarded_headers = if translated { None } else { Some(client_headers) };
     let address = Address { client: forwarded_headers, ..target.address(wire, peek) };
     (provider.body)(&mut draft, &address);
@@ -173,14 +176,12 @@ pub fn prepare(
     if !endpoint.only_counts() {
         draft.mutate(target.edits);
     }
+
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
     let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
     if !is_encoded && !names_model(peek, target.model) {
-        added = fit(
-            Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped },
-            wire,
-            target,
-        );
+        let fitting = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
+        added = fit(fitting, wire, target);
     }
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
         added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
@@ -192,19 +193,24 @@ pub fn prepare(
         // Usually the client's cap is low enough, and the body is forwarded unchanged.
         let is_within = |cap| peek.output_cap.is_some_and(|client_cap| client_cap <= cap);
         if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
-            write_cap(&mut draft, (wire, *fields), peek, cap);
+            write_cap(&mut draft, wire, *fields, peek, cap);
             added = added.union(caps_added(wire, *fields));
         }
     }
 
-    let context =
-        ResponseContext::new(client, wire, wants_usage).with_retained(retained).with_encoding(encoding);
+    let response_context = ResponseContext::new(client, wire, wants_usage)
+        .with_retained(retained)
+        .with_encoding(encoding)
+        .with_gathering(gathers)
+        .with_model(target.model)
+        .with_framing(peek)
+        .with_estimate(MediaRequest::from_json(endpoint, body).map(|contents| contents.estimate()));
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
         headers: (provider.headers)(forwarded_headers),
         body: draft.finish(),
         translated,
-        response_context: with_request(context.with_gathering(gathers), (endpoint, body, peek), target),
+        response_context,
         may_fall_back_to_chat: wire == Wire::Responses,
         added,
         output_cap: default_cap.or(target.output_cap),
@@ -236,23 +242,13 @@ fn fit(mut body: Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
     Additions::NONE
 }
 
-/// Adds what the processing of a response needs to know about its request.
-fn with_request(
-    context: ResponseContext,
-    (endpoint, body, peek): (Endpoint, &Bytes, &Peek),
-    target: &Target<'_>,
-) -> ResponseContext {
-    let estimate = MediaRequest::from_json(endpoint, body).map(|contents| contents.estimate());
-    context.with_model(target.model).with_framing(peek).with_estimate(estimate)
-}
-
 /// Writes the gateway's output cap, without scanning the body if that is possible.
-fn write_cap(draft: &mut Draft, (wire, fields): (Wire, ChatFields), peek: &Peek, cap: u64) {
+fn write_cap(draft: &mut Draft, wire: Wire, fields: ChatFields, peek: &Peek, cap: u64) {
     // Messages requests skip the fast path, because the thinking budget must stay below the cap.
     let is_only_edit = !draft.is_changed() && !peek.has_output_cap_field && wire != Wire::Messages;
-    match default_cap_field(wire, fields).filter(|_| is_only_edit) {
-        Some(field) => draft.add(field, cap),
-        None => cap_output(draft, wire, fields, cap),
+    match default_cap_field(wire, fields) {
+        Some(field) if is_only_edit => draft.add(field, cap),
+        Some(_) | None => cap_output(draft, wire, fields, cap),
     }
 }
 
@@ -307,6 +303,7 @@ fn added_by_translation(wire: Wire, peek: &Peek, fields: ChatFields) -> Addition
     }
 }
 
+/// The output cap field that the gateway writes into a chat request.
 fn caps_added(wire: Wire, fields: ChatFields) -> Additions {
     let is = |field| wire == Wire::ChatCompletions && fields.max_tokens_field == Some(field);
     Additions {
@@ -337,10 +334,12 @@ impl Target<'_> {
 
 /// Forwards a multipart form with the upstream's model name and the operator's edits.
 fn pass_form(
-    (endpoint, form): (Endpoint, &Form),
+    endpoint: Endpoint,
     client_headers: &HeaderMap,
     body: &Bytes,
-    (peek, target): (&Peek, &Target<'_>),
+    form: &Form,
+    peek: &Peek,
+    target: &Target<'_>,
 ) -> Result<UpstreamRequest, Untranslatable> {
     let provider = providers::provider(target.schema);
     let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
@@ -351,14 +350,11 @@ fn pass_form(
     }
     draft.mutate(target.edits);
     let estimate = MediaRequest::from_form(endpoint, form, body).estimate();
+    // The content type contains the boundary.
+    let content_type = client_headers.get(CONTENT_TYPE).map(|value| (CONTENT_TYPE, value.clone()));
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
-        // The content type contains the boundary.
-        headers: client_headers
-            .get(CONTENT_TYPE)
-            .map(|form| (CONTENT_TYPE, form.clone()))
-            .into_iter()
-            .collect(),
+        headers: Vec::from_iter(content_type),
         body: draft.finish()?,
         translated: false,
         response_context: ResponseContext::new(wire, wire, peek.wants_usage)
@@ -373,7 +369,8 @@ fn pass_form(
 /// Encodes the body in the upstream's format, with the data needed for the response. Returns `None` if the formats
 /// cannot be translated.
 fn encode_body(
-    (client, wire): (Wire, Wire),
+    client: Wire,
+    wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
@@ -393,10 +390,10 @@ fn encode_body(
         }));
     }
     if counting::envelope(client).is_some() {
-        let request = counting::translate_request((client, wire), body, peek, target)?;
+        let request = counting::translate_request(client, wire, body, peek, target)?;
         return Some(request.map(|(body, retained)| (body, retained, Encoding::default())));
     }
-    let translated = translate((client, wire), body, peek, target)?;
+    let translated = translate(client, wire, body, peek, target)?;
     Some(translated.map(|(body, retained)| (body, retained, Encoding::default())))
 }
 
@@ -415,7 +412,8 @@ pub fn belongs_to(dialect: Dialect, header: &HeaderName) -> bool {
 /// Translates a chat request, and returns the data needed for the response. Returns `None` if either format has no
 /// codec.
 pub(super) fn translate(
-    (client, wire): (Wire, Wire),
+    client: Wire,
+    wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
@@ -432,7 +430,7 @@ pub(super) fn translate(
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
         let hints = dropped_hints::requested(&request);
-        adapt(&mut request, wire, (target.schema, target.model))?;
+        adapt(&mut request, wire, target.schema, target.model)?;
         if client == Wire::Messages && peek.stream {
             request.retained.input_tokens = rough_input_tokens(&request);
         }

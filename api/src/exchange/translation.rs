@@ -143,7 +143,9 @@ impl TranslatedStream {
                     let input = self.retained.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }
-                if let (Event::Text(text), true) = (&mut event, self.retained.is_text_quoted) {
+                if self.retained.is_text_quoted
+                    && let Event::Text(text) = &mut event
+                {
                     self.unquoter.decode(text);
                 }
                 if let Event::ToolCallStarted { name, .. } = &mut event {

@@ -64,7 +64,7 @@ fn rewrite(message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
     match message.kind {
         Kind::Event("chunk") => {
             let event = decode_chunk(message.payload)?;
-            let name = serde_json::from_slice::<Typed<'_>>(&event).map(|read| read.r#type.0.into_owned());
+            let name = serde_json::from_slice::<Typed<'_>>(&event).map(|read| read.r#type.into_string());
             write(&name.unwrap_or_default(), &event, out);
         }
         Kind::Event(name) => write(name, message.payload, out),

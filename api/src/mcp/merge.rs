@@ -46,7 +46,8 @@ impl Page {
 pub fn merge_pages(method: &str, pages: Vec<Page>, (is_stateless, is_complete): (bool, bool)) -> Fields {
     let mut result = Fields::default();
     let next = if let [one] = &pages[..] { one.next.clone() } else { None };
-    let ttl_ms = pages.iter().map(|page| page.ttl_ms.unwrap_or(0)).min().filter(|_| is_complete);
+    // An incomplete list must not be cached.
+    let ttl_ms = if is_complete { pages.iter().map(|page| page.ttl_ms.unwrap_or(0)).min() } else { None };
     let is_public = !pages.is_empty() && pages.iter().all(|page| page.is_public);
     let entries: Vec<_> = pages.into_iter().flat_map(|page| page.entries).collect();
     if let Some(member) = list_member(method) {

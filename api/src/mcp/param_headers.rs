@@ -17,7 +17,9 @@ impl ParamHeaders {
     pub fn read(schema: &Value) -> Self {
         let mut headers = Vec::new();
         let mut unvisited = vec![(Vec::new(), schema)];
-        while let Some((path, schema)) = unvisited.pop().filter(|_| headers.len() < MAX_HEADERS) {
+        while let Some((path, schema)) = unvisited.pop()
+            && headers.len() < MAX_HEADERS
+        {
             for (name, property) in schema["properties"].as_object().into_iter().flatten() {
                 unvisited.push(([&path[..], std::slice::from_ref(name)].concat(), property));
             }

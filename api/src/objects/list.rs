@@ -48,14 +48,25 @@ impl Format {
         // Google omits an empty list.
         let objects: Vec<Value> =
             serde_json::from_value(page.remove(self.objects).unwrap_or(json!([]))).ok()?;
-        let last = objects.last().filter(|_| page.get("has_more") == Some(&Value::Bool(true)));
-        let cursor = last.map(|last| &last[self.id]).or(page.get("nextPageToken")).and_then(Value::as_str);
-        // Anthropic's files have `next_page` instead of `has_more` (`anthropic`, `SyncPageCursor`).
-        let cursors = [("page", page.get("next_page").and_then(Value::as_str)), (self.cursor, cursor)];
-        let next = cursors.into_iter().find_map(|(name, cursor)| {
-            Some((name.to_owned(), cursor.filter(|cursor| !cursor.is_empty())?.to_owned()))
-        });
+        let next = self.next_page(&page, &objects);
         Some((objects, next))
+    }
+
+    /// The query parameter that requests the page after `page`, whose objects are `objects`.
+    fn next_page(self, page: &serde_json::Map<String, Value>, objects: &[Value]) -> Option<Parameter> {
+        // Anthropic's files have `next_page` instead of `has_more` (`anthropic`, `SyncPageCursor`).
+        if let Some(token) = page.get("next_page").and_then(Value::as_str)
+            && !token.is_empty()
+        {
+            return Some(("page".to_owned(), token.to_owned()));
+        }
+
+        let has_more = page.get("has_more") == Some(&Value::Bool(true));
+        let cursor = match objects.last() {
+            Some(last) if has_more => last[self.id].as_str()?,
+            Some(_) | None => page.get("nextPageToken")?.as_str()?,
+        };
+        if cursor.is_empty() { None } else { Some((self.cursor.to_owned(), cursor.to_owned())) }
     }
 }
 
@@ -107,37 +118,43 @@ impl Query {
     /// Returns the requested page of `objects`, in which each account's objects are newest first. If the cursor's object
     /// has been deleted, the list starts again, which suits a client that deletes what it lists.
     pub fn page(&self, format: Format, mut objects: Vec<Value>) -> Value {
-        // OpenAI's times are numbers, and the others' are RFC 3339 in UTC.
-        let time = |time: &Value| (time.as_u64(), time.as_str().map(str::to_owned));
-        objects.sort_by_cached_key(|object| {
-            Reverse(time(
-                object
-                    .get("created_at")
-                    .or(object.get("createTime"))
-                    .unwrap_or(&object["metadata"]["createTime"]),
-            ))
-        });
+        objects.sort_by_cached_key(|object| Reverse(creation_time(object)));
         if self.is_ascending {
             objects.reverse();
         }
+
         let position = |id: &String| objects.iter().position(|object| object[format.id] == **id);
         let start = self.after.as_ref().and_then(position).map_or(0, |at| at + 1);
         let end = self.before.as_ref().and_then(position).unwrap_or(objects.len()).max(start);
         let length = self.limit.min(end - start);
         let is_backwards = self.before.is_some() && self.after.is_none();
         let data = if is_backwards { &objects[end - length..end] } else { &objects[start..start + length] };
-        let [first, last] = [data.first(), data.last()].map(|object| object.map(|object| &object[format.id]));
+
+        let first_id = data.first().map(|object| &object[format.id]);
+        let last_id = data.last().map(|object| &object[format.id]);
         let has_more = length < end - start;
-        let next_page = last.filter(|_| has_more && !is_backwards);
-        if format.objects != "data" {
-            let token = next_page.map(|token| ("nextPageToken", token.clone()));
-            return [(format.objects, json!(data))].into_iter().chain(token).collect();
+        let next_page = if has_more && !is_backwards { last_id } else { None };
+
+        let is_gemini = format.objects != "data";
+        if is_gemini {
+            let mut page = json!({format.objects: data});
+            if let Some(token) = next_page {
+                page["nextPageToken"] = token.clone();
+            }
+            return page;
         }
         json!({
-            "object": "list", "data": data, "first_id": first, "last_id": last,
+            "object": "list", "data": data, "first_id": first_id, "last_id": last_id,
             "has_more": has_more, "next_page": next_page,
         })
     }
+}
+
+/// A key that sorts objects by their creation time. OpenAI's times are numbers, and the others' are RFC 3339 in UTC.
+fn creation_time(object: &Value) -> (Option<u64>, Option<String>) {
+    let time =
+        object.get("created_at").or(object.get("createTime")).unwrap_or(&object["metadata"]["createTime"]);
+    (time.as_u64(), time.as_str().map(str::to_owned))
 }
 
 #[cfg(test)]

@@ -131,6 +131,7 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
     if !verb.is_empty() {
         given.push(verb);
     }
+
     let is_match = |(pattern, given): (&str, &&str)| {
         pattern == *given || pattern == "%" || (matches!(pattern, "$" | "*") && is_plain(given))
     };
@@ -138,22 +139,20 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         pattern.split('/').count() == given.len() && pattern.split('/').zip(&given).all(is_match)
     })?;
     let Some((_, action)) = methods.iter().find(|(allowed, _)| allowed == method) else {
-        return Some(Err(methods.first()?.0.clone()));
+        let (allowed, _) = methods.first()?;
+        return Some(Err(allowed.clone()));
     };
+
     let segment = |(pattern, given): (&str, &str)| {
         if pattern == "$" { Segment::Id(given.to_owned()) } else { Segment::Text(given.to_owned()) }
     };
     let segments = pattern.split('/').zip(given).map(segment).collect();
-    Some(Ok(Route {
-        dialect,
-        action: *action,
-        collection: if *action == Action::CreateBatch || pattern.starts_with("messages/") {
-            "batches"
-        } else {
-            pattern.trim_start_matches("upload/").split('/').next()?
-        },
-        segments,
-    }))
+    let collection = if *action == Action::CreateBatch || pattern.starts_with("messages/") {
+        "batches"
+    } else {
+        pattern.trim_start_matches("upload/").split('/').next()?
+    };
+    Some(Ok(Route { dialect, action: *action, collection, segments }))
 }
 
 /// Whether a segment cannot lead an upstream to another path, however it decodes and normalizes it.
@@ -199,7 +198,7 @@ impl Api<'_> {
     }
 
     /// The path and query of an endpoint. The endpoints are siblings of the backend's Responses, Messages or cache endpoint.
-    pub fn path(self, segments: &[&str], query: &[(String, String)]) -> Result<String, Untranslatable> {
+    pub fn path(self, mut segments: &[&str], query: &[(String, String)]) -> Result<String, Untranslatable> {
         let Self { schema, version, prefix, has_project: _ } = self;
         let wire = if schema == Schema::Anthropic {
             Wire::Messages
@@ -213,11 +212,13 @@ impl Api<'_> {
         let sibling = (providers::provider(schema).path)(&address)?;
         let (sibling, own_query) = sibling.split_once('?').unwrap_or((&sibling, ""));
         let mut path = sibling.strip_suffix(wire.path()).unwrap_or(sibling).to_owned();
+
         // Google's upload paths have their own root, before the version.
-        let segments = segments
-            .strip_prefix(&["upload"])
-            .inspect(|_| path.insert_str(path.rfind('/').unwrap_or(0), "/upload"))
-            .unwrap_or(segments);
+        if let ["upload", rest @ ..] = segments {
+            let version_start = path.rfind('/').unwrap_or(0);
+            path.insert_str(version_start, "/upload");
+            segments = rest;
+        }
         for segment in segments {
             let (separator, segment) = segment.strip_prefix(':').map_or(("/", *segment), |verb| (":", verb));
             path.extend([separator, &providers::encoded(segment)]);

@@ -99,7 +99,7 @@ impl StreamObserver for ChoicesObserver {
         };
         if self.id.is_empty() {
             self.id.push_str(&chunk.id);
-            self.created = chunk.created.0.unwrap_or(0);
+            self.created = chunk.created.or_zero();
         }
         self.started |= chunk.choices.started;
         self.finished |= chunk.choices.finished;
@@ -109,11 +109,11 @@ impl StreamObserver for ChoicesObserver {
         let action = match self.usage_chunk {
             // OpenAI's SDKs raise an error only for a top-level `error`.
             _ if (is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed())
-                && !chunk.error.0 =>
+                && !chunk.error.is_set =>
             {
                 EventAction::Fail
             }
-            UsageChunk::Hidden if has_usage && chunk.choices.is_empty_list && !chunk.error.0 => {
+            UsageChunk::Hidden if has_usage && chunk.choices.is_empty_list && !chunk.error.is_set => {
                 EventAction::Hide
             }
             UsageChunk::Hidden | UsageChunk::Shown => EventAction::Pass,
@@ -192,7 +192,7 @@ impl Chunk<'_> {
         stats.record_model(&self.model);
         stats.record_tier(self.service_tier);
         stats.record_output(self.choices.output_bytes);
-        if self.error.0 || self.choices.has_error || is_error_type(&self.object) {
+        if self.error.is_set || self.choices.has_error || is_error_type(&self.object) {
             stats.fail(|| ApiError::from_event(json));
         } else if let Some(failure) = &self.choices.failure {
             stats.fail(|| ApiError::clone(failure));
@@ -266,27 +266,29 @@ struct CallArguments {
 
 /// The total argument bytes of all tool calls.
 #[derive(Default)]
-struct ToolCalls(u64);
+struct ToolCalls {
+    bytes: u64,
+}
 
 impl Choice<'_> {
     fn output_bytes(&self) -> u64 {
         let message =
             |message: &Option<ChoiceMessage>| message.as_ref().map_or(0, ChoiceMessage::output_bytes);
-        self.text.0 + message(&self.delta) + message(&self.message)
+        self.text.bytes + message(&self.delta) + message(&self.message)
     }
 }
 
 impl ChoiceMessage {
     fn output_bytes(&self) -> u64 {
-        let reasoning = self.reasoning.0.max(self.reasoning_content.0);
+        let reasoning = self.reasoning.bytes.max(self.reasoning_content.bytes);
         let call = self.function_call.as_ref().map_or(0, CallArguments::output_bytes);
-        self.content.0 + self.refusal.0 + reasoning + self.tool_calls.0 + call
+        self.content.bytes + self.refusal.bytes + reasoning + self.tool_calls.bytes + call
     }
 }
 
 impl CallArguments {
     fn output_bytes(&self) -> u64 {
-        self.arguments.0 + self.input.0
+        self.arguments.bytes + self.input.bytes
     }
 }
 
@@ -313,11 +315,11 @@ impl<'de> Visitor<'de> for ChoicesVisitor {
         let mut choices = Choices { is_empty_list: true, ..Choices::default() };
         while let Some(choice) = seq.next_element::<Choice<'de>>()? {
             // Choices above index 127 share the last bit. No provider allows that many.
-            let bit = 1_u128 << choice.index.0.unwrap_or(0).min(u64::from(u128::BITS - 1));
+            let bit = 1_u128 << choice.index.or_zero().min(u64::from(u128::BITS - 1));
             choices.is_empty_list = false;
             choices.started |= bit;
-            choices.has_audio |= choice.delta.as_ref().is_some_and(|delta| delta.audio.0);
-            choices.has_error |= choice.error.0;
+            choices.has_audio |= choice.delta.as_ref().is_some_and(|delta| delta.audio.is_present);
+            choices.has_error |= choice.error.is_set;
             if let Some(reason) = &choice.finish_reason {
                 choices.finished |= bit;
                 choices.failure = choices.failure.or_else(|| stop_reason(reason).err().map(Box::new));
@@ -344,7 +346,7 @@ impl<'de> Visitor<'de> for ToolCallsVisitor {
     }
 
     fn visit_unit<E>(self) -> Result<ToolCalls, E> {
-        Ok(ToolCalls(0))
+        Ok(ToolCalls { bytes: 0 })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<ToolCalls, A::Error> {
@@ -353,6 +355,6 @@ impl<'de> Visitor<'de> for ToolCallsVisitor {
             bytes +=
                 [call.function, call.custom].iter().flatten().map(CallArguments::output_bytes).sum::<u64>();
         }
-        Ok(ToolCalls(bytes))
+        Ok(ToolCalls { bytes })
     }
 }

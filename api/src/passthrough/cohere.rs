@@ -28,10 +28,10 @@ impl StreamObserver for CohereObserver {
             }
             return EventAction::Pass;
         };
-        let index = parsed.index.0.unwrap_or(0);
+        let index = parsed.index.or_zero();
         match &*parsed.r#type {
             "content-delta" | "tool-plan-delta" | "tool-call-delta" => {
-                stats.record_output(parsed.delta.map_or(0, |delta| delta.message.0));
+                stats.record_output(parsed.delta.map_or(0, |delta| delta.message.bytes));
             }
             "content-start" => self.open = Some(("content-end", index)),
             "tool-call-start" => self.open = Some(("tool-call-end", index)),
@@ -133,8 +133,8 @@ impl ChatResponse<'_> {
     pub(super) fn record(&self, stats: &mut ResponseStats) {
         let Message { tool_plan, content, tool_calls } = &self.message;
         let content_bytes: u64 = content.iter().flatten().map(Part::output_bytes).sum();
-        let argument_bytes: u64 = tool_calls.iter().flatten().map(|call| call.function.arguments.0).sum();
-        stats.record_output(tool_plan.0 + content_bytes + argument_bytes);
+        let argument_bytes: u64 = tool_calls.iter().flatten().map(|call| call.function.arguments.bytes).sum();
+        stats.record_output(tool_plan.bytes + content_bytes + argument_bytes);
         stats.usage = self.usage.map(Usage::from);
         stats.record_stop(dialects::cohere_chat::stop_reason(&self.finish_reason));
     }

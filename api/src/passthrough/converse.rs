@@ -71,8 +71,8 @@ impl Block {
     fn output_bytes(&self) -> u64 {
         let reasoning =
             self.reasoning_content.as_ref().and_then(|reasoning| reasoning.reasoning_text.as_ref());
-        self.text.0
-            + reasoning.map_or(0, |reasoning| reasoning.text.0)
-            + self.tool_use.as_ref().map_or(0, |call| call.input.0)
+        self.text.bytes
+            + reasoning.map_or(0, |reasoning| reasoning.text.bytes)
+            + self.tool_use.as_ref().map_or(0, |call| call.input.bytes)
     }
 }

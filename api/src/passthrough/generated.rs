@@ -46,15 +46,20 @@ impl StreamObserver for GeminiObserver {
         for candidate in chunk.candidates.iter().flatten() {
             let bit = 1_u128.checked_shl(candidate.index()).unwrap_or(0);
             self.started |= bit;
-            stats.has_other_output |= candidate.parts().any(|part| part.inline_data.0);
-            self.finished |= if candidate.finish_reason.is_some() { bit } else { 0 };
+            stats.has_other_output |= candidate.parts().any(|part| part.inline_data.is_present);
+            if candidate.finish_reason.is_some() {
+                self.finished |= bit;
+            }
         }
-        let is_blocked = chunk.prompt_feedback.as_ref().is_some_and(|feedback| feedback.block_reason.0);
+        // A blocked prompt gets no candidates, and counts as one that has finished.
+        let is_blocked =
+            chunk.prompt_feedback.as_ref().is_some_and(|feedback| feedback.block_reason.is_present);
         if is_blocked && chunk.candidates.as_ref().is_none_or(Vec::is_empty) {
             self.started = 1;
             self.finished = 1;
         }
         stats.stopped = self.all_finished();
+
         chunk.record(&event.data, stats);
         searches::record(Wire::GenerateContent, &event.data, &mut stats.searches);
         modalities::record(Wire::GenerateContent, &event.data, &mut stats.modalities);
@@ -152,7 +157,7 @@ struct Feedback {
 
 impl Candidate<'_> {
     fn index(&self) -> u32 {
-        u32::try_from(self.index.0.unwrap_or(0)).unwrap_or(u32::MAX)
+        u32::try_from(self.index.or_zero()).unwrap_or(u32::MAX)
     }
 
     fn output_bytes(&self) -> u64 {
@@ -166,7 +171,9 @@ impl Candidate<'_> {
 
 impl Part {
     fn output_bytes(&self) -> u64 {
-        self.text.0 + self.executable_code.0 + self.function_call.as_ref().map_or(0, |call| call.args.0)
+        self.text.bytes
+            + self.executable_code.bytes
+            + self.function_call.as_ref().map_or(0, |call| call.args.bytes)
     }
 }
 
@@ -174,10 +181,11 @@ impl Chunk<'_> {
     /// `json` is the text of the chunk.
     fn record(&self, json: &[u8], stats: &mut ResponseStats) {
         // The other candidates of a response are still useful if one fails.
-        let only = self.candidates.as_ref().filter(|all| all.len() == 1).and_then(|all| all.first());
-        if self.error.0 {
+        if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
-        } else if let Some(reason) = only.and_then(|candidate| candidate.finish_reason.as_ref()) {
+        } else if let Some([only]) = self.candidates.as_deref()
+            && let Some(reason) = &only.finish_reason
+        {
             stats.record_stop(dialects::gemini::stop_reason(reason));
         }
         stats.record_model(&self.model_version);

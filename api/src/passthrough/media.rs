@@ -37,12 +37,12 @@ impl StreamObserver for MediaObserver {
             stats.record_unparsed(&event.data);
             return EventAction::Pass;
         };
-        if parsed.error.0 || &*parsed.r#type == "error" {
+        if parsed.error.is_present || &*parsed.r#type == "error" {
             stats.fail(|| ApiError::from_event(&event.data));
             return EventAction::Pass;
         }
         stats.record_model(&parsed.model);
-        stats.output_bytes += parsed.delta.0 + parsed.choices.0;
+        stats.output_bytes += parsed.delta.bytes + parsed.choices.bytes;
         stats.output_events += 1;
         if let Some(usage) = parsed.usage {
             record_usage(usage, stats);
@@ -75,8 +75,8 @@ pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde
     }
     let transcript: Transcript<'_> = serde_json::from_slice(body)?;
     stats.record_model(&transcript.model);
-    stats.record_output(transcript.text.0);
-    stats.failed |= transcript.error.0;
+    stats.record_output(transcript.text.bytes);
+    stats.failed |= transcript.error.is_present;
     record_seconds(transcript.duration, stats);
     record_duration(std::str::from_utf8(body).unwrap_or_default(), "duration", stats);
     if let Some(usage) = transcript.usage {
@@ -91,7 +91,8 @@ fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
     for name in ["seconds", "prompt_audio_seconds"] {
         record_duration(raw.get(), name, stats);
     }
-    if let Ok(DurationUsage { seconds: seconds @ Count(Some(_)) }) = serde_json::from_str(raw.get()) {
+    if let Ok(DurationUsage { seconds: seconds @ Count { value: Some(_) } }) = serde_json::from_str(raw.get())
+    {
         return record_seconds(seconds, stats);
     }
     let Ok(tokens) = serde_json::from_str::<OpenAiTokens>(raw.get()) else { return };
@@ -111,7 +112,7 @@ fn record_duration(object: &str, name: &str, stats: &mut ResponseStats) {
 }
 
 fn record_seconds(seconds: Count, stats: &mut ResponseStats) {
-    if let Count(Some(seconds)) = seconds {
+    if let Some(seconds) = seconds.value {
         let output = stats.estimate.map_or(0, |estimate| estimate.output);
         stats.estimate = Some(media::MediaEstimate { input: media::audio_tokens(seconds), output });
     }

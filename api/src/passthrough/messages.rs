@@ -38,7 +38,7 @@ impl StreamObserver for MessagesObserver {
         match &*parsed.r#type {
             "content_block_delta" => stats.record_output(parsed.delta.unwrap_or_default().output_bytes()),
             "content_block_start" => {
-                self.open_block = Some(parsed.index.0.unwrap_or(0));
+                self.open_block = Some(parsed.index.or_zero());
                 stats.has_other_output |= !stats.has_output()
                     && parsed.content_block.is_some_and(|block| block.r#type.ends_with("tool_use"));
             }
@@ -123,7 +123,7 @@ struct Delta {
 
 impl Delta {
     fn output_bytes(self) -> u64 {
-        self.text.0 + self.thinking.0 + self.partial_json.0
+        self.text.bytes + self.thinking.bytes + self.partial_json.bytes
     }
 }
 

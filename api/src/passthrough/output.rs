@@ -49,7 +49,9 @@ impl Output {
             return Bytes::from_static(b"[]");
         }
         let mut items = self.done.clone();
-        if let Some(current) = self.current.clone().filter(|_| !self.text.is_empty()) {
+        if !self.text.is_empty()
+            && let Some(current) = self.current.clone()
+        {
             let content = format!(
                 r#"[{{"type":"output_text","text":"{}","annotations":[],"logprobs":[]}}]"#,
                 self.text

@@ -43,7 +43,7 @@ impl StreamObserver for ResponsesObserver {
             stats.record_unparsed(&event.data);
             return EventAction::Pass;
         };
-        self.next_sequence = parsed.sequence_number.0.unwrap_or(self.next_sequence).saturating_add(1);
+        self.next_sequence = parsed.sequence_number.value.unwrap_or(self.next_sequence).saturating_add(1);
         stats.record_output(parsed.output_bytes());
         if !stats.has_output() {
             stats.has_other_output = parsed.has_other_output();
@@ -146,7 +146,7 @@ impl StreamEvent<'_> {
     fn output_bytes(&self) -> u64 {
         if self.r#type.ends_with(".delta") && &*self.r#type != "response.audio.delta" {
             let delta = self.delta.and_then(|delta| serde_json::from_str::<TextBytes>(delta.get()).ok());
-            delta.map_or(0, |delta| delta.0)
+            delta.map_or(0, |delta| delta.bytes)
         } else {
             0
         }
@@ -174,10 +174,10 @@ impl Response<'_> {
         stats.record_model(&self.model);
         stats.in_background = matches!(&*self.status, "queued" | "in_progress");
         if stats.response_id.is_none() && self.id.starts_with("resp") {
-            stats.response_id = Some(self.id.0.clone().into_owned());
+            stats.response_id = Some(self.id.to_string());
         }
         stats.record_tier(self.service_tier);
-        if self.error.0 {
+        if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
         }
         stats.record_stop(stop_reason(&self.status, None));

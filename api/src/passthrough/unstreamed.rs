@@ -126,13 +126,13 @@ pub(super) struct Part {
 impl OutputItem {
     fn output_bytes(&self) -> u64 {
         let parts = [&self.content, &self.summary].into_iter().flatten().flatten();
-        parts.map(Part::output_bytes).sum::<u64>() + self.arguments.0 + self.input.0
+        parts.map(Part::output_bytes).sum::<u64>() + self.arguments.bytes + self.input.bytes
     }
 }
 
 impl Part {
     pub(super) fn output_bytes(&self) -> u64 {
-        self.text.0 + self.refusal.0 + self.thinking.0 + self.input.0
+        self.text.bytes + self.refusal.bytes + self.thinking.bytes + self.input.bytes
     }
 }
 
@@ -150,7 +150,7 @@ struct Message<'a> {
 
 impl Message<'_> {
     fn record(&self, json: &[u8], stats: &mut ResponseStats) {
-        if self.error.0 {
+        if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
         }
         stats.record_model(&self.model);

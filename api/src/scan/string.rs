@@ -132,10 +132,13 @@ fn plain_prefix(text: &[u8]) -> usize {
     let is_plain = |pair: &&[[u8; BLOCK_BYTES]; 2]| {
         let [one, other] = pair.map(u8x32::from_array);
         let lowest = (one ^ bit).min(other ^ bit);
-        (lowest.min(quote).simd_eq(lowest) | one.simd_eq(backslash) | other.simd_eq(backslash)).to_bitmask()
-            == 0
+        let quotes_and_controls = lowest.min(quote).simd_eq(lowest);
+        let backslashes = one.simd_eq(backslash) | other.simd_eq(backslash);
+        (quotes_and_controls | backslashes).to_bitmask() == 0
     };
-    2 * BLOCK_BYTES * text.as_chunks().0.as_chunks().0.iter().take_while(is_plain).count()
+    let (blocks, _) = text.as_chunks();
+    let (pairs, _) = blocks.as_chunks();
+    2 * BLOCK_BYTES * pairs.iter().take_while(is_plain).count()
 }
 
 /// The first block of `text`, padded with spaces.

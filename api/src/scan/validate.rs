@@ -27,7 +27,7 @@ pub(crate) fn object<'a>(
     (skip_space(bytes, end) == bytes.len()).then_some(())
 }
 
-/// `depth` more arrays and objects may be opened.
+/// Validates the value at `start`, and returns its end. It may have `depth` levels of arrays and objects.
 fn value_end(text: &[u8], start: usize, depth: usize, index: &mut BodyIndex) -> Option<usize> {
     let literal = |word: &[u8]| text[start..].starts_with(word).then_some(start + word.len());
     match text.get(start)? {
@@ -41,12 +41,14 @@ fn value_end(text: &[u8], start: usize, depth: usize, index: &mut BodyIndex) -> 
         open @ (b'{' | b'[') => {
             let end = if *open == b'{' {
                 items_end(text, start + 1, b'}', |name| {
-                    value_end(text, member_value(text, name)?.1, depth - 1, index)
+                    let (_, value) = member_value(text, name)?;
+                    value_end(text, value, depth - 1, index)
                 })
             } else {
                 items_end(text, start + 1, b']', |value| value_end(text, value, depth - 1, index))
-            };
-            end.inspect(|end| index.add(start..*end, None))
+            }?;
+            index.add(start..end, None);
+            Some(end)
         }
         b't' => literal(b"true"),
         b'f' => literal(b"false"),
@@ -81,7 +83,7 @@ fn member_value(text: &[u8], name: usize) -> Option<(usize, usize)> {
     Some((end, skip_space(text, after(text, skip_space(text, end), b':')?)))
 }
 
-/// RFC 8259, section 6.
+/// Validates the number at `start` (RFC 8259, section 6), and returns its end.
 fn number_end(text: &[u8], start: usize) -> Option<usize> {
     let digits_end = |from: usize| {
         let count = text[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -93,7 +95,8 @@ fn number_end(text: &[u8], start: usize) -> Option<usize> {
         at = digits_end(fraction)?;
     }
     if matches!(text.get(at), Some(b'e' | b'E')) {
-        at = digits_end(at + 1 + usize::from(matches!(text.get(at + 1), Some(b'+' | b'-'))))?;
+        let has_sign = matches!(text.get(at + 1), Some(b'+' | b'-'));
+        at = digits_end(if has_sign { at + 2 } else { at + 1 })?;
     }
     Some(at)
 }

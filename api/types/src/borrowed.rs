@@ -16,6 +16,13 @@ use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Vis
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Text<'a>(pub Cow<'a, str>);
 
+impl Text<'_> {
+    /// Converts the text to an owned string. It is copied only if it was borrowed.
+    pub fn into_string(self) -> String {
+        self.0.into_owned()
+    }
+}
+
 impl Deref for Text<'_> {
     type Target = str;
 
@@ -28,15 +35,31 @@ impl Deref for Text<'_> {
 ///
 /// Some providers send content and reasoning as lists of parts where others send one string.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TextBytes(pub u64);
+pub struct TextBytes {
+    /// The decoded length in UTF-8.
+    pub bytes: u64,
+}
 
 /// A token count. Fractions are truncated, and values that are not numbers become `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Count(pub Option<u64>);
+pub struct Count {
+    /// The count, if the JSON value is a number.
+    pub value: Option<u64>,
+}
+
+impl Count {
+    /// The count, or 0 if there is none.
+    pub fn or_zero(self) -> u64 {
+        self.value.unwrap_or(0)
+    }
+}
 
 /// Whether a value is present and not null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Present(pub bool);
+pub struct Present {
+    /// False for a missing member and for `null`.
+    pub is_present: bool,
+}
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -52,7 +75,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let convert = |value: Visited<'de, '_>| match value {
-            Visited::Number(number) => Self(Some(number)),
+            Visited::Number(number) => Self { value: Some(number) },
             Visited::Borrowed(_) | Visited::Transient(_) | Visited::Other => Self::default(),
         };
         deserializer.deserialize_any(LenientVisitor { if_null: Self::default(), convert })
@@ -61,7 +84,8 @@ impl<'de> Deserialize<'de> for Count {
 
 impl<'de> Deserialize<'de> for Present {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LenientVisitor { if_null: Self(false), convert: |_| Self(true) })
+        let convert = |_: Visited<'de, '_>| Self { is_present: true };
+        deserializer.deserialize_any(LenientVisitor { if_null: Self { is_present: false }, convert })
     }
 }
 
@@ -149,43 +173,43 @@ impl<'de> Visitor<'de> for TextBytesVisitor {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<TextBytes, E> {
-        Ok(TextBytes(text.len() as u64))
+        Ok(TextBytes { bytes: text.len() as u64 })
     }
 
     fn visit_unit<E>(self) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_u64<E>(self, _: u64) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_i64<E>(self, _: i64) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_f64<E>(self, _: f64) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<TextBytes, A::Error> {
         let mut sum = 0;
-        while let Some(TextBytes(bytes)) = seq.next_element()? {
+        while let Some(TextBytes { bytes }) = seq.next_element()? {
             sum += bytes;
         }
-        Ok(TextBytes(sum))
+        Ok(TextBytes { bytes: sum })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<TextBytes, A::Error> {
         let mut sum = 0;
-        while let Some((_, TextBytes(bytes))) = map.next_entry::<IgnoredAny, _>()? {
+        while let Some((_, TextBytes { bytes })) = map.next_entry::<IgnoredAny, _>()? {
             sum += bytes;
         }
-        Ok(TextBytes(sum))
+        Ok(TextBytes { bytes: sum })
     }
 }
 
@@ -210,9 +234,13 @@ mod tests {
         ];
         for (json, text, count, present, bytes) in cases {
             assert_eq!(&*serde_json::from_str::<Text<'_>>(json).unwrap(), text, "{json}");
-            assert_eq!(serde_json::from_str::<Count>(json).unwrap(), Count(count), "{json}");
-            assert_eq!(serde_json::from_str::<Present>(json).unwrap(), Present(present), "{json}");
-            assert_eq!(serde_json::from_str::<TextBytes>(json).unwrap(), TextBytes(bytes), "{json}");
+            assert_eq!(serde_json::from_str::<Count>(json).unwrap(), Count { value: count }, "{json}");
+            assert_eq!(
+                serde_json::from_str::<Present>(json).unwrap(),
+                Present { is_present: present },
+                "{json}"
+            );
+            assert_eq!(serde_json::from_str::<TextBytes>(json).unwrap(), TextBytes { bytes }, "{json}");
         }
     }
 }

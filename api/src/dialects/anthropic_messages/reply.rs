@@ -14,8 +14,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         return Err(Malformed::at("content", message));
     };
     Ok(Reply {
-        id: message.id.0.into_owned(),
-        model: message.model.0.into_owned(),
+        id: message.id.into_string(),
+        model: message.model.into_string(),
         created_s: 0,
         blocks: content.into_iter().filter_map(decode_block).collect(),
         stop: Stop {

@@ -77,15 +77,17 @@ pub(crate) fn adapt_schemas(request: &mut Request) -> Result<(), Untranslatable>
             }
             Err(_) => {
                 let instruction = "Answer with JSON that matches this schema, and nothing else:";
-                let text = format!("{instruction}\n{}", response_schema.schema.0.get());
+                let text = format!("{instruction}\n{}", response_schema.schema.get());
                 request.turns.push(Turn::from_text(Role::System, text));
                 request.format = None;
             }
         }
     }
     for tool in request.tools.iter_mut().filter(|tool| tool.strict == Some(true)) {
-        let adapted =
-            tool.schema.as_ref().filter(|_| capacity.tools > 0).and_then(|schema| capacity.take(schema).ok());
+        let adapted = match &tool.schema {
+            Some(schema) if capacity.tools > 0 => capacity.take(schema).ok(),
+            Some(_) | None => None,
+        };
         match adapted {
             Some(schema) => {
                 tool.schema = Some(schema);
@@ -105,10 +107,14 @@ struct StrictCapacity {
 }
 
 impl StrictCapacity {
+    /// Adapts a schema, and subtracts what it uses from the limits.
     fn take(&mut self, schema: &Json) -> Result<Json, UnsupportedSchema> {
-        let AdaptedSchema { schema, optional_properties: optional, unions } = adapt(schema)?;
-        let remaining = self.optional_properties.checked_sub(optional).zip(self.unions.checked_sub(unions));
-        (self.optional_properties, self.unions) = remaining.ok_or(UnsupportedSchema::TooComplex)?;
+        let AdaptedSchema { schema, optional_properties, unions } = adapt(schema)?;
+        if optional_properties > self.optional_properties || unions > self.unions {
+            return Err(UnsupportedSchema::TooComplex);
+        }
+        self.optional_properties -= optional_properties;
+        self.unions -= unions;
         Ok(schema)
     }
 }
@@ -127,7 +133,7 @@ struct AdaptedSchema {
 fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
     let mut adapter = SchemaAdapter::default();
     let root: Members<'_> =
-        serde_json::from_str(abridged(schema.0.get())).map_err(|_| UnsupportedSchema::Invalid)?;
+        serde_json::from_str(abridged(schema.get())).map_err(|_| UnsupportedSchema::Invalid)?;
     for definitions in ["$defs", "definitions"] {
         if let Some(Members(named)) =
             root.get(definitions).and_then(|json| serde_json::from_str(abridged(json.get())).ok())
@@ -140,13 +146,13 @@ fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
         return Err(UnsupportedSchema::Recursive);
     }
     let text = adapter.schema(schema.0.as_ref(), 0)?;
-    // Texts are compared, so that only one tree exists at a time.
+    // An unchanged schema keeps its bytes. Texts are compared, so that only one tree exists at a time.
     let normalized = |text: &str| {
         let mut value: Value = serde_json::from_str(text).ok()?;
         value.sort_all_objects();
         Some(crate::dialects::to_sized_json(&value, text.len()))
     };
-    let schema = if normalized(&text) == normalized(schema.0.get()) {
+    let schema = if normalized(&text) == normalized(schema.get()) {
         schema.clone()
     } else {
         RawValue::from_string(text).map(Json).map_err(|_| UnsupportedSchema::Invalid)?
@@ -200,7 +206,9 @@ impl<'a> SchemaAdapter<'a> {
         // Kahn's algorithm: remove the definitions to which nothing refers. Only a cycle remains.
         let mut referrers: BTreeMap<&str, usize> = targets.keys().map(|name| (*name, 0)).collect();
         for target in targets.values().flatten() {
-            referrers.get_mut(target.as_str()).into_iter().for_each(|count| *count += 1);
+            if let Some(count) = referrers.get_mut(target.as_str()) {
+                *count += 1;
+            }
         }
         let mut unused: Vec<String> =
             referrers.iter().filter(|(_, count)| **count == 0).map(|(name, _)| (*name).to_owned()).collect();
@@ -208,13 +216,16 @@ impl<'a> SchemaAdapter<'a> {
             for target in targets.remove(name.as_str()).unwrap_or_default() {
                 if let Some(count) = referrers.get_mut(target.as_str()) {
                     *count -= 1;
-                    unused.extend((*count == 0).then_some(target));
+                    if *count == 0 {
+                        unused.push(target);
+                    }
                 }
             }
         }
         !targets.is_empty()
     }
 
+    /// Adapts one schema and its subschemas, and returns the new JSON.
     fn schema(&mut self, schema: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
         if depth > MAX_DEPTH {
             return Err(UnsupportedSchema::Invalid);
@@ -393,7 +404,7 @@ mod tests {
     fn adapt_text(schema: &str) -> Result<(String, usize, usize), UnsupportedSchema> {
         let schema = Json(RawValue::from_string(schema.to_owned()).unwrap());
         adapt(&schema).map(|AdaptedSchema { schema, optional_properties: optional, unions }| {
-            (schema.0.get().to_owned(), optional, unions)
+            (schema.get().to_owned(), optional, unions)
         })
     }
 

@@ -58,7 +58,7 @@ impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let read: EventRead<'_> = parse(data, "Anthropic Messages stream event")?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
-        let block = read.index.0.unwrap_or(0);
+        let block = read.index.or_zero();
         match kind {
             "message_start" => self.start(read.message, out),
             "content_block_start" => self.open(block, read.content_block, out),
@@ -81,8 +81,8 @@ impl Decoder {
             self.usage.update(usage);
         }
         out.push(Event::Started {
-            id: message.id.0.into_owned(),
-            model: message.model.0.into_owned(),
+            id: message.id.into_string(),
+            model: message.model.into_string(),
             created_s: 0,
             usage: message.usage.is_some().then(|| self.usage.usage()),
         });

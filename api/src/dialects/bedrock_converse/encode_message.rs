@@ -100,7 +100,7 @@ impl CachePoint {
     /// Converts Anthropic's `cache_control`. The TTL is omitted unless it is one hour, because five minutes is the
     /// default.
     pub(super) fn of(marker: &Json) -> Self {
-        let ttl = scan::member(marker.0.get().as_bytes(), "ttl").and_then(scan::text);
+        let ttl = scan::member(marker.get().as_bytes(), "ttl").and_then(scan::text);
         let ttl = ttl.is_some_and(|ttl| ttl == "1h").then_some("1h");
         Self { r#type: "default", ttl }
     }

@@ -326,7 +326,7 @@ fn format(format: &OutputFormat) -> Option<TextFormat<'_>> {
         return None;
     };
     let json_schema =
-        WireSchema { schema: schema.0.get(), name: name.as_deref(), description: description.as_deref() };
+        WireSchema { schema: schema.get(), name: name.as_deref(), description: description.as_deref() };
     Some(TextFormat { r#type: "json_schema", structure: Structure { json_schema } })
 }
 

@@ -59,8 +59,8 @@ fn decode_block(read: BlockRead<'_>) -> Option<Block> {
     }
     if let Some(ToolUseRead { tool_use_id, name, input }) = tool_use {
         let arguments = input.map_or("{}", RawValue::get).to_owned();
-        let id = tool_use_id.0.into_owned();
-        let name = name.0.into_owned();
+        let id = tool_use_id.into_string();
+        let name = name.into_string();
         return Some(Block::ToolCall { id, name, arguments });
     }
     non_empty(text).map(Block::Text)
@@ -68,7 +68,7 @@ fn decode_block(read: BlockRead<'_>) -> Option<Block> {
 
 fn thinking(read: ReasoningRead<'_>) -> Option<Block> {
     if let Some(reasoning) = read.reasoning_text {
-        let text = reasoning.text.0.into_owned();
+        let text = reasoning.text.into_string();
         let signature = non_empty(reasoning.signature);
         return Some(Block::Thinking { text, signature });
     }

@@ -37,14 +37,17 @@ impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let name = event.unwrap_or_default();
         let read: EventRead<'_> = parse(data, "Bedrock Converse stream event")?;
-        let block = read.content_block_index.0.unwrap_or(0);
+        let block = read.content_block_index.or_zero();
         match name {
             "messageStart" => self.start(out),
             "contentBlockStart" => {
-                let call = read.start.and_then(|start| start.tool_use);
-                out.extend(call.map(|ToolUseRead { tool_use_id, name, input: _ }| {
-                    self.calls.start(block, tool_use_id.0.into_owned(), name.0.into_owned())
-                }));
+                if let Some(call) = read.start.and_then(|start| start.tool_use) {
+                    out.push(self.calls.start(
+                        block,
+                        call.tool_use_id.into_string(),
+                        call.name.into_string(),
+                    ));
+                }
             }
             "contentBlockDelta" => self.delta(block, read.delta, out),
             "contentBlockStop" => out.extend(self.calls.end(block)),
@@ -66,11 +69,12 @@ impl EventDecoder for Decoder {
 
 impl Decoder {
     fn start(&mut self, out: &mut Vec<Event>) {
-        if !std::mem::replace(&mut self.started, true) {
-            let id = String::new();
-            let model = String::new();
-            out.push(Event::Started { id, model, created_s: 0, usage: None });
+        if self.started {
+            return;
         }
+        self.started = true;
+        // A Converse stream has no ID, model name or timestamp.
+        out.push(Event::Started { id: String::new(), model: String::new(), created_s: 0, usage: None });
     }
 
     fn delta(&mut self, block: u64, delta: Option<BlockRead<'_>>, out: &mut Vec<Event>) {

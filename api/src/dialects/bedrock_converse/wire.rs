@@ -78,7 +78,7 @@ const ONE_HOUR_TTL: &str = "1h";
 impl From<&UsageRead> for Usage {
     /// `inputTokens` excludes cache reads and cache writes.
     fn from(read: &UsageRead) -> Self {
-        let count = |count: Count| count.0.unwrap_or(0);
+        let count = |count: Count| count.or_zero();
         let cached_input = count(read.cache_read_input_tokens);
         let cache_creation_input = count(read.cache_write_input_tokens);
         let uncached = count(read.input_tokens);

@@ -41,7 +41,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let blocks = blocks(message, &mut CallIds::of(&response.id, 0));
     let tool_use = ToolsCalled::of(&blocks);
     Ok(Reply {
-        id: response.id.0.into_owned(),
+        id: response.id.into_string(),
         // A Cohere response has no model name or timestamp.
         model: String::new(),
         created_s: 0,

@@ -65,7 +65,7 @@ impl EventDecoder for Decoder {
         }
         let read: EventRead<'_> = parse(data, "Cohere chat stream event")?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
-        let block = read.index.0.unwrap_or(0);
+        let block = read.index.or_zero();
         match kind {
             "message-start" => self.start(read.id, out),
             "content-start" | "content-delta" | "tool-plan-delta" => {
@@ -92,7 +92,7 @@ impl Decoder {
     fn start(&mut self, id: Text<'_>, out: &mut Vec<Event>) {
         if !std::mem::replace(&mut self.started, true) {
             self.ids = CallIds::of(&id, 0);
-            let id = id.0.into_owned();
+            let id = id.into_string();
             let model = String::new();
             out.push(Event::Started { id, model, created_s: 0, usage: None });
         }

@@ -27,14 +27,15 @@ struct Tokens {
 impl From<UsageRead> for Usage {
     /// Prefers billed units, because the tokens that Cohere adds around a prompt are free.
     fn from(read: UsageRead) -> Self {
-        let [billed, all] = [read.billed_units, read.tokens].map(Option::unwrap_or_default);
-        let count = |billed: Count, all: Count| billed.0.or(all.0).unwrap_or(0);
+        let billed = read.billed_units.unwrap_or_default();
+        let all = read.tokens.unwrap_or_default();
+        let count = |billed: Count, all: Count| billed.value.or(all.value).unwrap_or(0);
         let input = count(billed.input_tokens, all.input_tokens);
         let output = count(billed.output_tokens, all.output_tokens);
         Self {
             input,
             // Cohere counts cached tokens among all tokens, billed or not, so they can exceed the billed input.
-            cached_input: read.cached_tokens.0.unwrap_or(0).min(input),
+            cached_input: read.cached_tokens.or_zero().min(input),
             output,
             total: input.saturating_add(output),
             ..Self::default()
@@ -73,7 +74,7 @@ pub(super) struct LogprobsRead<'a> {
 impl From<LogprobsRead<'_>> for ChosenToken {
     fn from(read: LogprobsRead<'_>) -> Self {
         let logprob = read.logprobs.iter().flatten().sum();
-        Self { token: TokenLogprob { text: read.text.0.into_owned(), logprob }, alternatives: Vec::new() }
+        Self { token: TokenLogprob { text: read.text.into_string(), logprob }, alternatives: Vec::new() }
     }
 }
 

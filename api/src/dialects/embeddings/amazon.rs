@@ -91,7 +91,7 @@ fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
         Some(vector) => Ok(Reply {
             vectors: vec![Cow::Borrowed(vector)],
             truncated: Vec::new(),
-            input_tokens: response.input_text_token_count.0,
+            input_tokens: response.input_text_token_count.value,
         }),
         None => cohere::decode_reply(body),
     }

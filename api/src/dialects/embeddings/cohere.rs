@@ -88,6 +88,6 @@ pub(super) fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     Ok(Reply {
         vectors: vectors.into_iter().map(Cow::Borrowed).collect(),
         truncated: Vec::new(),
-        input_tokens: billed.and_then(|billed| billed.input_tokens.0),
+        input_tokens: billed.and_then(|billed| billed.input_tokens.value),
     })
 }

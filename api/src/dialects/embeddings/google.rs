@@ -77,11 +77,10 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         let item = with_optional(config(labels), "model", Some(format!("models/{}", target.model)));
         with_optional(item, "content", Some(content))
     };
-    let mixed = || {
-        let written = to_sized_json(&gemini::single_content(&request.messages)?, 0); // Only this writer takes long strings.
-        Ok::<Value, Untranslatable>(serde_json::from_slice(&written).expect("the writer's output is JSON"))
-    };
+
     let (_, first_labels) = &request.groups[0];
+
+    // A request without texts has `messages` instead.
     Ok(match (method, request.texts.as_slice()) {
         (EmbedMethod::Predict, []) => {
             return Err(Untranslatable::unsupported("messages", "this model embeds only `input`."));
@@ -91,10 +90,11 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
                 |text: &String, labels: &Labels| with_labels(json!({"content": text}), "task_type", labels);
             let parameters = with_optional(json!({}), "outputDimensionality", request.dimensions);
             let parameters = with_optional(parameters, "autoTruncate", request.auto_truncate);
-            request.encode(&Predict { instances: Each(request, &instance), parameters })
+            request.encode(&Predict { instances: PerText { request, to_object: &instance }, parameters })
         }
         (EmbedMethod::EmbedContent, texts @ ([] | [_])) => {
-            let content = texts.first().map_or_else(mixed, |text| Ok(content(text)))?;
+            let content =
+                texts.first().map_or_else(|| messages_content(request), |text| Ok(content(text)))?;
             let config = with_optional(config(first_labels), "autoTruncate", request.auto_truncate);
             request.encode(&BTreeMap::from([("content", content), ("embedContentConfig", config)]))
         }
@@ -105,14 +105,20 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         (EmbedMethod::BatchEmbedContents, _) if request.auto_truncate == Some(false) => {
             return Err(Untranslatable::unsupported("auto_truncate", "only Vertex AI can disable it."));
         }
-        (EmbedMethod::BatchEmbedContents, []) => {
-            request.encode(&BTreeMap::from([("requests", [batch_item(mixed()?, first_labels)])]))
-        }
+        (EmbedMethod::BatchEmbedContents, []) => request
+            .encode(&BTreeMap::from([("requests", [batch_item(messages_content(request)?, first_labels)])])),
         (EmbedMethod::BatchEmbedContents, _) => {
             let one = |text: &String, labels: &Labels| batch_item(content(text), labels);
-            request.encode(&BTreeMap::from([("requests", Each(request, &one))]))
+            request.encode(&BTreeMap::from([("requests", PerText { request, to_object: &one })]))
         }
     })
+}
+
+/// The `content` for a request's `messages`, which can mix text and images.
+fn messages_content(request: &Request) -> Result<Value, Untranslatable> {
+    // Only this writer takes long strings.
+    let written = to_sized_json(&gemini::single_content(&request.messages)?, 0);
+    Ok(serde_json::from_slice(&written).expect("the writer's output is JSON"))
 }
 
 /// Adds the task type and the title. Google rejects a title for any task but documents.
@@ -120,22 +126,27 @@ fn with_labels(object: Value, task_member: &str, labels: &Labels) -> Value {
     let task = labels.input_type.as_deref().map(|input_type| {
         super::input_type_names(input_type).map_or(input_type, |(_, google_name)| google_name)
     });
-    let title = labels.title.as_deref().filter(|_| task == Some("RETRIEVAL_DOCUMENT"));
-    with_optional(with_optional(object, task_member, task), "title", title)
+    let title = if task == Some("RETRIEVAL_DOCUMENT") { labels.title.as_deref() } else { None };
+    let object = with_optional(object, task_member, task);
+    with_optional(object, "title", title)
 }
 
 #[derive(Serialize)]
 struct Predict<'a> {
-    instances: Each<'a>,
+    instances: PerText<'a>,
     parameters: Value,
 }
 
 /// A list with an object for each text. Only one exists at a time, because it is far larger than a short text.
-struct Each<'a>(&'a Request, &'a dyn Fn(&String, &Labels) -> Value);
+struct PerText<'a> {
+    request: &'a Request,
+    to_object: &'a dyn Fn(&String, &Labels) -> Value,
+}
 
-impl Serialize for Each<'_> {
+impl Serialize for PerText<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.labelled_texts().map(|(text, labels)| self.1(text, labels)))
+        let objects = self.request.labelled_texts().map(|(text, labels)| (self.to_object)(text, labels));
+        serializer.collect_seq(objects)
     }
 }
 
@@ -192,9 +203,9 @@ fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     let predicted = response.predictions.into_iter().flatten().map(|prediction| prediction.embeddings);
     let vectors: Vec<Vector<'_>> =
         predicted.chain(response.embedding).chain(response.embeddings.into_iter().flatten()).collect();
-    let counts = vectors.iter().filter_map(|vector| vector.statistics.as_ref()?.token_count.0);
+    let counts = vectors.iter().filter_map(|vector| vector.statistics.as_ref()?.token_count.value);
     let counted = counts.reduce(u64::saturating_add);
-    let input_tokens = response.usage_metadata.and_then(|usage| usage.prompt_token_count.0).or(counted);
+    let input_tokens = response.usage_metadata.and_then(|usage| usage.prompt_token_count.value).or(counted);
     let is_truncated = |index: &usize| {
         let statistics = vectors[*index].statistics.as_ref();
         statistics.and_then(|statistics| statistics.truncated).or(response.truncated) == Some(true)

@@ -118,7 +118,11 @@ impl Request {
     }
 
     fn labelled_texts(&self) -> impl Iterator<Item = (&String, &Labels)> {
-        let labels = |index| &self.groups[self.groups.partition_point(|(end, _)| *end <= index)].1;
+        let labels = |index| {
+            let group = self.groups.partition_point(|(end, _)| *end <= index);
+            let (_, labels) = &self.groups[group];
+            labels
+        };
         self.texts.iter().enumerate().map(move |(index, text)| (text, labels(index)))
     }
 

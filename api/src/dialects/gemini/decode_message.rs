@@ -154,7 +154,8 @@ struct PartsBuilder {
 
 impl PartsBuilder {
     fn push_thinking(&mut self, text: &str, path: &JsonPath) {
-        self.pending_thinking.get_or_insert_with(|| (String::new(), path.clone())).0.push_str(text);
+        let (thinking, _) = self.pending_thinking.get_or_insert_with(|| (String::new(), path.clone()));
+        thinking.push_str(text);
     }
 
     fn push_signature(&mut self, raw_signature: &str, path: &JsonPath) {

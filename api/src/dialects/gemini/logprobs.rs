@@ -31,7 +31,7 @@ struct LogprobRead<'a> {
 
 impl From<LogprobRead<'_>> for TokenLogprob {
     fn from(read: LogprobRead<'_>) -> Self {
-        Self { text: read.token.0.into_owned(), logprob: read.log_probability }
+        Self { text: read.token.into_string(), logprob: read.log_probability }
     }
 }
 

@@ -32,8 +32,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         }
     };
     Ok(Reply {
-        id: response.response_id.0.into_owned(),
-        model: response.model_version.0.into_owned(),
+        id: response.response_id.into_string(),
+        model: response.model_version.into_string(),
         usage: response.usage_metadata.and_then(|usage| usage.usage()),
         other_choices: choices.collect::<Result<_, _>>()?,
         ..first
@@ -45,7 +45,7 @@ fn decode_candidate(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<Reply
     let mut blocks = Vec::new();
     let mut pending_thinking = None;
     for part in parts {
-        self::part(part, &mut blocks, &mut pending_thinking, ids);
+        decode_part(part, &mut blocks, &mut pending_thinking, ids);
     }
     blocks.extend(pending_thinking.map(|text| Block::Thinking { text, signature: None }));
     let tool_use = ToolsCalled::of(&blocks);
@@ -64,7 +64,7 @@ fn decode_candidate(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<Reply
 }
 
 /// Decodes one part. `pending_thinking` is thinking that has no signature yet; the signature is on the part after it.
-fn part(
+fn decode_part(
     mut part: Part<'_>,
     blocks: &mut Vec<Block>,
     pending_thinking: &mut Option<String>,
@@ -73,7 +73,7 @@ fn part(
     let image = part.take_image();
     let text = non_empty(part.text);
     let is_thought = part.thought == Some(true);
-    if let (true, Some(more)) = (is_thought, &text) {
+    if is_thought && let Some(more) = &text {
         pending_thinking.get_or_insert_default().push_str(more);
     }
     match non_empty(part.thought_signature).map(|signature| signature::decode(&signature)) {
@@ -85,16 +85,18 @@ fn part(
         None if is_thought => return,
         None => blocks.extend(pending_thinking.take().map(|text| Block::Thinking { text, signature: None })),
     }
-    match (text.filter(|_| !is_thought), blocks.last_mut()) {
-        (Some(more), Some(Block::Text(text))) => text.push_str(&more),
-        (Some(text), _) => blocks.push(Block::Text(text)),
-        (None, _) => {}
+
+    if !is_thought && let Some(text) = text {
+        match blocks.last_mut() {
+            Some(Block::Text(earlier)) => earlier.push_str(&text),
+            _ => blocks.push(Block::Text(text)),
+        }
     }
     blocks.extend(image.map(Block::Image));
     if let Some(call) = part.function_call {
         blocks.push(Block::ToolCall {
             id: ids.next(non_empty(call.id)),
-            name: call.name.0.into_owned(),
+            name: call.name.into_string(),
             arguments: call.args.map_or("{}", RawValue::get).to_owned(),
         });
     }

@@ -35,8 +35,8 @@ impl EventDecoder for Decoder {
             self.started = true;
             self.ids = CallIds::of(&response.response_id, 0);
             out.push(Event::Started {
-                id: response.response_id.0.into_owned(),
-                model: response.model_version.0.into_owned(),
+                id: response.response_id.into_string(),
+                model: response.model_version.into_string(),
                 created_s: 0,
                 usage,
             });
@@ -50,7 +50,7 @@ impl EventDecoder for Decoder {
         let mut result = Ok(());
         for candidate in candidates {
             // The gateway requests only one candidate.
-            if candidate.index.0.unwrap_or(0) == 0 {
+            if candidate.index.or_zero() == 0 {
                 result = self.candidate(candidate, out);
             }
         }
@@ -105,7 +105,7 @@ impl Decoder {
             let index = self.calls;
             self.calls += 1;
             let id = self.ids.next(non_empty(call.id));
-            out.push(Event::ToolCallStarted { index, id, name: call.name.0.into_owned() });
+            out.push(Event::ToolCallStarted { index, id, name: call.name.into_string() });
             let text = call.args.map_or("{}", RawValue::get).to_owned();
             out.push(Event::ToolCallArguments { index, text });
         }

@@ -22,17 +22,18 @@ impl UsageRead {
     /// Returns `None` if there are no counts, which happens in some chunks. If the prompt count is missing, it is
     /// derived from the total.
     pub(crate) fn usage(&self) -> Option<Usage> {
-        let count = |count: Count| count.0.unwrap_or(0);
-        let reasoning = count(self.thoughts_token_count);
-        let output = count(self.candidates_token_count).saturating_add(reasoning);
-        let from_total = || Some(self.total_token_count.0?.saturating_sub(output));
-        let tool_input = count(self.tool_use_prompt_token_count);
-        let reported_input =
-            self.prompt_token_count.0.map(|prompt| prompt.saturating_add(tool_input)).or_else(from_total);
-        let input = reported_input.or((output > 0).then_some(0))?;
+        let reasoning = self.thoughts_token_count.or_zero();
+        let output = self.candidates_token_count.or_zero().saturating_add(reasoning);
+        let input = match (self.prompt_token_count.value, self.total_token_count.value) {
+            (Some(prompt), _) => prompt.saturating_add(self.tool_use_prompt_token_count.or_zero()),
+            (None, Some(total)) => total.saturating_sub(output),
+            (None, None) if output > 0 => 0,
+            (None, None) => return None,
+        };
+
         // Some models include their thinking only in the total.
         let unlisted = if input > 0 {
-            count(self.total_token_count).saturating_sub(input.saturating_add(output))
+            self.total_token_count.or_zero().saturating_sub(input.saturating_add(output))
         } else {
             0
         };
@@ -40,12 +41,12 @@ impl UsageRead {
         let reasoning = reasoning + unlisted;
         Some(Usage {
             input,
-            cached_input: count(self.cached_content_token_count),
+            cached_input: self.cached_content_token_count.or_zero(),
             cache_creation_input: 0,
             hour_cache_input: 0,
             output,
             reasoning,
-            total: self.total_token_count.0.unwrap_or(input.saturating_add(output)),
+            total: self.total_token_count.value.unwrap_or(input.saturating_add(output)),
         })
     }
 }

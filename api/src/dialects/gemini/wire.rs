@@ -74,7 +74,7 @@ impl Part<'_> {
     pub(super) fn take_image(&mut self) -> Option<Image> {
         let Blob { mime_type, data } = self.inline_data.take()?;
         let is_final = self.thought != Some(true) && mime_type.starts_with("image/");
-        is_final.then(|| Image { media_type: mime_type.0.into_owned(), data: data.0.into_owned() })
+        is_final.then(|| Image { media_type: mime_type.into_string(), data: data.into_string() })
     }
 }
 

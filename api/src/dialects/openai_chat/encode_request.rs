@@ -136,7 +136,9 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     // A model that is reasoning also rejects sampling parameters.
     let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
     let limit = max_output(request.max_output, target.output_cap);
+    let limit_in = |field| if target.fields.max_tokens_field == Some(field) { limit } else { None };
     let logprobs = request.logprobs.as_ref();
+
     let body = Body {
         model: target.model,
         messages: encode_message::messages(
@@ -144,9 +146,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             target.fields.reasoning_replay,
             target.fields.signatures,
         )?,
-        max_completion_tokens: limit
-            .filter(|_| target.fields.max_tokens_field == Some(MaxTokensField::MaxCompletionTokens)),
-        max_tokens: limit.filter(|_| target.fields.max_tokens_field == Some(MaxTokensField::MaxTokens)),
+        max_completion_tokens: limit_in(MaxTokensField::MaxCompletionTokens),
+        max_tokens: limit_in(MaxTokensField::MaxTokens),
         stream: request.stream.then_some(true),
         // The gateway needs usage for billing. The stream encoder decides whether the client sees it.
         stream_options: (request.stream && target.fields.include_usage)

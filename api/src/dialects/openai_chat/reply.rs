@@ -16,29 +16,29 @@ use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let response: ResponseRead<'_> = parse(body, "Chat Completions response")?;
-    let mut choice = response.choices.into_iter().flatten().next();
-    let logprobs = choice.as_mut().and_then(|choice| choice.logprobs.take());
-    let Some((message, finish)) = choice.and_then(|c| c.message.map(|m| (m, c.finish_reason))) else {
-        let message = "Invalid Chat Completions response: no choice has a message.";
-        return Err(Malformed::at("choices", message));
-    };
+    let no_message =
+        || Malformed::at("choices", "Invalid Chat Completions response: no choice has a message.");
+    let choice = response.choices.into_iter().flatten().next().ok_or_else(no_message)?;
+    let message = choice.message.ok_or_else(no_message)?;
+
     let refused = message.refusal.as_ref().is_some_and(|refusal| !refusal.is_empty());
-    let mut ids = CallIds::of(&response.id, response.created.0.unwrap_or(0));
+    let mut ids = CallIds::of(&response.id, response.created.or_zero());
     let blocks = blocks(message, &mut ids);
-    let reason = stop_reason(&finish.unwrap_or_default())?;
+    let reason = stop_reason(&choice.finish_reason.unwrap_or_default())?;
     let reason = effective_stop_reason(reason, refused, ToolsCalled::of(&blocks));
     Ok(Reply {
-        id: response.id.0.into_owned(),
-        model: response.model.0.into_owned(),
-        created_s: response.created.0.unwrap_or(0),
+        id: response.id.into_string(),
+        model: response.model.into_string(),
+        created_s: response.created.or_zero(),
         stop: Stop { reason, sequence: None },
         blocks,
         usage: response.usage.map(|usage| usage.usage()),
-        logprobs: logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
+        logprobs: choice.logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
         ..Reply::default()
     })
 }
 
+/// Decodes a message into blocks in this order: thinking, text, images, a refusal, tool calls.
 fn blocks(message: MessageRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     let ContentRead { text, thinking: inline_thinking } = message.content.unwrap_or_default();
     let unsigned = non_empty(message.reasoning_content)
@@ -55,6 +55,7 @@ fn blocks(message: MessageRead<'_>, ids: &mut CallIds) -> Vec<Block> {
             blocks.push(Block::Thinking { text: unsigned.unwrap_or_default(), signature });
         }
     }
+
     blocks.extend(non_empty(Some(text)).map(Block::Text));
     blocks.extend(images::read(&message.images).map(Block::Image));
     blocks.extend(non_empty(message.refusal).map(Block::Text));
@@ -72,7 +73,7 @@ fn thinking(block: ThinkingRead<'_>) -> Option<Block> {
         return Some(Block::RedactedThinking { data });
     }
     let signature = non_empty(block.signature);
-    let text = block.thinking.map(|text| text.0.into_owned()).unwrap_or_default();
+    let text = block.thinking.map(|text| text.into_string()).unwrap_or_default();
     (!text.is_empty() || signature.is_some()).then_some(Block::Thinking { text, signature })
 }
 

@@ -68,25 +68,28 @@ impl EventDecoder for Decoder {
         let chunk: ResponseRead<'_> = parse(data, "Chat Completions stream event")?;
         let choices = chunk.choices.unwrap_or_default();
         let usage = chunk.usage.or_else(|| chunk.x_groq?.usage).map(|usage| Event::Usage(usage.usage()));
-        if chunk.error.0 || is_error_type(&chunk.object) || choices.iter().any(|choice| choice.error.0) {
+        if chunk.error.is_set
+            || is_error_type(&chunk.object)
+            || choices.iter().any(|choice| choice.error.is_set)
+        {
             out.extend(usage.into_iter().chain([Event::Failed(ApiError::from_event(data))]));
             return Ok(());
         }
         let has_content = !choices.is_empty() || !chunk.id.is_empty();
         if self.phase == Phase::NotStarted && has_content {
             self.phase = Phase::Started;
-            self.ids = CallIds::of(&chunk.id, chunk.created.0.unwrap_or(0));
+            self.ids = CallIds::of(&chunk.id, chunk.created.or_zero());
             out.push(Event::Started {
-                id: chunk.id.0.into_owned(),
-                model: chunk.model.0.into_owned(),
-                created_s: chunk.created.0.unwrap_or(0),
+                id: chunk.id.into_string(),
+                model: chunk.model.into_string(),
+                created_s: chunk.created.or_zero(),
                 usage: None,
             });
         }
         let mut result = Ok(());
         for choice in choices {
             // The gateway requests only one choice.
-            if choice.index.0.unwrap_or(0) == 0 {
+            if choice.index.or_zero() == 0 {
                 result = self.choice(choice, out);
             }
         }
@@ -187,7 +190,7 @@ impl Decoder {
     }
 
     fn call(&mut self, read: CallRead<'_>, out: &mut Vec<Event>) {
-        let upstream_index = read.index.0.unwrap_or(0);
+        let upstream_index = read.index.or_zero();
         let id = non_empty(read.id);
         let function = read.function.unwrap_or_default();
         let name = non_empty(function.name).unwrap_or_default();

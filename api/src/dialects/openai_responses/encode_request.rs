@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::decode_request::LOGPROBS;
 use super::encode_message::{self, Item};
-use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Tier, Tool, ToolChoice};
+use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Sampling, Tier, Tool, ToolChoice};
 use crate::dialects::openai_chat::{self, MAX_USER_BYTES, NamedSchema};
 use crate::dialects::{EncodeTarget, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
@@ -99,22 +99,32 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         return Err(Untranslatable::unsupported("stop", "the model's API has no stop sequences."));
     }
     let effort = openai_chat::closest_effort(target.model, request.reasoning.effort_level());
-    let accepts_sampling = !openai_chat::is_reasoning(target.model, effort);
+    // A model that is reasoning rejects sampling parameters.
+    let is_reasoning = openai_chat::is_reasoning(target.model, effort);
+    let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
     let has_tools = !request.tools.is_empty();
     let logprobs = request.logprobs.as_ref();
+
+    let mut include = Vec::new();
     // Non-reasoning models return "Encrypted content is not supported with this model".
-    let encrypted = (!openai_chat::never_reasons(target.model)).then_some(ENCRYPTED_REASONING);
+    if !openai_chat::never_reasons(target.model) {
+        include.push(ENCRYPTED_REASONING);
+    }
+    if logprobs.is_some() {
+        include.push(LOGPROBS);
+    }
+
     let body = Body {
         model: target.model,
         input: encode_message::items(&request.turns)?,
         max_output_tokens: max_output(request.max_output, target.output_cap),
         stream: request.stream.then_some(true),
         store: false,
-        include: encrypted.into_iter().chain(logprobs.map(|_| LOGPROBS)).collect(),
+        include,
         top_logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
         // The other sampling parameters are dropped: the API has no such fields, and they are only hints.
-        temperature: request.sampling.temperature.filter(|_| accepts_sampling),
-        top_p: request.sampling.top_p.filter(|_| accepts_sampling),
+        temperature: sampling.temperature,
+        top_p: sampling.top_p,
         tools: tools(request, target.model),
         // Required by this model (OpenAI's computer use guide).
         truncation: target.model.starts_with("computer-use").then_some("auto"),

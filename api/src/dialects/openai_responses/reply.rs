@@ -11,14 +11,15 @@ use crate::error::{ApiError, Malformed};
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let mut response: ResponseRead<'_> = parse(body, "Responses API response")?;
-    if response.error.0 {
+    if response.error.is_set {
         return Err(ApiError::from_event(body).into());
     }
     let Some(mut output) = response.output.take() else {
         let message = "Invalid Responses API response: `output` is missing.";
         return Err(Malformed::at("output", message));
     };
-    let created_s = response.created_at.0.unwrap_or(0);
+
+    let created_s = response.created_at.or_zero();
     let mut ids = CallIds::of(&response.id, created_s);
     let refused = output.iter().any(is_refusal);
     let parts = output.iter_mut().flat_map(|item| item.content.iter_mut().flatten());
@@ -27,8 +28,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let blocks: Vec<Block> = output.into_iter().flat_map(|item| blocks(item, &mut ids)).collect();
     let reason = effective_stop_reason(response.stop_reason()?, refused, ToolsCalled::of(&blocks));
     Ok(Reply {
-        id: response.id.0.into_owned(),
-        model: response.model.0.into_owned(),
+        id: response.id.into_string(),
+        model: response.model.into_string(),
         created_s,
         blocks,
         stop: Stop { reason, sequence: None },
@@ -77,8 +78,8 @@ fn thinking_block(item: &ItemRead<'_>) -> Option<Block> {
 pub(super) fn encode(reply: &Reply, retained: &Retained) -> Vec<u8> {
     let status = Status::Finished(reply.stop.reason);
     let blocks = reply.blocks.iter().enumerate();
-    let ids: Vec<String> =
-        blocks.map(|(index, block)| item_id(block, (&reply.id, retained), index)).collect();
+    let ids: Vec<String> = blocks.map(|(index, block)| item_id(block, &reply.id, retained, index)).collect();
+
     let last = ids.len().saturating_sub(1);
     // Upstreams that return logprobs produce a single text block.
     let text = reply.blocks.iter().position(|block| matches!(block, Block::Text(_)));
@@ -86,8 +87,9 @@ pub(super) fn encode(reply: &Reply, retained: &Retained) -> Vec<u8> {
         let chosen: &[ChosenToken] = if text == Some(index) { &reply.logprobs } else { &[] };
         // Only the last item can be truncated.
         let status = if index == last { status.name() } else { "completed" };
-        ItemWritten::of((id, status), (block, chosen), retained)
+        ItemWritten::of(id, status, block, chosen, retained)
     });
+
     let response = ResponseWritten {
         id: &reply.id,
         model: &reply.model,

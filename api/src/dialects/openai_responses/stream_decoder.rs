@@ -51,13 +51,15 @@ impl EventDecoder for Decoder {
         }
         let read: EventRead<'_> = parse(data, "Responses API stream event")?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
-        let output_index = read.output_index.0.unwrap_or(0);
+        let output_index = read.output_index.or_zero();
         match kind {
             "response.output_text.delta" => {
                 out.extend(self.record_delta(output_index, read.delta).map(Event::Text));
                 let chosen: Vec<ChosenToken> =
                     read.logprobs.into_iter().flatten().map(ChosenToken::from).collect();
-                out.extend((!chosen.is_empty()).then_some(Event::Logprobs(chosen)));
+                if !chosen.is_empty() {
+                    out.push(Event::Logprobs(chosen));
+                }
             }
             "response.refusal.delta" => {
                 self.refused = true;
@@ -66,7 +68,7 @@ impl EventDecoder for Decoder {
             "response.reasoning_summary_text.delta" | "response.reasoning_text.delta" => {
                 out.extend(self.record_delta(output_index, read.delta).map(Event::Thinking));
             }
-            "response.reasoning_summary_part.added" if read.summary_index.0.unwrap_or(0) > 0 => {
+            "response.reasoning_summary_part.added" if read.summary_index.or_zero() > 0 => {
                 out.push(Event::Thinking(super::SUMMARY_SEPARATOR.to_owned()));
             }
             "response.function_call_arguments.delta" => {
@@ -79,7 +81,9 @@ impl EventDecoder for Decoder {
             "response.output_item.done" => self.done(output_index, read.item, out),
             "response.failed" | "error" => fail(read.response, ApiError::from_event(data), out),
             "response.completed" | "response.incomplete" => match &read.response {
-                Some(response) if response.error.0 => fail(read.response, ApiError::from_event(data), out),
+                Some(response) if response.error.is_set => {
+                    fail(read.response, ApiError::from_event(data), out)
+                }
                 _ => self.end(read.response, out),
             },
             _ => self.start(read.response.as_ref(), out),
@@ -89,16 +93,21 @@ impl EventDecoder for Decoder {
 }
 
 impl Decoder {
+    /// Starts the canonical stream at the first event that has a response object.
     fn start(&mut self, response: Option<&ResponseRead<'_>>, out: &mut Vec<Event>) {
-        let Some(response) = response.filter(|_| !self.started) else { return };
+        if self.started {
+            return;
+        }
+        let Some(response) = response else { return };
         self.started = true;
-        let created_s = response.created_at.0.unwrap_or(0);
+        let created_s = response.created_at.or_zero();
         self.ids = CallIds::of(&response.id, created_s);
-        let id = response.id.0.clone().into_owned();
-        let model = response.model.0.clone().into_owned();
+        let id = response.id.to_string();
+        let model = response.model.to_string();
         out.push(Event::Started { id, model, created_s, usage: None });
     }
 
+    /// Returns the text of a delta unless it is empty, and remembers that its item is streamed.
     fn record_delta(&mut self, output_index: u64, delta: Option<Text<'_>>) -> Option<String> {
         let text = non_empty(delta)?;
         if !self.streamed.contains(&output_index) {
@@ -107,6 +116,7 @@ impl Decoder {
         Some(text)
     }
 
+    /// Starts a tool call, if the item is one that has not started yet.
     fn added(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         if let Some(item) = item.filter(|item| &*item.r#type == "function_call")
             && !self.calls.contains(&output_index)
@@ -118,6 +128,7 @@ impl Decoder {
         }
     }
 
+    /// Emits the parts of a finished item that no delta has delivered.
     fn done(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         let Some(mut item) = item else { return };
         let was_streamed = self.streamed.contains(&output_index);
@@ -153,7 +164,7 @@ impl Decoder {
                 let arguments = non_empty(item.arguments.take()).unwrap_or_else(|| "{}".to_owned());
                 self.added(output_index, Some(item), out);
                 let index = self.calls.iter().position(|call| *call == output_index);
-                if let Some(index) = index.filter(|_| !was_streamed) {
+                if !was_streamed && let Some(index) = index {
                     out.push(Event::ToolCallArguments { index, text: arguments });
                 }
             }
@@ -161,6 +172,7 @@ impl Decoder {
         }
     }
 
+    /// Ends the stream with the images that only the final response has, the usage and the stop reason.
     fn end(&mut self, mut response: Option<ResponseRead<'_>>, out: &mut Vec<Event>) {
         self.start(response.as_ref(), out);
         let output = response.as_mut().and_then(|response| response.output.take()).unwrap_or_default();

@@ -104,7 +104,7 @@ impl Item {
         output_index: usize,
         sink: &mut EventSink<'_>,
     ) -> Self {
-        let id = item_id(&block, (response_id, sink.retained), output_index);
+        let id = item_id(&block, response_id, sink.retained, output_index);
         let chosen = Vec::new();
         let arguments_depth = JsonDepth::default();
         let item = Self { id, output_index, block, logprobs: chosen, arguments_depth, status: "in_progress" };
@@ -113,7 +113,7 @@ impl Item {
     }
 
     pub(super) fn to_wire<'a>(&'a self, retained: &'a Retained) -> ItemWritten<'a> {
-        ItemWritten::of((&self.id, self.status), (&self.block, &self.logprobs), retained)
+        ItemWritten::of(&self.id, self.status, &self.block, &self.logprobs, retained)
     }
 
     /// False only for a tool call whose arguments are incomplete.

@@ -77,7 +77,10 @@ pub(super) struct PartRead<'a> {
 impl ItemRead<'_> {
     /// The result of an `image_generation_call` that succeeded.
     pub(super) fn into_image(self) -> Option<Image> {
-        let data = non_empty(self.result.filter(|_| &*self.r#type == "image_generation_call"))?;
+        if &*self.r#type != "image_generation_call" {
+            return None;
+        }
+        let data = non_empty(self.result)?;
         Some(images::read(data, self.output_format.as_deref()))
     }
 
@@ -129,7 +132,8 @@ impl Status {
     }
 
     pub(super) const fn name(self) -> &'static str {
-        self.status_and_reason().0
+        let (status, _) = self.status_and_reason();
+        status
     }
 }
 
@@ -292,14 +296,16 @@ impl<'a> SummaryWritten<'a> {
 impl<'a> ItemWritten<'a> {
     /// Encodes a block. A tool call gets the name and tool type that the client defined.
     pub(super) fn of(
-        (id, status): (&'a str, &'static str),
-        (block, chosen): (&'a Block, &'a [ChosenToken]),
+        id: &'a str,
+        status: &'static str,
+        block: &'a Block,
+        chosen: &'a [ChosenToken],
         retained: &'a Retained,
     ) -> Self {
         match block {
             Block::Text(text) => {
-                let part = || vec![PartWritten::text(text, chosen)];
-                let content = if text.is_empty() { Vec::new() } else { part() };
+                let content =
+                    if text.is_empty() { Vec::new() } else { vec![PartWritten::text(text, chosen)] };
                 Self::Message { id, status, role: "assistant", content }
             }
             Block::Image(image) => {
@@ -341,7 +347,7 @@ impl<'a> ItemWritten<'a> {
 }
 
 /// An item's ID: a prefix for its type, then a stem and the index, which make it unique in the conversation.
-pub(super) fn item_id(block: &Block, (response_id, retained): (&str, &Retained), index: usize) -> String {
+pub(super) fn item_id(block: &Block, response_id: &str, retained: &Retained, index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
         Block::Image(_) => "ig",

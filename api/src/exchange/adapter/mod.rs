@@ -169,7 +169,7 @@ impl Adapter {
             rejected_fields: super::Additions::default(),
             gathers: false,
         };
-        let translated = prepare::translate((Wire::Converse, Wire::of(self.endpoint)), body, &peek, &target);
+        let translated = prepare::translate(Wire::Converse, Wire::of(self.endpoint), body, &peek, &target);
         let (translated, retained) = translated.expect("all three formats have a codec")?;
         *dropped = retained.dropped;
         let mut translated = Draft::read(translated);

@@ -27,6 +27,7 @@ impl ResponseContext {
         let (Some(from), Some(to)) = (dialects::codec(self.upstream), dialects::codec(self.client)) else {
             return Err(Malformed::new("the upstream's response format cannot be translated"));
         };
+
         unstreamed::record(self.upstream, body, stats)?;
         if stats.failed {
             return Ok(Bytes::new()); // The client gets `stats.failure` instead.
@@ -35,6 +36,8 @@ impl ResponseContext {
         if self.client == self.upstream {
             return Ok(Bytes::copy_from_slice(body)); // It only had to be validated.
         }
+
+        // The gateway supplies what the upstream did not report.
         if reply.created_s == 0 {
             reply.created_s = self.now_s;
         }
@@ -44,11 +47,14 @@ impl ResponseContext {
         if reply.model.is_empty() {
             reply.model.clone_from(&self.model);
         }
+
         let others = reply.other_choices.iter_mut().flat_map(|choice| &mut choice.blocks);
         for block in reply.blocks.iter_mut().chain(others) {
             if let Block::ToolCall { name, .. } = block {
                 self.retained.restore_tool_name(name);
-            } else if let (Block::Text(text), true) = (block, self.retained.is_text_quoted) {
+            } else if self.retained.is_text_quoted
+                && let Block::Text(text) = block
+            {
                 Unquoter::default().decode(text);
             }
         }
