@@ -434,5 +434,5 @@ fn translated_bodies_are_held_until_they_end() {
     let (sent, _, ended) = pass(reply, &[]);
     assert_eq!(ended, Ok(()));
     let message: Value = serde_json::from_str(&sent).unwrap();
-    assert_eq!(message["content"], json!([{"type": "text", "text": "Hi"}]));
+    assert_eq!(message["content"], json!([{"type": "text", "text": "Hi", "citations": []}]));
 }
