@@ -1,5 +1,5 @@
-//! The work on the bodies of a chat request under a budget that passes through, for counting instructions. The bodies are
-//! those of the comparison with other gateways.
+//! The work on the bodies of a chat request under a budget that passes through, for counting instructions. The bodies
+//! are those of the comparison with other gateways.
 //!
 //! ```text
 //! cargo bench -p tollgate-api --bench passthrough --no-run

@@ -1,8 +1,10 @@
-//! What translation costs beside passing through: `cargo bench -p tollgate-api`. One line a pair: a request of 4 KB with a
-//! conversation and tools, from the client's bytes to the upstream's, and a chunk of a streamed answer on its way back.
+//! What translation costs beside passing through: `cargo bench -p tollgate-api`. One line a pair: a request of 4 KB
+//! with a conversation and tools, from the client's bytes to the upstream's, and a chunk of a streamed answer on its
+//! way back.
 //!
-//! Each figure is the best of many runs: what else runs on the machine only adds. The first line is a yardstick for the machine:
-//! the same request through `serde_json`'s own tree and back. `-- ':generateContent to Anthropic'` measures that line alone.
+//! Each figure is the best of many runs: what else runs on the machine only adds. The first line is a yardstick for the
+//! machine: the same request through `serde_json`'s own tree and back. `-- ':generateContent to Anthropic'` measures
+//! that line alone.
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 #![expect(clippy::wildcard_enum_match_arm, reason = "endpoints and schemas that are not measured")]
 

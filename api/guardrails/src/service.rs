@@ -256,8 +256,8 @@ impl Check<'_> {
         Some(())
     }
 
-    /// An intervention becomes a mask only if every assessed item that has an action is anonymized, and its value occurs
-    /// in the texts. Any other intervention is a rejection.
+    /// An intervention becomes a mask only if every assessed item that has an action is anonymized, and its value
+    /// occurs in the texts. Any other intervention is a rejection.
     fn read_bedrock(&self, response: &Value, verdict: &mut Verdict) -> Option<()> {
         match response["action"].as_str()? {
             "NONE" => return Some(()),

@@ -1,8 +1,8 @@
 //! Reads a client's JSON object field by field, tracking each field's path for error messages.
 //!
 //! Every field must be consumed or explicitly ignored; [`Fields::finish`] reports or refuses the rest. An unknown field
-//! therefore cannot be lost silently in translation. Values remain slices of the body until they are consumed. `null` is
-//! treated as absent, as in all the APIs.
+//! therefore cannot be lost silently in translation. Values remain slices of the body until they are consumed. `null`
+//! is treated as absent, as in all the APIs.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -286,7 +286,8 @@ impl<'a> Fields<'a> {
         Ok(())
     }
 
-    /// Refuses any field that was not consumed. For objects in which a field's name is the type of a tool or of content.
+    /// Refuses any field that was not consumed. For objects in which a field's name is the type of a tool or of
+    /// content.
     pub(super) fn finish_strictly(self) -> Result<(), Untranslatable> {
         self.refuse_first().map_or(Ok(()), Err)
     }

@@ -33,7 +33,8 @@ impl ClientStream {
         Bytes::from_static(if self.wire == Wire::Messages {
             b"event: ping\ndata: {\"type\": \"ping\"}\n\n"
         } else if self.allows_comments() {
-            // No blank line: some versions of OpenAI's SDKs would parse it as an empty event (openai/openai-python#2722).
+            // No blank line: some versions of OpenAI's SDKs would parse it as an empty event
+            // (openai/openai-python#2722).
             b": keep-alive\n"
         } else {
             b"\n\n"

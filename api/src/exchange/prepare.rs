@@ -94,8 +94,8 @@ pub struct UpstreamRequest {
     /// The fields that the gateway added. If the upstream rejects one of them, prepare the request again without that
     /// field.
     pub added: Additions,
-    /// The output cap that the gateway chose, if the client sent none or a higher one. If the upstream rejects it as too
-    /// high, prepare the request again with a lower `output_cap`.
+    /// The output cap that the gateway chose, if the client sent none or a higher one. If the upstream rejects it as
+    /// too high, prepare the request again with a lower `output_cap`.
     pub output_cap: Option<u64>,
 }
 

@@ -86,7 +86,8 @@ fn merge(merged: &mut Value, delta: Value) {
         (Value::Array(merged), Value::Array(deltas)) => {
             for delta in deltas {
                 let index = delta.get("index").filter(|index| index.is_u64()).cloned();
-                // Gemini numbers all tool calls 0, and OpenRouter's reasoning details of different types share an index.
+                // Gemini numbers all tool calls 0, and OpenRouter's reasoning details of different types share an
+                // index.
                 let differs = |element: &Value, name: &str| {
                     let given = |value: &Value| value[name].as_str().is_some_and(|text| !text.is_empty());
                     given(element) && given(&delta) && element[name] != delta[name]

@@ -35,8 +35,8 @@ pub fn forwarded_message_bytes(body: &[u8]) -> usize {
     estimate(body, Some(b"arguments"))
 }
 
-/// Estimates the peak memory in one pass. A second-level member that is named `opaque` is not parsed, so its whole value
-/// counts as content.
+/// Estimates the peak memory in one pass. A second-level member that is named `opaque` is not parsed, so its whole
+/// value counts as content.
 fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
     let mut estimator = Estimator {
         body,

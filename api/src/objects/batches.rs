@@ -1,5 +1,5 @@
-//! The formats of batches: where their requests are, when they have ended, and where their responses are. The fields are
-//! from the types of the `openai`, `anthropic` and `google-genai` packages.
+//! The formats of batches: where their requests are, when they have ended, and where their responses are. The fields
+//! are from the types of the `openai`, `anthropic` and `google-genai` packages.
 //!
 //! A member that appears twice is an error, because a provider might read the other one.
 

@@ -41,8 +41,8 @@ impl Format {
         Self { objects: "data", id: "id", limit: "limit", cursor }
     }
 
-    /// Returns the objects of a provider's page, and the query parameter for the next page if there is one. `None` if it
-    /// is not a page.
+    /// Returns the objects of a provider's page, and the query parameter for the next page if there is one. `None` if
+    /// it is not a page.
     pub fn read(self, body: &[u8]) -> Option<(Vec<Value>, Option<Parameter>)> {
         let mut page: serde_json::Map<String, Value> = serde_json::from_slice(body).ok()?;
         // Google omits an empty list.
@@ -115,8 +115,8 @@ impl Query {
         Ok(query)
     }
 
-    /// Returns the requested page of `objects`, in which each account's objects are newest first. If the cursor's object
-    /// has been deleted, the list starts again, which suits a client that deletes what it lists.
+    /// Returns the requested page of `objects`, in which each account's objects are newest first. If the cursor's
+    /// object has been deleted, the list starts again, which suits a client that deletes what it lists.
     pub fn page(&self, format: Format, mut objects: Vec<Value>) -> Value {
         objects.sort_by_cached_key(|object| Reverse(creation_time(object)));
         if self.is_ascending {

@@ -197,7 +197,8 @@ impl Api<'_> {
         }
     }
 
-    /// The path and query of an endpoint. The endpoints are siblings of the backend's Responses, Messages or cache endpoint.
+    /// The path and query of an endpoint. The endpoints are siblings of the backend's Responses, Messages or cache
+    /// endpoint.
     pub fn path(self, mut segments: &[&str], query: &[(String, String)]) -> Result<String, Untranslatable> {
         let Self { schema, version, prefix, has_project: _ } = self;
         let wire = if schema == Schema::Anthropic {

@@ -15,8 +15,8 @@ const MESSAGE_FIELDS: [&str; 3] = ["messages", "input", "contents"];
 /// The max nesting of the text in a message.
 const MAX_DEPTH: u8 = 6;
 
-/// Returns a hash of the consumer and the conversation, which is the same on every node. A conversation is identified by
-/// a session header, by `prompt_cache_key`, or by its text up to the first user message.
+/// Returns a hash of the consumer and the conversation, which is the same on every node. A conversation is identified
+/// by a session header, by `prompt_cache_key`, or by its text up to the first user message.
 pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]) -> Option<u32> {
     if !endpoint.is_chat() && endpoint != Endpoint::Compact {
         return None;

@@ -110,8 +110,8 @@ fn utf16_order(file: &[u8]) -> Option<ByteOrder> {
     }
 }
 
-/// Whether more than a fifth of the file's start is invalid UTF-8. In compressed data about half is, and in Latin-1 text
-/// only the accented letters are.
+/// Whether more than a fifth of the file's start is invalid UTF-8. In compressed data about half is, and in Latin-1
+/// text only the accented letters are.
 fn is_mostly_invalid(file: &[u8]) -> bool {
     let start = &file[..file.len().min(4_096)];
     let invalid_bytes: usize = start.utf8_chunks().map(|chunk| chunk.invalid().len()).sum();

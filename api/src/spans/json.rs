@@ -370,7 +370,8 @@ impl<'w, 'v> Walker<'w, 'v> {
         Some(Replacement { range: start..end, text: BASE64.encode(visited.body?) })
     }
 
-    /// Visits a string's text, which may be a file, or JSON with escapes of its own. Returns the replacements in `text`.
+    /// Visits a string's text, which may be a file, or JSON with escapes of its own. Returns the replacements in
+    /// `text`.
     fn read(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
         let mut new_file = None;
         if let Some(file) = InlineFile::find(text, place.encoding()) {

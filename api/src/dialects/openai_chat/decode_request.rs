@@ -183,8 +183,8 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
     }
 }
 
-/// Decodes `reasoning_effort`, and Anthropic's `thinking` and OpenRouter's `reasoning`, which multi-provider clients also
-/// send.
+/// Decodes `reasoning_effort`, and Anthropic's `thinking` and OpenRouter's `reasoning`, which multi-provider clients
+/// also send.
 fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let mut effort = thinking::decode_effort(fields, "reasoning_effort")?;
     let mut reasoning = thinking::decode_settings(fields)?;

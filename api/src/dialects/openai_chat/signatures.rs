@@ -38,7 +38,8 @@ impl SignatureReplay {
     pub(crate) const NONE: Self = Self { blocks: false, details: false, google: false, placeholder: false };
     pub(super) const ALL: Self = Self { blocks: true, google: true, ..Self::NONE };
 
-    /// The signatures that a model expects, judging by its name. At OpenRouter, a name starts with the vendor and a slash.
+    /// The signatures that a model expects, judging by its name. At OpenRouter, a name starts with the vendor and a
+    /// slash.
     pub(crate) fn of(model: &str) -> Self {
         Self {
             blocks: false,
