@@ -260,7 +260,7 @@ pub(crate) trait EventEncoder {
 
 /// Treats an empty string as absent. Many servers send `""` instead of `null`.
 fn non_empty(text: Option<Text<'_>>) -> Option<String> {
-    text.filter(|text| !text.is_empty()).map(|text| text.into_string())
+    text.filter(|text| !text.is_empty()).map(Text::into_string)
 }
 
 /// Parses an upstream's response or stream event. `what` names it in the error.

@@ -9,6 +9,7 @@ use super::wire::{
     ThinkingRead, ThinkingWritten, UsageWritten,
 };
 use super::{effective_stop_reason, finish_reason, stop_reason};
+use crate::borrowed::Text;
 use crate::canonical::{Block, Json, Reply, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::{non_empty, parse, writer};
@@ -73,7 +74,7 @@ fn thinking(block: ThinkingRead<'_>) -> Option<Block> {
         return Some(Block::RedactedThinking { data });
     }
     let signature = non_empty(block.signature);
-    let text = block.thinking.map(|text| text.into_string()).unwrap_or_default();
+    let text = block.thinking.map(Text::into_string).unwrap_or_default();
     (!text.is_empty() || signature.is_some()).then_some(Block::Thinking { text, signature })
 }
 

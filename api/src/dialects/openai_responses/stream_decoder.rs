@@ -82,7 +82,7 @@ impl EventDecoder for Decoder {
             "response.failed" | "error" => fail(read.response, ApiError::from_event(data), out),
             "response.completed" | "response.incomplete" => match &read.response {
                 Some(response) if response.error.is_set => {
-                    fail(read.response, ApiError::from_event(data), out)
+                    fail(read.response, ApiError::from_event(data), out);
                 }
                 _ => self.end(read.response, out),
             },
