@@ -27,15 +27,16 @@ use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use crate::peek::Peek;
 use crate::scan::index::LongValue;
-use crate::slice;
+use crate::scan::unescape;
 use crate::tokenizer;
-pub use attachments::{Attachments, ImageRule};
+pub use attachments::Attachments;
 use classes::FieldClass;
 use content::PromptLevel;
 pub use count_cache::{CacheScope, CountCache};
 use counter::{Measure, Template, TextCounter};
 pub use media::AudioLength;
 use media::MediaRequest;
+pub use tollgate_api_types::bound::ImageRule;
 pub(crate) use tools::DEFAULT_IMAGE_MODEL;
 pub use tools::{DEFAULT_FALLBACK, HostedTool, ToolKind};
 
@@ -108,7 +109,7 @@ pub fn previous_response(body: &[u8]) -> Option<String> {
     let body = JsonCursor::new(std::str::from_utf8(body).ok()?);
     let id =
         body.member("previous_response_id").or_else(|| body.member("thread")?.member("previous_message_id"));
-    slice::string(id?.take_raw()).map(Cow::into_owned)
+    unescape::string(id?.take_raw()).map(Cow::into_owned)
 }
 
 /// Computes the bound of a JSON or multipart body. `peek` shows which of the two the body is.
@@ -205,6 +206,7 @@ fn bound_with(
     if cursor.peek_byte() != Some(b'{') {
         return Bound::from_input(REQUEST_TOKENS + length(body));
     }
+
     let mut input = counter.template.request;
     let mut prompts = 1;
     let mut max_tool_calls = None::<u64>;
@@ -214,7 +216,7 @@ fn bound_with(
     cursor.members(|name, value| {
         match name {
             "prompt" if endpoint == Endpoint::Completions => prompts = prompt_count(*value),
-            "max_tool_calls" => max_tool_calls = { *value }.take_raw().parse().ok(),
+            "max_tool_calls" => max_tool_calls = value.peek_raw().parse().ok(),
             _ => {}
         }
         input = input.saturating_add(field_cost(name, value, &|| *max_tokens, &mut counter));
@@ -223,13 +225,20 @@ fn bound_with(
         let texts = request.member("input").unwrap_or(request);
         input = input.saturating_add(repeated_titles(texts, title_bytes(request), 2));
     }
+
     let mut bound = counter.found;
-    if let Some(max) = max_tool_calls.filter(|_| endpoint == Endpoint::Responses) {
+    if endpoint == Endpoint::Responses
+        && let Some(max) = max_tool_calls
+    {
         tools::limit_calls(&mut bound.hosted, max);
     }
-    // A System One response is little more than the question names from the request.
-    bound.uncapped_output += if endpoint == Endpoint::SystemOne { length(body) } else { 0 };
-    bound.uncapped_output += if endpoint == Endpoint::Compact { COMPACTION_TOKENS } else { 0 };
+    if endpoint == Endpoint::SystemOne {
+        // A System One response is little more than the question names from the request.
+        bound.uncapped_output += length(body);
+    }
+    if endpoint == Endpoint::Compact {
+        bound.uncapped_output += COMPACTION_TOKENS;
+    }
     Bound { input, choices: bound.choices.max(1).saturating_mul(prompts), ..bound }
 }
 
@@ -262,7 +271,7 @@ fn field_cost(
             found.is_thread = true;
             found.is_continuation |= lookahead.member_text("type").as_deref() != Some("create");
         }
-        "n" | "best_of" => found.choices = found.choices.max({ lookahead }.take_raw().parse().unwrap_or(1)),
+        "n" | "best_of" => found.choices = found.choices.max(lookahead.peek_raw().parse().unwrap_or(1)),
         "generationConfig" | "generation_config" => {
             found.choices = found.choices.max(gemini::candidate_count(lookahead));
         }
@@ -271,7 +280,7 @@ fn field_cost(
         }
         "audio" => found.has_hidden_output = true,
         // OpenAI bills the rejected part of a prediction as output.
-        "prediction" => found.uncapped_output += length({ lookahead }.take_raw().as_bytes()),
+        "prediction" => found.uncapped_output += length(lookahead.peek_raw().as_bytes()),
         _ => {
             tools::read_field(name, lookahead, max_tokens, &mut found.hosted);
             match (classes::request_field(name), counter.measure) {

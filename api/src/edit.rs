@@ -14,10 +14,10 @@ use std::cell::OnceCell;
 use std::ops::Range;
 
 use bytes::Bytes;
-use serde::de::IgnoredAny;
 
 use crate::scan::{self, Member};
 pub(crate) use splice::Splice;
+pub use tollgate_api_types::edit::BodyEdits;
 
 /// An object with more members is scanned again for each use, because its index could be larger than its text.
 const MAX_INDEXED_MEMBERS: usize = 256;
@@ -68,48 +68,14 @@ impl From<Bytes> for Segments {
     }
 }
 
-/// Edits to top-level fields of a JSON body (the CRD's `bodyMutation`). Values are validated JSON literals.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct BodyEdits {
-    set: Vec<(String, Bytes)>,
-    remove: Vec<String>,
-}
-
-impl BodyEdits {
-    /// Takes the fields to set, with their JSON literals, and the fields to remove. A field in both lists is set. The
-    /// error names the field whose value is not valid JSON.
-    pub fn new(set: Vec<(String, String)>, remove: Vec<String>) -> Result<Self, (String, serde_json::Error)> {
-        let mut checked = Vec::with_capacity(set.len());
-        for (field, literal) in set {
-            if let Err(error) = serde_json::from_str::<IgnoredAny>(&literal) {
-                return Err((field, error));
-            }
-            checked.push((field, Bytes::from(literal.trim().to_owned())));
-        }
-        Ok(Self { set: checked, remove })
-    }
-
-    /// Fields to set, with their JSON.
-    pub(crate) fn set(&self) -> &[(String, Bytes)] {
-        &self.set
-    }
-
-    /// Fields to remove, unless they are also set.
-    pub(crate) fn removed(&self) -> &[String] {
-        &self.remove
-    }
-
-    /// Whether there are no edits.
-    pub fn is_empty(&self) -> bool {
-        self.set.is_empty() && self.remove.is_empty()
-    }
-}
-
 /// Joins JSON values into an array.
 pub(crate) fn json_list<'a>(elements: impl Iterator<Item = &'a [u8]>) -> Bytes {
     let mut parts = vec![&b"["[..]];
     for element in elements {
-        parts.extend((parts.len() > 1).then_some(&b","[..]).into_iter().chain([element]));
+        if parts.len() > 1 {
+            parts.push(b",");
+        }
+        parts.push(element);
     }
     parts.push(b"]");
     parts.concat().into()
@@ -139,7 +105,9 @@ impl Draft {
 
     /// The JSON value of `field` after the edits. For a duplicate field the last value wins, as in most parsers.
     pub(crate) fn value(&self, field: &str) -> Option<Bytes> {
-        if let Some((_, number)) = self.addition.filter(|(name, _)| *name == field) {
+        if let Some((name, number)) = self.addition
+            && name == field
+        {
             return Some(Bytes::from(number.to_string()));
         }
         if let Some((_, change)) = self.changes.iter().find(|(name, _)| name == field) {
@@ -176,10 +144,10 @@ impl Draft {
 
     /// Applies the operator's edits on top of earlier ones.
     pub(crate) fn mutate(&mut self, edits: &BodyEdits) {
-        for field in &edits.remove {
+        for field in edits.removed() {
             self.remove(field);
         }
-        for (field, value) in &edits.set {
+        for (field, value) in edits.set() {
             self.set(field, value.clone());
         }
     }
@@ -210,12 +178,20 @@ impl Draft {
         let kept_end = splice.retain(self.members(), |splice, member| {
             let Some(at) = self.changes.iter().position(|(field, _)| member.is(field)) else { return true };
             // The duplicates of a replaced field are removed.
-            let value = self.changes[at].1.clone().filter(|_| !std::mem::replace(&mut applied[at], true));
-            value.map(|value| splice.replace(member.value, value)).is_some()
+            if applied[at] {
+                return false;
+            }
+            let (_, Some(value)) = &self.changes[at] else { return false };
+            splice.replace(member.value, value.clone());
+            applied[at] = true;
+            true
         });
-        let (end, mut comma) = kept_end.map_or((start, &b""[..]), |end| (end, b","));
+
+        // Fields that the body did not have are appended.
+        let end = kept_end.unwrap_or(start);
+        let mut comma: &[u8] = if kept_end.is_some() { b"," } else { b"" };
         for ((field, value), applied) in self.changes.iter().zip(applied) {
-            if let (Some(value), false) = (value, applied) {
+            if !applied && let Some(value) = value {
                 splice.replace_range(end..end, Bytes::from([comma, &key(field)].concat()));
                 splice.replace_range(end..end, value.clone());
                 comma = b",";
@@ -250,6 +226,7 @@ impl Draft {
         }
     }
 
+    /// The members of the unedited body: from the index if there is one, and otherwise from a new scan.
     fn members(&self) -> impl Iterator<Item = Member<'_>> {
         let body = &*self.body;
         let index = self.index.get_or_init(|| {
@@ -257,14 +234,16 @@ impl Draft {
                 key: scan::range(body, member.key),
                 value: scan::range(body, member.value),
             });
-            Some(positions.collect::<Vec<_>>()).filter(|index| index.len() <= MAX_INDEXED_MEMBERS)
+            let positions: Vec<_> = positions.collect();
+            if positions.len() > MAX_INDEXED_MEMBERS { None } else { Some(positions) }
         });
         let indexed = index.iter().flatten().map(|Position { key, value }| Member {
             key: &body[key.clone()],
             value: &body[value.clone()],
             json: &body[key.start..value.end],
         });
-        indexed.chain(scan::members(if index.is_none() { body } else { b"" }))
+        let unindexed = if index.is_none() { body } else { b"" };
+        indexed.chain(scan::members(unindexed))
     }
 }
 

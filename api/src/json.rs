@@ -9,12 +9,9 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use crate::borrowed::Text;
 use crate::error::Malformed;
 pub use crate::scan::index::BodyIndex;
-use crate::{scan, slice};
+pub use crate::scan::validate::MAX_DEPTH;
+use crate::scan::{self, unescape};
 pub use memory::{forwarded_message_bytes, parsed_bytes};
-
-/// The max number of arrays and objects around a value. `serde_json` fails at 128, and a translation or a batch adds a
-/// few levels. A tool's schema takes two to four levels for each nested object.
-pub const MAX_DEPTH: usize = 100;
 
 /// Fails if `body` nests more than [`MAX_DEPTH`] arrays and objects. It does not check that `body` is valid JSON.
 pub fn check_depth(body: &[u8]) -> Result<(), Malformed> {
@@ -56,13 +53,17 @@ pub(crate) fn indexed_object<'a>(
     })?;
     let valid = scan::validate::object(text, index, |key, value| {
         if key.contains('\\') {
-            each(&slice::string(key)?, value);
+            each(&unescape::string(key)?, value);
         } else {
             each(&key[1..key.len() - 1], value);
         }
         Some(())
     });
-    valid.ok_or_else(|| check_depth(body).err().unwrap_or_else(|| explain(text)))
+    if valid.is_some() {
+        return Ok(());
+    }
+    check_depth(body)?;
+    Err(explain(text))
 }
 
 /// Like [`object`], but returns the values of `names`. Null counts as absent, and a duplicate is an error.
@@ -79,8 +80,10 @@ pub(crate) fn members<'a, const N: usize>(
             duplicate = Some(names[at]);
         }
     })?;
-    let values = values.map(|value| value.filter(|value| *value != b"null"));
-    duplicate.map_or(Ok(values), |name| Err(given_twice(name)))
+    if let Some(name) = duplicate {
+        return Err(given_twice(name));
+    }
+    Ok(values.map(|value| value.filter(|value| *value != b"null")))
 }
 
 pub(crate) fn given_twice(path: &str) -> Malformed {
@@ -117,8 +120,8 @@ impl<'de> Visitor<'de> for AnyObject {
     }
 }
 
-/// Replaces a long string, for a parser that expects another type. The error of `serde_json` quotes the whole string, in
-/// up to six times its size.
+/// Replaces a long string with a short one before it goes to a parser that expects another type. The error of
+/// `serde_json` would quote the whole string, in up to six times its size.
 pub(crate) fn abridged(json: &str) -> &str {
     const MAX_QUOTED_BYTES: usize = 256;
     if json.len() > MAX_QUOTED_BYTES && json.starts_with('"') { "\"…\"" } else { json }

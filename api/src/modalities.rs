@@ -13,7 +13,6 @@ use memchr::memmem::Finder;
 use serde::Deserialize;
 
 use crate::borrowed::{Count, Text};
-use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Token usage by modality.
@@ -42,18 +41,18 @@ static OPENAI_KEYS: LazyLock<[Finder<'_>; 2]> =
 static GEMINI_KEY: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modality\""));
 
 /// Records the modality counts in an event or complete response in format `wire`.
-pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
-    let found = if wire == Wire::GenerateContent {
-        GEMINI_KEY
-            .find(data)
-            .and_then(|_| serde_json::from_slice::<GeminiResponse<'_>>(data).ok())
-            .map(Modalities::from)
-    } else if OPENAI_KEYS.iter().any(|name| has_nonzero_count(data, name)) {
-        serde_json::from_slice::<OpenAiResponse>(data).ok().map(|response| response.usage.into())
-    } else {
-        None
-    };
-    stats.modalities = found.unwrap_or(stats.modalities);
+pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
+    if wire == Wire::GenerateContent {
+        if GEMINI_KEY.find(data).is_some()
+            && let Ok(response) = serde_json::from_slice::<GeminiResponse<'_>>(data)
+        {
+            *modalities = response.into();
+        }
+    } else if OPENAI_KEYS.iter().any(|name| has_nonzero_count(data, name))
+        && let Ok(response) = serde_json::from_slice::<OpenAiResponse>(data)
+    {
+        *modalities = response.usage.into();
+    }
 }
 
 /// Parses the modality counts in an OpenAI `usage` object.
@@ -120,9 +119,9 @@ impl From<OpenAiUsage> for Modalities {
         let output = parsed.completion_tokens_details.unwrap_or_default();
         let cached = input.cached_tokens_details.unwrap_or_default();
         let tokens = |input: Count, cached: Count, output: Count| Tokens {
-            input: input.0.unwrap_or(0),
-            cached_input: cached.0.unwrap_or(0),
-            output: output.0.unwrap_or(0),
+            input: input.or_zero(),
+            cached_input: cached.or_zero(),
+            output: output.or_zero(),
         };
         Self {
             audio: tokens(input.audio_tokens, cached.audio_tokens, output.audio_tokens),
@@ -166,7 +165,7 @@ impl From<GeminiResponse<'_>> for Modalities {
         let usage = parsed.usage_metadata.unwrap_or_default();
         let sum = |details: &[ModalityCount<'_>], names: &[&str]| {
             let matching = details.iter().filter(|one| names.contains(&&*one.modality));
-            matching.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.0.unwrap_or(0)))
+            matching.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.or_zero()))
         };
         let tokens = |names: &[&str]| Tokens {
             input: sum(&usage.prompt_tokens_details, names)
@@ -196,26 +195,22 @@ mod tests {
         ];
         let tokens = |[input, cached_input, output]: [u64; 3]| Tokens { input, cached_input, output };
         for (wire, response, audio, images, why) in rows {
-            let mut stats = ResponseStats::default();
-            record(wire, response.as_bytes(), &mut stats);
-            assert_eq!(
-                stats.modalities,
-                Modalities { audio: tokens(audio), images: tokens(images) },
-                "{why}"
-            );
+            let mut modalities = Modalities::default();
+            record(wire, response.as_bytes(), &mut modalities);
+            assert_eq!(modalities, Modalities { audio: tokens(audio), images: tokens(images) }, "{why}");
         }
     }
 
     #[test]
     fn events_without_usage_keep_earlier_counts() {
-        let mut stats = ResponseStats::default();
+        let mut modalities = Modalities::default();
         let events = [
             r#"{"usageMetadata":{"promptTokensDetails":[{"modality":"AUDIO","tokenCount":20}]}}"#,
             r#"{"candidates":[]}"#,
         ];
         for event in events {
-            record(Wire::GenerateContent, event.as_bytes(), &mut stats);
+            record(Wire::GenerateContent, event.as_bytes(), &mut modalities);
         }
-        assert_eq!(stats.modalities.audio.input, 20);
+        assert_eq!(modalities.audio.input, 20);
     }
 }

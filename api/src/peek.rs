@@ -17,8 +17,8 @@ use crate::endpoint::Endpoint;
 use crate::error::Malformed;
 use crate::form::{self, Form};
 use crate::json::{self, BodyIndex, excerpt};
+use crate::scan::{self, unescape};
 use crate::terms::{BillingTerms, TermValue};
-use crate::{scan, slice};
 
 /// The model of a moderation request that names none, according to the `openai` package.
 const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
@@ -189,10 +189,13 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
 
 /// The ID of a prompt stored at OpenAI. A request that has one does not need a model.
 fn stored_prompt(endpoint: Endpoint, body: &[u8]) -> Option<String> {
-    let takes_prompts = matches!(endpoint, Endpoint::Responses | Endpoint::InputTokens);
-    let prompt = scan::unique_member(body, &["prompt"]).ok()?.filter(|_| takes_prompts)?;
-    let id = scan::text(scan::unique_member(prompt, &["id"]).ok()??)?;
-    Some(id.into_owned()).filter(|id| !id.is_empty())
+    if !matches!(endpoint, Endpoint::Responses | Endpoint::InputTokens) {
+        return None;
+    }
+    let Ok(Some(prompt)) = scan::unique_member(body, &["prompt"]) else { return None };
+    let Ok(Some(id)) = scan::unique_member(prompt, &["id"]) else { return None };
+    let id = scan::text(id)?;
+    if id.is_empty() { None } else { Some(id.into_owned()) }
 }
 
 /// Whether the endpoint supports the `stream` field. Other endpoints ignore it.
@@ -283,7 +286,7 @@ impl<'a> Fields<'a> {
     /// Values are not validated here, because the provider rejects unknown ones.
     fn terms(&self, endpoint: Endpoint) -> BillingTerms {
         let term = |field| {
-            let value = self.value(field).and_then(slice::string).map(|value| TermValue::new(&value));
+            let value = self.value(field).and_then(unescape::string).map(|value| TermValue::new(&value));
             // Only `background_options` earns a window's discount.
             value.filter(|value| value.window_percent().is_none()).unwrap_or_default()
         };
@@ -307,7 +310,7 @@ impl<'a> Fields<'a> {
 
     /// The value of a string field.
     fn text(&self, field: &'static str) -> Result<Option<Cow<'a, str>>, Malformed> {
-        self.parse(field, "a string", slice::string)
+        self.parse(field, "a string", unescape::string)
     }
 
     /// The value of a boolean or integer field.

@@ -1,28 +1,11 @@
-//! Reads what a response's usage reports beyond its token totals: the work of other models, the service tier, and
-//! fields that the gateway does not know. The upstream's format is parsed, regardless of the client's dialect.
+//! What a response's usage reports beyond its token totals, and which usage fields the gateway knows.
 //!
 //! The field names are those of the `openai`, `anthropic` and `google-genai` SDKs. A test compares them with the SDKs.
 
-use std::borrow::Cow;
-use std::sync::LazyLock;
-
-use memchr::memmem::Finder;
-
-use crate::bound::DEFAULT_IMAGE_MODEL;
 use crate::canonical::Usage;
-use crate::cursor::JsonCursor;
-use crate::modalities::{Modalities, Tokens};
-use crate::passthrough::AnthropicTokens;
-use crate::slice;
-use crate::stats::ResponseStats;
-use crate::terms::TermValue;
-use crate::wire::Wire;
+use crate::modalities::Modalities;
 
-/// Limits on the unknown fields recorded for one response, because the upstream controls the size of its usage object.
-const MAX_UNKNOWN_FIELDS: usize = 8;
-const MAX_PATH_BYTES: usize = 100;
-
-/// The details of a response so far.
+/// The usage details that a response has reported so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UsageDetails {
     /// Model calls that the provider bills separately.
@@ -30,7 +13,7 @@ pub struct UsageDetails {
     /// Whether `calls` includes the main call. If so, the response's own usage must not be added to the usage in
     /// `calls`.
     pub includes_main_call: bool,
-    /// The paths of unknown fields with a non-zero count. The provider may bill them, but the ledger does not record
+    /// The paths of unknown fields with a non-zero count. The provider may bill them, but the gateway does not price
     /// them.
     pub unknown_fields: Vec<String>,
     /// What the provider says that the whole response costs.
@@ -55,20 +38,20 @@ pub struct StatedCharge {
 pub struct CallUsage {
     /// `None` for the requested model.
     pub model: Option<String>,
-    /// Its tokens.
+    /// The call's tokens.
     pub usage: Usage,
     /// The audio and image tokens within `usage`.
     pub modalities: Modalities,
-    /// The duration of its audio, if the provider reports one.
+    /// The duration of the call's audio, if the provider reports one.
     pub audio_ms: u64,
 }
 
 /// How a usage field affects the bill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UsageClass {
-    /// The ledger uses it.
+    /// The gateway uses the field to calculate the cost.
     Priced,
-    /// It is part of a count that the ledger uses, or is not billed.
+    /// The field is part of a priced count, or is not billed.
     Free,
 }
 
@@ -76,220 +59,158 @@ const INPUT_DETAILS: &[&str] = &["prompt_tokens_details", "input_tokens_details"
 const OUTPUT_DETAILS: &[&str] =
     &["completion_tokens_details", "output_tokens_details", "output_token_details"];
 
-/// The known fields: their class, the objects that contain them, and their names.
+/// The parent path of a field that is directly in the usage object.
+const TOP_LEVEL: &[&str] = &[""];
+
+/// Usage fields of one class. Each of `names` is known in each of `parents`.
+struct FieldGroup {
+    class: UsageClass,
+    /// The dotted paths of the objects that contain the fields.
+    parents: &'static [&'static str],
+    names: &'static [&'static str],
+}
+
+/// The known fields.
 #[rustfmt::skip]
-const FIELDS: &[(UsageClass, &[&str], &[&str])] = {
+const FIELDS: &[FieldGroup] = {
     use UsageClass::{Free, Priced};
     &[
         // OpenAI and Anthropic
-        (Priced, &[""], &["prompt_tokens", "completion_tokens", "total_tokens", "input_tokens", "output_tokens", "cache_read_input_tokens", "cache_creation_input_tokens", "seconds"]),
-        (Priced, INPUT_DETAILS, &["cached_tokens", "cache_write_tokens", "cache_creation_input_tokens", "audio_tokens", "image_tokens", "cache_write_tokens_details.ttl_12h_tokens", "cached_tokens_details.audio_tokens", "cached_tokens_details.image_tokens"]),
-        (Free, INPUT_DETAILS, &["text_tokens", "cache_write_tokens_details.ttl_30m_tokens", "cached_tokens_details.text_tokens"]),
-        (Priced, OUTPUT_DETAILS, &["reasoning_tokens", "thinking_tokens", "audio_tokens", "image_tokens"]),
-        (Free, OUTPUT_DETAILS, &["text_tokens", "accepted_prediction_tokens", "rejected_prediction_tokens"]),
-        (Priced, &["tool_usage"], &["web_search.num_requests", "image_gen.input_tokens", "image_gen.output_tokens", "image_gen.cached_tokens"]),
-        (Priced, &["tool_usage.image_gen"], &["input_tokens_details.image_tokens", "output_tokens_details.image_tokens", "cached_tokens_details.cached_image_tokens"]),
-        (Free, &["tool_usage.image_gen"], &["total_tokens", "input_tokens_details.text_tokens", "output_tokens_details.text_tokens", "cached_tokens_details.cached_text_tokens"]),
-        (Priced, &[""], &["cache_creation.ephemeral_1h_input_tokens", "server_tool_use.web_search_requests"]),
-        (Free, &[""], &["cache_creation.ephemeral_5m_input_tokens", "server_tool_use.web_fetch_requests"]),
+        FieldGroup {
+            class: Priced,
+            parents: TOP_LEVEL,
+            names: &[
+                "prompt_tokens", "completion_tokens", "total_tokens", "input_tokens", "output_tokens",
+                "cache_read_input_tokens", "cache_creation_input_tokens", "seconds",
+            ],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: INPUT_DETAILS,
+            names: &[
+                "cached_tokens", "cache_write_tokens", "cache_creation_input_tokens", "audio_tokens",
+                "image_tokens", "cache_write_tokens_details.ttl_12h_tokens",
+                "cached_tokens_details.audio_tokens", "cached_tokens_details.image_tokens",
+            ],
+        },
+        FieldGroup {
+            class: Free,
+            parents: INPUT_DETAILS,
+            names: &[
+                "text_tokens", "cache_write_tokens_details.ttl_30m_tokens", "cached_tokens_details.text_tokens",
+            ],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: OUTPUT_DETAILS,
+            names: &["reasoning_tokens", "thinking_tokens", "audio_tokens", "image_tokens"],
+        },
+        FieldGroup {
+            class: Free,
+            parents: OUTPUT_DETAILS,
+            names: &["text_tokens", "accepted_prediction_tokens", "rejected_prediction_tokens"],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: &["tool_usage"],
+            names: &[
+                "web_search.num_requests", "image_gen.input_tokens", "image_gen.output_tokens",
+                "image_gen.cached_tokens",
+            ],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: &["tool_usage.image_gen"],
+            names: &[
+                "input_tokens_details.image_tokens", "output_tokens_details.image_tokens",
+                "cached_tokens_details.cached_image_tokens",
+            ],
+        },
+        FieldGroup {
+            class: Free,
+            parents: &["tool_usage.image_gen"],
+            names: &[
+                "total_tokens", "input_tokens_details.text_tokens", "output_tokens_details.text_tokens",
+                "cached_tokens_details.cached_text_tokens",
+            ],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: TOP_LEVEL,
+            names: &["cache_creation.ephemeral_1h_input_tokens", "server_tool_use.web_search_requests"],
+        },
+        FieldGroup {
+            class: Free,
+            parents: TOP_LEVEL,
+            names: &["cache_creation.ephemeral_5m_input_tokens", "server_tool_use.web_fetch_requests"],
+        },
         // Gemini
-        (Priced, &[""], &["promptTokenCount", "cachedContentTokenCount", "candidatesTokenCount", "thoughtsTokenCount", "toolUsePromptTokenCount", "totalTokenCount"]),
-        (Priced, &["promptTokensDetails", "cacheTokensDetails", "candidatesTokensDetails", "toolUsePromptTokensDetails"], &["tokenCount"]),
+        FieldGroup {
+            class: Priced,
+            parents: TOP_LEVEL,
+            names: &[
+                "promptTokenCount", "cachedContentTokenCount", "candidatesTokenCount", "thoughtsTokenCount",
+                "toolUsePromptTokenCount", "totalTokenCount",
+            ],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: &["promptTokensDetails", "cacheTokensDetails", "candidatesTokensDetails", "toolUsePromptTokensDetails"],
+            names: &["tokenCount"],
+        },
         // Bedrock
-        (Priced, &[""], &["inputTokens", "outputTokens", "totalTokens", "cacheReadInputTokens", "cacheWriteInputTokens", "cacheDetails.inputTokens"]),
-        (Free, &[""], &["cacheReadInputTokenCount", "cacheWriteInputTokenCount"]),
+        FieldGroup {
+            class: Priced,
+            parents: TOP_LEVEL,
+            names: &[
+                "inputTokens", "outputTokens", "totalTokens", "cacheReadInputTokens", "cacheWriteInputTokens",
+                "cacheDetails.inputTokens",
+            ],
+        },
+        FieldGroup {
+            class: Free,
+            parents: TOP_LEVEL,
+            names: &["cacheReadInputTokenCount", "cacheWriteInputTokenCount"],
+        },
         // Cohere
-        (Priced, &["billed_units", "tokens"], &["input_tokens", "output_tokens"]),
+        FieldGroup {
+            class: Priced,
+            parents: &["billed_units", "tokens"],
+            names: &["input_tokens", "output_tokens"],
+        },
         // DeepSeek, Moonshot, Groq, OpenRouter and xAI
-        (Priced, &[""], &["prompt_cache_hit_tokens", "cached_tokens"]),
-        (Free, &[""], &["prompt_cache_miss_tokens", "queue_time", "prompt_time", "completion_time", "total_time"]),
-        (Priced, &[""], &["cost", "cost_in_usd_ticks", "cost_details.upstream_inference_cost", "prompt_audio_seconds"]),
-        (Free, &["cost_details"], &["upstream_inference_prompt_cost", "upstream_inference_completions_cost"]),
+        FieldGroup { class: Priced, parents: TOP_LEVEL, names: &["prompt_cache_hit_tokens", "cached_tokens"] },
+        FieldGroup {
+            class: Free,
+            parents: TOP_LEVEL,
+            names: &["prompt_cache_miss_tokens", "queue_time", "prompt_time", "completion_time", "total_time"],
+        },
+        FieldGroup {
+            class: Priced,
+            parents: TOP_LEVEL,
+            names: &[
+                "cost", "cost_in_usd_ticks", "cost_details.upstream_inference_cost", "prompt_audio_seconds",
+            ],
+        },
+        FieldGroup {
+            class: Free,
+            parents: &["cost_details"],
+            names: &["upstream_inference_prompt_cost", "upstream_inference_completions_cost"],
+        },
     ]
 };
 
 /// Classifies a numeric usage field by its dotted path, without array indexes. Returns `None` if it is unknown.
 pub fn classify(path: &str) -> Option<UsageClass> {
     let path = path.strip_prefix("iterations.").unwrap_or(path);
-    let within = |parent: &str| {
-        if parent.is_empty() { Some(path) } else { path.strip_prefix(parent)?.strip_prefix('.') }
-    };
-    let contains = |parents: &[&str], names: &[&str]| {
-        parents.iter().filter_map(|parent| within(parent)).any(|name| names.contains(&name))
-    };
-    FIELDS.iter().find(|(_, parents, names)| contains(parents, names)).map(|(class, ..)| *class)
+    FIELDS.iter().find(|group| group.contains(path)).map(|group| group.class)
 }
 
-/// Like `record`, but first checks cheaply whether the event may have usage.
-pub(crate) fn record_if_present(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
-    static USAGE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"usage"));
-    if USAGE.find(data).is_some() {
-        record(wire, data, stats);
+impl FieldGroup {
+    fn contains(&self, path: &str) -> bool {
+        let name_within = |parent: &str| {
+            if parent.is_empty() { Some(path) } else { path.strip_prefix(parent)?.strip_prefix('.') }
+        };
+        self.parents.iter().filter_map(|parent| name_within(parent)).any(|name| self.names.contains(&name))
     }
 }
-
-/// Records the details in an event or complete response in format `wire`.
-pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
-    let event = JsonCursor::new(std::str::from_utf8(data).unwrap_or_default());
-    // The events of these formats wrap the response.
-    let wrappers = [(Wire::Responses, "response"), (Wire::Messages, "message"), (Wire::CohereChat, "delta")];
-    let container =
-        wrappers.into_iter().find(|(wrapping, _)| *wrapping == wire).and_then(|(_, name)| event.member(name));
-    let Some(mut response) = container.or(Some(event)).filter(|response| response.peek_byte() == Some(b'{'))
-    else {
-        return;
-    };
-    let full_response = response;
-    response.members(|name, value| {
-        let lookahead = *value;
-        match name {
-            "usage" | "usageMetadata" => {
-                find_unknown(
-                    value,
-                    &mut String::with_capacity(MAX_PATH_BYTES),
-                    &mut stats.details.unknown_fields,
-                );
-            }
-            "tool_usage" => find_unknown(value, &mut name.to_owned(), &mut stats.details.unknown_fields),
-            _ => _ = value.take_raw(),
-        }
-        match name {
-            "usage" => {
-                if wire == Wire::Messages {
-                    record_iterations(lookahead, &mut stats.details);
-                }
-                stats.details.stated = stated_charge(lookahead).or(stats.details.stated);
-            }
-            "usageMetadata" => {
-                stats.record_tier(gemini_tier(lookahead));
-                // `TrafficType` in the `google-genai` SDK.
-                stats.details.is_provisioned |=
-                    lookahead.member_text("trafficType").is_some_and(|kind| kind == "PROVISIONED_THROUGHPUT");
-            }
-            "tool_usage" => record_tools(lookahead, full_response, stats),
-            "serviceTier" if wire == Wire::Converse => {
-                stats.record_tier(lookahead.member_text("type").map(|tier| TermValue::new(&tier)));
-            }
-            "service_tier" => {
-                stats.record_tier(slice::string({ lookahead }.take_raw()).map(|tier| TermValue::new(&tier)));
-            }
-            _ => {}
-        }
-    });
-}
-
-/// Consumes `value`, and adds the paths of its unknown non-zero numbers to `unknown`.
-fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec<String>) {
-    match value.peek_byte() {
-        Some(b'{') if path.len() < MAX_PATH_BYTES => value.members(|name, value| {
-            let parent_bytes = path.len();
-            path.extend([if parent_bytes == 0 && !name.is_empty() { "" } else { "." }, name]);
-            find_unknown(value, path, unknown);
-            path.truncate(parent_bytes);
-        }),
-        Some(b'[') => value.elements(|element| match element.peek_byte() {
-            Some(b'[') => _ = element.take_raw(),
-            _ => find_unknown(element, path, unknown),
-        }),
-        _ => {
-            let number = value.take_raw();
-            let path = &path[..path.floor_char_boundary(MAX_PATH_BYTES)];
-            if number != "0"
-                && classify(path).is_none()
-                && number.parse::<f64>().is_ok_and(|number| number > 0.0)
-                && unknown.len() < MAX_UNKNOWN_FIELDS
-                && !unknown.iter().any(|known| known == path)
-            {
-                unknown.push(path.to_owned());
-            }
-        }
-    }
-}
-
-/// xAI states ten-billionths of a dollar: <https://docs.x.ai/developers/cost-tracking>. OpenRouter states dollars, and
-/// with the customer's own provider key only its fee: <https://openrouter.ai/docs/use-cases/usage-accounting>.
-fn stated_charge(usage: JsonCursor<'_>) -> Option<StatedCharge> {
-    static COST: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"cost"));
-    COST.find({ usage }.take_raw().as_bytes())?;
-    if let Some(ticks) = scaled_member(usage, "cost_in_usd_ticks", 0.1) {
-        return (ticks > 0).then_some(StatedCharge { nano_usd: ticks, is_unit_known: true });
-    }
-    let is_byok = usage.member("is_byok").map(|mut value| value.take_raw() == "true");
-    let upstream = || scaled_member(usage.member("cost_details")?, "upstream_inference_cost", 1e9);
-    let nano_usd = scaled_member(usage, "cost", 1e9)? + if is_byok == Some(true) { upstream()? } else { 0 };
-    Some(StatedCharge { nano_usd, is_unit_known: is_byok.is_some() })
-}
-
-/// A member that is a number, times `scale` and rounded. `None` if it is negative or absurdly large.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked")]
-pub(crate) fn scaled_member(object: JsonCursor<'_>, name: &str, scale: f64) -> Option<u64> {
-    let number = object.member(name)?.take_raw().parse::<f64>().ok()? * scale;
-    (0.0..1e15).contains(&number).then(|| number.round() as u64)
-}
-
-/// Records `usage.iterations`. Anthropic's totals cover only the iterations of type `message`. After a fallback,
-/// they cover only the model that responded, so each iteration is billed separately.
-fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
-    let Some(iterations) = usage.member("iterations") else { return };
-    let mut all = Vec::new();
-    iterations.for_each_object(|mut iteration| {
-        let kind = iteration.member_text("type").unwrap_or_default();
-        let model = iteration.member_text("model");
-        let usage = serde_json::from_str::<AnthropicTokens>(iteration.take_raw()).unwrap_or_default().usage();
-        all.push((kind, CallUsage { model: model.map(Cow::into_owned), usage, ..CallUsage::default() }));
-    });
-    details.includes_main_call = all.iter().any(|(kind, _)| kind == "fallback_message");
-    all.retain(|(kind, _)| details.includes_main_call || kind != "message");
-    details.calls = all.into_iter().map(|(_, call)| call).collect();
-}
-
-/// OpenAI reports the usage of hosted tools beside the response's `usage`.
-fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mut ResponseStats) {
-    let count = |path: &str| {
-        let value = path.split('.').try_fold(tool_usage, JsonCursor::member);
-        value.and_then(|mut value| value.take_raw().parse::<u64>().ok())
-    };
-    let searches = &mut stats.searches.billed.web;
-    *searches = count("web_search.num_requests").unwrap_or(0).max(*searches);
-    let [input, cached_input, output, image_input, cached_images] = [
-        "image_gen.input_tokens",
-        "image_gen.cached_tokens",
-        "image_gen.output_tokens",
-        "image_gen.input_tokens_details.image_tokens",
-        "image_gen.cached_tokens_details.cached_image_tokens",
-    ]
-    .map(|path| count(path).unwrap_or(0));
-    let usage =
-        Usage { input, cached_input, output, total: input.saturating_add(output), ..Usage::default() };
-    if usage.total == 0 {
-        return;
-    }
-    let mut model = Cow::Borrowed(DEFAULT_IMAGE_MODEL);
-    if let Some(tools) = response.member("tools") {
-        tools.for_each_object(|tool| {
-            if let (Some("image_generation"), Some(named)) =
-                (tool.member_text("type").as_deref(), tool.member_text("model"))
-            {
-                model = named;
-            }
-        });
-    }
-    let image_output = count("image_gen.output_tokens_details.image_tokens").unwrap_or(output);
-    let images = Tokens { input: image_input, cached_input: cached_images, output: image_output };
-    stats.details.calls = vec![CallUsage {
-        model: Some(model.into_owned()),
-        usage,
-        modalities: Modalities { images, ..Modalities::default() },
-        audio_ms: 0,
-    }];
-}
-
-/// The Gemini API reports `serviceTier`, and Vertex AI a `trafficType` such as `ON_DEMAND_FLEX`.
-fn gemini_tier(usage: JsonCursor<'_>) -> Option<TermValue> {
-    let tier = usage.member_text("serviceTier").or_else(|| usage.member_text("trafficType"))?;
-    Some(TermValue::from_gemini(&tier))
-}
-
-#[cfg(test)]
-#[path = "usage_details_test.rs"]
-mod tests;

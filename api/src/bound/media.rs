@@ -9,7 +9,8 @@ use super::{Bound, GENERATED_IMAGE_TOKENS, REQUEST_TOKENS, TYPICAL_BYTES_PER_TOK
 use crate::borrowed::Count;
 use crate::endpoint::Endpoint;
 use crate::form::{Form, PartKind};
-use crate::{json, scan, slice};
+use crate::json;
+use crate::scan::{self, unescape};
 
 /// The typical token usage of an audio or image request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -93,12 +94,15 @@ impl MediaRequest {
     /// Returns `None` if the request is ambiguous or malformed.
     fn of_images(body: &[u8]) -> Option<Self> {
         let [prompt, count, images, mask] = json::members(body, ["prompt", "n", "images", "mask"]).ok()?;
-        let images = Some(images.unwrap_or(b"[]")).filter(|images| images.starts_with(b"["))?;
+        let images = images.unwrap_or(b"[]");
+        if !images.starts_with(b"[") {
+            return None;
+        }
         let count = count.filter(|count| matches!(count, [b'-' | b'0'..=b'9', ..])).unwrap_or(b"1");
         Some(Self {
             text_bytes: text_bytes(prompt)?,
             images: scan::elements(images).count() as u64 + u64::from(mask.is_some()),
-            generated_images: serde_json::from_slice::<Count>(count).ok()?.0.unwrap_or(1).max(1),
+            generated_images: serde_json::from_slice::<Count>(count).ok()?.value.unwrap_or(1).max(1),
             ..Self::default()
         })
     }
@@ -180,8 +184,11 @@ fn text_bytes(json: Option<&[u8]>) -> Option<u64> {
     let mut sum = 0;
     while let Some(start) = rest.find('"') {
         let end = scan::string_end(rest.as_bytes(), start)?;
-        sum +=
-            if rest[end..].trim_start().starts_with(':') { 0 } else { slice::text_bytes(&rest[start..end])? };
+        sum += if rest[end..].trim_start().starts_with(':') {
+            0
+        } else {
+            unescape::text_bytes(&rest[start..end])?
+        };
         rest = &rest[end..];
     }
     Some(sum)

@@ -2,7 +2,6 @@
 //!
 //! Only `Usage` is public.
 
-mod echo;
 mod event;
 mod extension;
 mod image;
@@ -10,9 +9,8 @@ mod json;
 mod logprobs;
 mod reply;
 mod request;
-pub mod usage;
+mod retained;
 
-pub(crate) use echo::{ClientTool, Echo, ToolKind};
 pub(crate) use event::Event;
 pub(crate) use extension::{ExtensionKind, Vendor, VendorExtension};
 pub(crate) use image::{Image, ImageOutput};
@@ -23,4 +21,5 @@ pub(crate) use request::{
     Audio, Content, Document, Effort, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode,
     Request, Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
-pub use usage::Usage;
+pub(crate) use retained::{ClientTool, Retained, ToolKind};
+pub use tollgate_api_types::canonical::{Usage, usage};

@@ -1,8 +1,8 @@
 //! Reads a client's JSON object field by field, tracking each field's path for error messages.
 //!
 //! Every field must be consumed or explicitly ignored; [`Fields::finish`] reports or refuses the rest. An unknown field
-//! therefore cannot be lost silently in translation. Values remain slices of the body until they are consumed. `null` is
-//! treated as absent, as in all the APIs.
+//! therefore cannot be lost silently in translation. Values remain slices of the body until they are consumed. `null`
+//! is treated as absent, as in all the APIs.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -17,7 +17,8 @@ use crate::canonical::{Json, JsonPath};
 use crate::dropped::{self, Dropped};
 use crate::error::Untranslatable;
 use crate::json::abridged;
-use crate::slice::{self, Elements, Members, Slice};
+use crate::scan::unescape;
+use crate::slice::{Elements, Members, Slice};
 
 /// The dropped fields of one request, shared by all its objects.
 type DroppedLog = Rc<RefCell<Dropped>>;
@@ -285,7 +286,8 @@ impl<'a> Fields<'a> {
         Ok(())
     }
 
-    /// Refuses any field that was not consumed. For objects in which a field's name is the type of a tool or of content.
+    /// Refuses any field that was not consumed. For objects in which a field's name is the type of a tool or of
+    /// content.
     pub(super) fn finish_strictly(self) -> Result<(), Untranslatable> {
         self.refuse_first().map_or(Ok(()), Err)
     }
@@ -318,7 +320,7 @@ pub(super) trait Readable<'a>: Sized {
 /// A fast path for strings, which make up most of a request.
 impl<'a> Readable<'a> for Cow<'a, str> {
     fn of(json: &'a str) -> serde_json::Result<Self> {
-        slice::string(json).map_or_else(|| serde_json::from_str(json).map(Cow::Owned), Ok)
+        unescape::string(json).map_or_else(|| serde_json::from_str(json).map(Cow::Owned), Ok)
     }
 }
 

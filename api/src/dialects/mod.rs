@@ -162,6 +162,7 @@
 
 mod call_ids;
 mod call_sequencer;
+mod codecs;
 pub(crate) mod extensions;
 mod fields;
 pub(crate) mod fitting;
@@ -188,13 +189,14 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
+pub(crate) use codecs::{codec, embeddings_codec};
 pub(crate) use openai_chat::{ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay};
 pub(crate) use schema::is_closed;
 pub(crate) use writer::to_json;
 use writer::to_sized_json;
 
 use crate::borrowed::Text;
-use crate::canonical::{Echo, Event, Part, Reply, Request};
+use crate::canonical::{Event, Part, Reply, Request, Retained};
 use crate::error::{Malformed, Untranslatable};
 
 /// The decoders and encoders of one wire format.
@@ -206,7 +208,7 @@ pub(crate) struct Codec {
     /// Decodes a non-streaming response.
     pub(crate) decode_reply: fn(&[u8]) -> Result<Reply, Malformed>,
     /// Encodes a non-streaming response, using the data retained from its request.
-    pub(crate) encode_reply: fn(&Reply, &Echo) -> Vec<u8>,
+    pub(crate) encode_reply: fn(&Reply, &Retained) -> Vec<u8>,
     /// Creates a stream decoder.
     pub(crate) decoder: fn() -> Box<dyn EventDecoder + Send>,
     /// Creates a stream encoder.
@@ -241,7 +243,7 @@ pub(crate) struct EncoderOptions {
     /// The response's creation time, used if the dialect has one and the upstream reports none.
     pub(crate) created_s: u64,
     /// The data retained from the request.
-    pub(crate) echo: Arc<Echo>,
+    pub(crate) retained: Arc<Retained>,
 }
 
 /// Decodes an upstream's stream.
@@ -258,7 +260,7 @@ pub(crate) trait EventEncoder {
 
 /// Treats an empty string as absent. Many servers send `""` instead of `null`.
 fn non_empty(text: Option<Text<'_>>) -> Option<String> {
-    text.filter(|text| !text.is_empty()).map(|text| text.0.into_owned())
+    text.filter(|text| !text.is_empty()).map(Text::into_string)
 }
 
 /// Parses an upstream's response or stream event. `what` names it in the error.

@@ -9,7 +9,7 @@ use memchr::memmem;
 
 use crate::canonical::{Content, Role, Turn};
 use crate::edit::{Draft, Splice};
-use crate::{scan, slice};
+use crate::scan::{self, unescape};
 
 const PREFIX: &str = "x-anthropic-billing-header:";
 
@@ -18,8 +18,9 @@ pub(super) fn remove_from_turns(turns: &mut [Turn]) {
     for turn in turns.iter_mut().filter(|turn| turn.role == Role::System) {
         turn.parts.retain_mut(|part| {
             let Content::Text(text) = &mut part.content else { return true };
-            let length = line_length(text.char_indices(), text.len());
-            length.inspect(|length| text.replace_range(..*length, "")).is_none() || !text.is_empty()
+            let Some(length) = line_length(text.char_indices(), text.len()) else { return true };
+            text.replace_range(..length, "");
+            !text.is_empty()
         });
     }
 }
@@ -48,7 +49,7 @@ pub(super) fn remove_from_body(draft: &mut Draft) {
 fn strip(splice: &mut Splice<'_>, json: &[u8]) -> bool {
     let text = std::str::from_utf8(json).ok().and_then(|json| json.strip_prefix('"')?.strip_suffix('"'));
     let Some(text) = text else { return true };
-    match line_length(slice::char_indices(text), text.len()) {
+    match line_length(unescape::char_indices(text), text.len()) {
         Some(length) if length == text.len() => return false,
         Some(length) => splice.replace(&text.as_bytes()[..length], Bytes::new()),
         None => {}
@@ -60,6 +61,11 @@ fn strip(splice: &mut Splice<'_>, json: &[u8]) -> bool {
 fn line_length(chars: impl Iterator<Item = (usize, char)>, length: usize) -> Option<usize> {
     let mut chars = chars.skip_while(|(_, char)| char.is_whitespace());
     let has_prefix = chars.by_ref().take(PREFIX.len()).map(|(_, char)| char).eq(PREFIX.chars());
-    let mut rest = chars.skip_while(|(_, char)| *char != '\n');
-    has_prefix.then(|| rest.find(|(_, char)| !char.is_whitespace()).map_or(length, |(at, _)| at))
+    if !has_prefix {
+        return None;
+    }
+
+    let mut after_line = chars.skip_while(|(_, char)| *char != '\n');
+    let next_text = after_line.find(|(_, char)| !char.is_whitespace());
+    Some(next_text.map_or(length, |(at, _)| at))
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::prepare::{Target, translate};
-use crate::canonical::Echo;
+use crate::canonical::Retained;
 use crate::dialects::embeddings::google::Api;
 use crate::edit::Draft;
 use crate::error::Untranslatable;
@@ -119,20 +119,23 @@ pub(super) fn openai_wire(wire: Wire, model: &str) -> Wire {
 /// Translates a counting request from the `client` format to `wire`. Returns `None` if either format cannot be
 /// translated.
 pub(super) fn translate_request(
-    (client, wire): (Wire, Wire),
+    client: Wire,
+    wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Echo), Untranslatable>> {
+) -> Option<Result<(Bytes, Retained), Untranslatable>> {
     let from = envelope(client)?;
     let to = envelope(wire)?;
     let chat = (from.unwrap_chat)(body);
     let translated = if from.inner == to.inner {
-        Ok((chat, Echo::default()))
+        Ok((chat, Retained::default()))
     } else {
-        translate((from.inner, to.inner), &{ chat }, peek, target)?
+        let translated = translate(from.inner, to.inner, &chat, peek, target)?;
+        drop(chat); // Lowers the peak memory, because wrapping makes another copy.
+        translated
     };
-    Some(translated.map(|(chat, echo)| ((to.wrap_chat)(&Draft::read(chat), target), echo)))
+    Some(translated.map(|(chat, retained)| ((to.wrap_chat)(&Draft::read(chat), target), retained)))
 }
 
 /// Builds an object that contains only the listed members.

@@ -16,12 +16,12 @@ use super::output_cap::{cap_output, default_cap_field};
 use super::wire_choice::upstream_wire;
 use super::{Additions, ResponseContext, billing_line, counting, dropped_hints, foreign};
 use crate::bound::media::MediaRequest;
-use crate::canonical::{Echo, Request};
+use crate::canonical::{Request, Retained};
 use crate::dialects::anthropic_messages::{NO_THREADS, default_max_tokens};
 use crate::dialects::embeddings::{self, Encoding};
 use crate::dialects::fitting::Fitting;
 use crate::dialects::{
-    ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, SignatureReplay, anthropic_messages,
+    self, ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, SignatureReplay, anthropic_messages,
     extensions, gemini, openai_chat,
 };
 use crate::edit::{BodyEdits, Draft, Segments};
@@ -94,8 +94,8 @@ pub struct UpstreamRequest {
     /// The fields that the gateway added. If the upstream rejects one of them, prepare the request again without that
     /// field.
     pub added: Additions,
-    /// The output cap that the gateway chose, if the client sent none or a higher one. If the upstream rejects it as too
-    /// high, prepare the request again with a lower `output_cap`.
+    /// The output cap that the gateway chose, if the client sent none or a higher one. If the upstream rejects it as
+    /// too high, prepare the request again with a lower `output_cap`.
     pub output_cap: Option<u64>,
 }
 
@@ -112,13 +112,15 @@ pub fn enforced_client_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>)
     let is_ignored = peek.only_max_completion_tokens
         && is_chat
         && fields.max_tokens_field != Some(MaxTokensField::MaxCompletionTokens);
-    peek.output_cap.filter(|_| !is_ignored)
+    if is_ignored { None } else { peek.output_cap }
 }
 
 /// Removes the fields that require the given Anthropic beta features, for a backend that must not receive those betas.
 pub fn without_betas<'a>(body: &Bytes, betas: impl Iterator<Item = &'a str>) -> Bytes {
     let mut draft = Draft::read(body.clone());
-    betas.for_each(|beta| providers::anthropic::remove_beta_field(&mut draft, beta));
+    for beta in betas {
+        providers::anthropic::remove_beta_field(&mut draft, beta);
+    }
     draft.finish().concat()
 }
 
@@ -131,7 +133,7 @@ pub fn prepare(
     target: &Target<'_>,
 ) -> Result<UpstreamRequest, Untranslatable> {
     if let Some(form) = &peek.form {
-        return pass_form((endpoint, form), client_headers, body, (peek, target));
+        return pass_form(endpoint, client_headers, body, form, peek, target);
     }
     let provider = providers::provider(target.schema);
     let client = Wire::of(endpoint);
@@ -150,34 +152,36 @@ pub fn prepare(
         .then(|| default_max_tokens(target.model, target.model_max_output, target.output_cap));
 
     let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
-    let (mut draft, mut echo, encoding) = if is_encoded || wire == Wire::CountContents {
-        let encoded = encode_body((client, wire), body, peek, target);
-        let (body, echo, encoding) =
+    let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
+        let encoded = encode_body(client, wire, body, peek, target);
+        let (body, retained, encoding) =
             encoded.ok_or_else(|| unsupported_endpoint(endpoint, target.schema))??;
-        (Draft::read(body), echo, encoding)
+        (Draft::read(body), retained, encoding)
     } else {
         let mut draft = passthrough_draft(wire, body, peek, target)?;
         if let Some(cap) = default_cap {
-            cap_output(&mut draft, (wire, *fields), cap);
+            cap_output(&mut draft, wire, *fields, cap);
         }
         if gathers && wire != Wire::GenerateContent {
             draft.set("stream", Bytes::from_static(b"true")); // Gemini selects streaming by the path.
         }
-        (draft, Echo::default(), Encoding::default())
+        (draft, Retained::default(), Encoding::default())
     };
-    echo.dropped.merge(&peek.dropped);
-    let forwarded_headers = Some(client_headers).filter(|_| !translated);
+    retained.dropped.merge(&peek.dropped);
+
+    let forwarded_headers = if translated { None } else { Some(client_headers) };
     let address = Address { client: forwarded_headers, ..target.address(wire, peek) };
     (provider.body)(&mut draft, &address);
     // Token counting requests accept no generation settings, so the edits do not apply to them.
     if !endpoint.only_counts() {
         draft.mutate(target.edits);
     }
+
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
     let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
     if !is_encoded && !names_model(peek, target.model) {
-        added =
-            fit(Fitting { draft: &mut draft, edits: target.edits, dropped: &mut echo.dropped }, wire, target);
+        let fitting = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
+        added = fit(fitting, wire, target);
     }
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
         added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
@@ -189,18 +193,24 @@ pub fn prepare(
         // Usually the client's cap is low enough, and the body is forwarded unchanged.
         let is_within = |cap| peek.output_cap.is_some_and(|client_cap| client_cap <= cap);
         if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
-            write_cap(&mut draft, (wire, *fields), peek, cap);
+            write_cap(&mut draft, wire, *fields, peek, cap);
             added = added.union(caps_added(wire, *fields));
         }
     }
 
-    let context = ResponseContext::new(client, wire, wants_usage).with_echo(echo).with_encoding(encoding);
+    let response_context = ResponseContext::new(client, wire, wants_usage)
+        .with_retained(retained)
+        .with_encoding(encoding)
+        .with_gathering(gathers)
+        .with_model(target.model)
+        .with_framing(peek)
+        .with_estimate(MediaRequest::from_json(endpoint, body).map(|contents| contents.estimate()));
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
         headers: (provider.headers)(forwarded_headers),
         body: draft.finish(),
         translated,
-        response_context: with_request(context.with_gathering(gathers), (endpoint, body, peek), target),
+        response_context,
         may_fall_back_to_chat: wire == Wire::Responses,
         added,
         output_cap: default_cap.or(target.output_cap),
@@ -232,23 +242,13 @@ fn fit(mut body: Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
     Additions::NONE
 }
 
-/// Adds what the processing of a response needs to know about its request.
-fn with_request(
-    context: ResponseContext,
-    (endpoint, body, peek): (Endpoint, &Bytes, &Peek),
-    target: &Target<'_>,
-) -> ResponseContext {
-    let estimate = MediaRequest::from_json(endpoint, body).map(|contents| contents.estimate());
-    context.with_model(target.model).with_framing(peek).with_estimate(estimate)
-}
-
 /// Writes the gateway's output cap, without scanning the body if that is possible.
-fn write_cap(draft: &mut Draft, (wire, fields): (Wire, ChatFields), peek: &Peek, cap: u64) {
+fn write_cap(draft: &mut Draft, wire: Wire, fields: ChatFields, peek: &Peek, cap: u64) {
     // Messages requests skip the fast path, because the thinking budget must stay below the cap.
     let is_only_edit = !draft.is_changed() && !peek.has_output_cap_field && wire != Wire::Messages;
-    match default_cap_field(wire, fields).filter(|_| is_only_edit) {
-        Some(field) => draft.add(field, cap),
-        None => cap_output(draft, (wire, fields), cap),
+    match default_cap_field(wire, fields) {
+        Some(field) if is_only_edit => draft.add(field, cap),
+        Some(_) | None => cap_output(draft, wire, fields, cap),
     }
 }
 
@@ -303,6 +303,7 @@ fn added_by_translation(wire: Wire, peek: &Peek, fields: ChatFields) -> Addition
     }
 }
 
+/// The output cap field that the gateway writes into a chat request.
 fn caps_added(wire: Wire, fields: ChatFields) -> Additions {
     let is = |field| wire == Wire::ChatCompletions && fields.max_tokens_field == Some(field);
     Additions {
@@ -333,10 +334,12 @@ impl Target<'_> {
 
 /// Forwards a multipart form with the upstream's model name and the operator's edits.
 fn pass_form(
-    (endpoint, form): (Endpoint, &Form),
+    endpoint: Endpoint,
     client_headers: &HeaderMap,
     body: &Bytes,
-    (peek, target): (&Peek, &Target<'_>),
+    form: &Form,
+    peek: &Peek,
+    target: &Target<'_>,
 ) -> Result<UpstreamRequest, Untranslatable> {
     let provider = providers::provider(target.schema);
     let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
@@ -347,14 +350,11 @@ fn pass_form(
     }
     draft.mutate(target.edits);
     let estimate = MediaRequest::from_form(endpoint, form, body).estimate();
+    // The content type contains the boundary.
+    let content_type = client_headers.get(CONTENT_TYPE).map(|value| (CONTENT_TYPE, value.clone()));
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
-        // The content type contains the boundary.
-        headers: client_headers
-            .get(CONTENT_TYPE)
-            .map(|form| (CONTENT_TYPE, form.clone()))
-            .into_iter()
-            .collect(),
+        headers: Vec::from_iter(content_type),
         body: draft.finish()?,
         translated: false,
         response_context: ResponseContext::new(wire, wire, peek.wants_usage)
@@ -369,12 +369,13 @@ fn pass_form(
 /// Encodes the body in the upstream's format, with the data needed for the response. Returns `None` if the formats
 /// cannot be translated.
 fn encode_body(
-    (client, wire): (Wire, Wire),
+    client: Wire,
+    wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Echo, Encoding), Untranslatable>> {
-    if let Some(codec) = wire.embeddings() {
+) -> Option<Result<(Bytes, Retained, Encoding), Untranslatable>> {
+    if let Some(codec) = dialects::embeddings_codec(wire) {
         let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
         let embeddings_target = embeddings::Target { model: target.model, google };
         return Some(embeddings::openai::decode_request(body).and_then(|request| {
@@ -383,17 +384,17 @@ fn encode_body(
             let body = (codec.encode_request)(&request, &embeddings_target)?;
             Ok((
                 Bytes::from(body),
-                Echo { dropped: request.dropped, ..Echo::default() },
+                Retained { dropped: request.dropped, ..Retained::default() },
                 if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding },
             ))
         }));
     }
     if counting::envelope(client).is_some() {
-        let request = counting::translate_request((client, wire), body, peek, target)?;
-        return Some(request.map(|(body, echo)| (body, echo, Encoding::default())));
+        let request = counting::translate_request(client, wire, body, peek, target)?;
+        return Some(request.map(|(body, retained)| (body, retained, Encoding::default())));
     }
-    let translated = translate((client, wire), body, peek, target)?;
-    Some(translated.map(|(body, echo)| (body, echo, Encoding::default())))
+    let translated = translate(client, wire, body, peek, target)?;
+    Some(translated.map(|(body, retained)| (body, retained, Encoding::default())))
 }
 
 /// Whether a header is specific to `dialect`.
@@ -411,13 +412,14 @@ pub fn belongs_to(dialect: Dialect, header: &HeaderName) -> bool {
 /// Translates a chat request, and returns the data needed for the response. Returns `None` if either format has no
 /// codec.
 pub(super) fn translate(
-    (client, wire): (Wire, Wire),
+    client: Wire,
+    wire: Wire,
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
-) -> Option<Result<(Bytes, Echo), Untranslatable>> {
-    let from = client.codec()?;
-    let to = wire.codec()?;
+) -> Option<Result<(Bytes, Retained), Untranslatable>> {
+    let from = dialects::codec(client)?;
+    let to = dialects::codec(wire)?;
     // The gateway itself reads a request that it converted from Converse.
     let fields = if client == Wire::Converse {
         ChatFields::for_gateway(target.chat_fields())
@@ -428,11 +430,11 @@ pub(super) fn translate(
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
         let hints = dropped_hints::requested(&request);
-        adapt(&mut request, wire, (target.schema, target.model))?;
+        adapt(&mut request, wire, target.schema, target.model)?;
         if client == Wire::Messages && peek.stream {
-            request.echo.input_tokens = rough_input_tokens(&request);
+            request.retained.input_tokens = rough_input_tokens(&request);
         }
-        let extensions = extensions::supported(&request.extensions, wire, &mut request.echo.dropped)?;
+        let extensions = extensions::supported(&request.extensions, wire, &mut request.retained.dropped)?;
         let encode = EncodeTarget {
             model: target.model,
             output_cap: target.output_cap,
@@ -444,8 +446,8 @@ pub(super) fn translate(
         let encoded = (to.encode_request)(&request, &encode)?;
         drop(request.turns); // The extensions copy the encoded body.
         let body = extensions::apply(encoded, &extensions);
-        dropped_hints::record_missing(&hints, &body, &mut request.echo.dropped);
-        Ok((body, request.echo))
+        dropped_hints::record_missing(&hints, &body, &mut request.retained.dropped);
+        Ok((body, request.retained))
     }))
 }
 

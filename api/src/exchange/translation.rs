@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::unquote::Unquoter;
-use crate::canonical::{Echo, Event, Stop, StopReason, Usage};
-use crate::dialects::{EncoderOptions, EventDecoder, EventEncoder};
+use crate::canonical::{Event, Retained, Stop, StopReason, Usage};
+use crate::dialects::{self, EncoderOptions, EventDecoder, EventEncoder};
 use crate::error::{ApiError, Malformed};
 use crate::framing::sse::Splitter;
 use crate::modalities;
 use crate::searches;
 use crate::stats::ResponseStats;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// The translation state of one stream.
@@ -30,7 +30,7 @@ pub(super) struct TranslatedStream {
     id: String,
     model: String,
     /// Request data needed to encode the response.
-    echo: Arc<Echo>,
+    retained: Arc<Retained>,
     unquoter: Unquoter,
 }
 
@@ -42,12 +42,12 @@ impl TranslatedStream {
             client,
             splitter: Splitter::new(),
             stopped: false,
-            decoder: (upstream.codec()?.decoder)(),
-            encoder: (client.codec()?.encoder)(options),
+            decoder: (dialects::codec(upstream)?.decoder)(),
+            encoder: (dialects::codec(client)?.encoder)(options),
             events: Vec::new(),
             id: String::new(),
             model: String::new(),
-            echo: Arc::clone(&options.echo),
+            retained: Arc::clone(&options.retained),
             unquoter: Unquoter::default(),
         })
     }
@@ -128,9 +128,9 @@ impl TranslatedStream {
             if event.data.is_empty() {
                 continue;
             }
-            searches::record(self.upstream, &event.data, stats);
-            modalities::record(self.upstream, &event.data, stats);
-            usage_details::record_if_present(self.upstream, &event.data, stats);
+            searches::record(self.upstream, &event.data, &mut stats.searches);
+            modalities::record(self.upstream, &event.data, &mut stats.modalities);
+            usage_reader::record_if_present(self.upstream, &event.data, stats);
             self.decoder.decode(event.name, &event.data, &mut self.events)?;
             let before = stats.output_bytes;
             for mut event in self.events.drain(..) {
@@ -140,14 +140,16 @@ impl TranslatedStream {
                     set_if_empty(id, &self.id);
                     set_if_empty(model, &self.model);
                     // Clients that display context usage read it from the first event.
-                    let input = self.echo.input_tokens;
+                    let input = self.retained.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }
-                if let (Event::Text(text), true) = (&mut event, self.echo.is_text_quoted) {
+                if self.retained.is_text_quoted
+                    && let Event::Text(text) = &mut event
+                {
                     self.unquoter.decode(text);
                 }
                 if let Event::ToolCallStarted { name, .. } = &mut event {
-                    self.echo.restore_tool_name(name);
+                    self.retained.restore_tool_name(name);
                 }
                 if let (Event::Failed(error), Some(dialect)) = (&mut event, self.client.dialect()) {
                     *error = error.clone().for_dialect(dialect);

@@ -17,7 +17,9 @@ impl ParamHeaders {
     pub fn read(schema: &Value) -> Self {
         let mut headers = Vec::new();
         let mut unvisited = vec![(Vec::new(), schema)];
-        while let Some((path, schema)) = unvisited.pop().filter(|_| headers.len() < MAX_HEADERS) {
+        while let Some((path, schema)) = unvisited.pop()
+            && headers.len() < MAX_HEADERS
+        {
             for (name, property) in schema["properties"].as_object().into_iter().flatten() {
                 unvisited.push(([&path[..], std::slice::from_ref(name)].concat(), property));
             }
@@ -39,12 +41,14 @@ impl ParamHeaders {
             // Only this value is parsed, because the arguments may be large.
             let json =
                 path.iter().try_fold(JsonCursor::new(arguments), |json, name| json.member(name))?.take_raw();
-            let value =
-                match serde_json::from_str(Some(json).filter(|json| !json.starts_with(['[', '{']))?).ok()? {
-                    Value::String(text) => text,
-                    value @ (Value::Bool(_) | Value::Number(_)) => value.to_string(),
-                    Value::Null | Value::Array(_) | Value::Object(_) => return None,
-                };
+            if json.starts_with(['[', '{']) {
+                return None;
+            }
+            let value = match serde_json::from_str(json).ok()? {
+                Value::String(text) => text,
+                value @ (Value::Bool(_) | Value::Number(_)) => value.to_string(),
+                Value::Null | Value::Array(_) | Value::Object(_) => return None,
+            };
             Some((header.as_str(), value))
         })
     }

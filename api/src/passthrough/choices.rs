@@ -7,7 +7,6 @@ use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde_json::{Value, json};
 
-use super::tokens::{self, GroqMetadata, OpenAiTokens};
 use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::canonical::StopReason;
@@ -18,9 +17,10 @@ use crate::error::ApiError;
 use crate::failure::{HasError, is_error_type};
 use crate::framing::sse::Event;
 use crate::modalities;
+use crate::provider_usage::{self, GroqMetadata, OpenAiTokens};
 use crate::stats::ResponseStats;
 use crate::terms::TermValue;
-use crate::usage_details;
+use crate::usage_reader;
 use crate::wire::Wire;
 
 /// The data of the terminal event.
@@ -99,7 +99,7 @@ impl StreamObserver for ChoicesObserver {
         };
         if self.id.is_empty() {
             self.id.push_str(&chunk.id);
-            self.created = chunk.created.0.unwrap_or(0);
+            self.created = chunk.created.or_zero();
         }
         self.started |= chunk.choices.started;
         self.finished |= chunk.choices.finished;
@@ -109,19 +109,19 @@ impl StreamObserver for ChoicesObserver {
         let action = match self.usage_chunk {
             // OpenAI's SDKs raise an error only for a top-level `error`.
             _ if (is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed())
-                && !chunk.error.0 =>
+                && !chunk.error.is_set =>
             {
                 EventAction::Fail
             }
-            UsageChunk::Hidden if has_usage && chunk.choices.is_empty_list && !chunk.error.0 => {
+            UsageChunk::Hidden if has_usage && chunk.choices.is_empty_list && !chunk.error.is_set => {
                 EventAction::Hide
             }
             UsageChunk::Hidden | UsageChunk::Shown => EventAction::Pass,
         };
         chunk.record(&event.data, stats);
         if has_usage {
-            modalities::record(Wire::ChatCompletions, &event.data, stats);
-            usage_details::record(Wire::ChatCompletions, &event.data, stats);
+            modalities::record(Wire::ChatCompletions, &event.data, &mut stats.modalities);
+            usage_reader::record(Wire::ChatCompletions, &event.data, stats);
         }
         action
     }
@@ -154,7 +154,7 @@ impl StreamObserver for ChoicesObserver {
         }
         if self.usage_chunk == UsageChunk::Shown {
             let mut chunk = self.chunk(stats, &json!([]));
-            chunk["usage"] = tokens::completions_usage(usage);
+            chunk["usage"] = provider_usage::completions_usage(usage);
             events.extend_from_slice(&encode_event("", chunk.to_string().as_bytes()));
         }
         events.extend_from_slice(&encode_event("", DONE));
@@ -192,7 +192,7 @@ impl Chunk<'_> {
         stats.record_model(&self.model);
         stats.record_tier(self.service_tier);
         stats.record_output(self.choices.output_bytes);
-        if self.error.0 || self.choices.has_error || is_error_type(&self.object) {
+        if self.error.is_set || self.choices.has_error || is_error_type(&self.object) {
             stats.fail(|| ApiError::from_event(json));
         } else if let Some(failure) = &self.choices.failure {
             stats.fail(|| ApiError::clone(failure));
@@ -246,47 +246,49 @@ struct ChoiceMessage {
     reasoning: TextBytes,
     reasoning_content: TextBytes,
     tool_calls: ToolCalls,
-    function_call: Option<Call>,
+    function_call: Option<CallArguments>,
     audio: Present,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ToolCall {
-    function: Option<Call>,
-    custom: Option<Call>,
+    function: Option<CallArguments>,
+    custom: Option<CallArguments>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Call {
+struct CallArguments {
     arguments: TextBytes,
     input: TextBytes,
 }
 
 /// The total argument bytes of all tool calls.
 #[derive(Default)]
-struct ToolCalls(u64);
+struct ToolCalls {
+    bytes: u64,
+}
 
 impl Choice<'_> {
     fn output_bytes(&self) -> u64 {
         let message =
             |message: &Option<ChoiceMessage>| message.as_ref().map_or(0, ChoiceMessage::output_bytes);
-        self.text.0 + message(&self.delta) + message(&self.message)
+        self.text.bytes + message(&self.delta) + message(&self.message)
     }
 }
 
 impl ChoiceMessage {
     fn output_bytes(&self) -> u64 {
-        let reasoning = self.reasoning.0.max(self.reasoning_content.0);
-        let call = self.function_call.as_ref().map_or(0, Call::output_bytes);
-        self.content.0 + self.refusal.0 + reasoning + self.tool_calls.0 + call
+        let reasoning = self.reasoning.bytes.max(self.reasoning_content.bytes);
+        let call = self.function_call.as_ref().map_or(0, CallArguments::output_bytes);
+        self.content.bytes + self.refusal.bytes + reasoning + self.tool_calls.bytes + call
     }
 }
 
-impl Call {
+impl CallArguments {
     fn output_bytes(&self) -> u64 {
-        self.arguments.0 + self.input.0
+        self.arguments.bytes + self.input.bytes
     }
 }
 
@@ -313,11 +315,11 @@ impl<'de> Visitor<'de> for ChoicesVisitor {
         let mut choices = Choices { is_empty_list: true, ..Choices::default() };
         while let Some(choice) = seq.next_element::<Choice<'de>>()? {
             // Choices above index 127 share the last bit. No provider allows that many.
-            let bit = 1_u128 << choice.index.0.unwrap_or(0).min(u64::from(u128::BITS - 1));
+            let bit = 1_u128 << choice.index.or_zero().min(u64::from(u128::BITS - 1));
             choices.is_empty_list = false;
             choices.started |= bit;
-            choices.has_audio |= choice.delta.as_ref().is_some_and(|delta| delta.audio.0);
-            choices.has_error |= choice.error.0;
+            choices.has_audio |= choice.delta.as_ref().is_some_and(|delta| delta.audio.is_present);
+            choices.has_error |= choice.error.is_set;
             if let Some(reason) = &choice.finish_reason {
                 choices.finished |= bit;
                 choices.failure = choices.failure.or_else(|| stop_reason(reason).err().map(Box::new));
@@ -344,14 +346,15 @@ impl<'de> Visitor<'de> for ToolCallsVisitor {
     }
 
     fn visit_unit<E>(self) -> Result<ToolCalls, E> {
-        Ok(ToolCalls(0))
+        Ok(ToolCalls { bytes: 0 })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<ToolCalls, A::Error> {
         let mut bytes = 0;
         while let Some(call) = seq.next_element::<ToolCall>()? {
-            bytes += [call.function, call.custom].iter().flatten().map(Call::output_bytes).sum::<u64>();
+            bytes +=
+                [call.function, call.custom].iter().flatten().map(CallArguments::output_bytes).sum::<u64>();
         }
-        Ok(ToolCalls(bytes))
+        Ok(ToolCalls { bytes })
     }
 }

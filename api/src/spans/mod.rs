@@ -10,7 +10,8 @@ mod json;
 
 use std::ops::Range;
 
-pub use json::{escaped, without_logprobs};
+pub use json::without_logprobs;
+pub use tollgate_api_types::spans::{Replacement, escaped, splice};
 
 /// A text with its escapes and its base64 undone.
 #[derive(Clone, Copy, Debug)]
@@ -21,34 +22,14 @@ pub struct Span<'a> {
     pub message: Option<usize>,
     /// Whether the provider has signed it. Replacements are then ignored.
     pub is_signed: bool,
-    /// Whether it is a member's name, a number, or a value from a fixed list, and so no prose.
+    /// Whether it is a member's name, a number, or a value from a fixed list, instead of prose.
     pub is_keyword: bool,
-}
-
-/// Replaces a part of a text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replacement {
-    /// In bytes of the span's text.
-    pub range: Range<usize>,
-    /// The new text.
-    pub text: String,
 }
 
 /// Returns the replacements for a span, in order and without overlaps.
 pub type Visitor<'v> = dyn FnMut(Span<'_>) -> Vec<Replacement> + 'v;
 
-/// Applies replacements, which are in order and do not overlap.
-pub fn splice(text: &str, replacements: &[Replacement]) -> String {
-    let mut result = String::with_capacity(text.len());
-    let mut copied = 0;
-    for Replacement { range, text: new } in replacements {
-        result.extend([&text[copied..range.start], new]);
-        copied = range.end;
-    }
-    result + &text[copied..]
-}
-
-/// What a body is.
+/// The format in which a body is read.
 #[derive(Clone, Copy, Debug)]
 pub enum Format<'a> {
     /// A request, response or event of an API. The strings at these positions are skipped.
@@ -66,7 +47,7 @@ pub enum Format<'a> {
 pub struct Visited {
     /// The new body, if anything was replaced.
     pub body: Option<Vec<u8>>,
-    /// Whether the body has content that is no text: images, audio, other binary files, token IDs or references.
+    /// Whether the body has content that is not text: images, audio, other binary files, token IDs or references.
     pub has_unreadable: bool,
 }
 
@@ -74,7 +55,7 @@ impl<'a> Format<'a> {
     /// A whole body of an API.
     pub const API: Self = Self::Api(&[]);
 
-    /// The format of a form, or else this one.
+    /// Returns `Form` if `content_type` is that of a multipart form, and this format otherwise.
     #[must_use]
     pub fn unless_form(self, content_type: &'a str) -> Self {
         if crate::form::is_form(content_type) { Self::Form(content_type) } else { self }
@@ -95,7 +76,7 @@ pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Visi
 }
 
 impl Visited {
-    /// Visits the parts of `body`, which are in order.
+    /// Visits `parts`, which are slices of `body` in order, and combines the results into one for `body`.
     fn of_parts<'b>(
         body: &'b [u8],
         parts: impl IntoIterator<Item = &'b [u8]>,
@@ -112,7 +93,9 @@ impl Visited {
                 copied = range.end;
             }
         }
-        all.body.iter_mut().for_each(|new| new.extend_from_slice(&body[copied..]));
+        if let Some(new) = &mut all.body {
+            new.extend_from_slice(&body[copied..]);
+        }
         all
     }
 }

@@ -55,7 +55,7 @@ pub(super) struct Part<'a> {
     pub(super) text: Option<Text<'a>>,
     pub(super) thought: Option<bool>,
     pub(super) thought_signature: Option<Text<'a>>,
-    pub(super) function_call: Option<Call<'a>>,
+    pub(super) function_call: Option<FunctionCall<'a>>,
     inline_data: Option<Blob<'a>>,
 }
 
@@ -74,12 +74,12 @@ impl Part<'_> {
     pub(super) fn take_image(&mut self) -> Option<Image> {
         let Blob { mime_type, data } = self.inline_data.take()?;
         let is_final = self.thought != Some(true) && mime_type.starts_with("image/");
-        is_final.then(|| Image { media_type: mime_type.0.into_owned(), data: data.0.into_owned() })
+        is_final.then(|| Image { media_type: mime_type.into_string(), data: data.into_string() })
     }
 }
 
 #[derive(Deserialize)]
-pub(super) struct Call<'a> {
+pub(super) struct FunctionCall<'a> {
     #[serde(borrow)]
     pub(super) id: Option<Text<'a>>,
     #[serde(default)]

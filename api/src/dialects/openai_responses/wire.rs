@@ -10,13 +10,13 @@ use serde_json::value::RawValue;
 use super::settings::DEFAULTS;
 use super::{images, signature, stop_reason, tools};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Block, ChosenToken, Echo, Image, Json, StopReason, ToolKind, Usage};
+use crate::canonical::{Block, ChosenToken, Image, Json, Retained, StopReason, ToolKind, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
 use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
 use crate::error::ApiError;
 use crate::failure::HasError;
-use crate::passthrough::OpenAiTokens;
+use crate::provider_usage::OpenAiTokens;
 
 /// The response object, as a body or inside a stream event.
 #[derive(Deserialize)]
@@ -77,7 +77,10 @@ pub(super) struct PartRead<'a> {
 impl ItemRead<'_> {
     /// The result of an `image_generation_call` that succeeded.
     pub(super) fn into_image(self) -> Option<Image> {
-        let data = non_empty(self.result.filter(|_| &*self.r#type == "image_generation_call"))?;
+        if &*self.r#type != "image_generation_call" {
+            return None;
+        }
+        let data = non_empty(self.result)?;
         Some(images::read(data, self.output_format.as_deref()))
     }
 
@@ -101,7 +104,7 @@ pub(super) struct ResponseWritten<'a> {
     pub(super) output: Vec<ItemWritten<'a>>,
     pub(super) usage: Option<Usage>,
     pub(super) error: Option<ErrorWritten<'a>>,
-    pub(super) echo: &'a Echo,
+    pub(super) retained: &'a Retained,
 }
 
 /// The status of a response.
@@ -129,7 +132,8 @@ impl Status {
     }
 
     pub(super) const fn name(self) -> &'static str {
-        self.status_and_reason().0
+        let (status, _) = self.status_and_reason();
+        status
     }
 }
 
@@ -152,7 +156,7 @@ impl Serialize for ResponseWritten<'_> {
         map.serialize_entry("id", self.id)?;
         map.serialize_entry("object", "response")?;
         map.serialize_entry("created_at", &self.created_s)?;
-        let now_s = || self.echo.clock.map_or(0, |clock| clock()).max(self.created_s);
+        let now_s = || self.retained.clock.map_or(0, |clock| clock()).max(self.created_s);
         map.serialize_entry("completed_at", &(status == "completed").then(now_s))?;
         map.serialize_entry("status", status)?;
         map.serialize_entry("background", &false)?;
@@ -165,11 +169,11 @@ impl Serialize for ResponseWritten<'_> {
         // The gateway does not store responses.
         map.serialize_entry("store", &false)?;
         map.serialize_entry("usage", &self.usage.map(UsageWritten::from))?;
-        for (name, value) in &self.echo.members {
+        for (name, value) in &self.retained.members {
             map.serialize_entry(name, value)?;
         }
         for (name, default) in DEFAULTS {
-            if !self.echo.members.contains_key(name) {
+            if !self.retained.members.contains_key(name) {
                 let value: &RawValue = serde_json::from_str(default).expect("DEFAULTS are valid JSON");
                 map.serialize_entry(name, value)?;
             }
@@ -292,14 +296,16 @@ impl<'a> SummaryWritten<'a> {
 impl<'a> ItemWritten<'a> {
     /// Encodes a block. A tool call gets the name and tool type that the client defined.
     pub(super) fn of(
-        (id, status): (&'a str, &'static str),
-        (block, chosen): (&'a Block, &'a [ChosenToken]),
-        echo: &'a Echo,
+        id: &'a str,
+        status: &'static str,
+        block: &'a Block,
+        chosen: &'a [ChosenToken],
+        retained: &'a Retained,
     ) -> Self {
         match block {
             Block::Text(text) => {
-                let part = || vec![PartWritten::text(text, chosen)];
-                let content = if text.is_empty() { Vec::new() } else { part() };
+                let content =
+                    if text.is_empty() { Vec::new() } else { vec![PartWritten::text(text, chosen)] };
                 Self::Message { id, status, role: "assistant", content }
             }
             Block::Image(image) => {
@@ -317,7 +323,7 @@ impl<'a> ItemWritten<'a> {
                 Self::Reasoning { id, summary: Vec::new(), encrypted_content }
             }
             Block::ToolCall { id: call_id, name, arguments } => {
-                let Some(client_tool) = echo.tools.get(name) else {
+                let Some(client_tool) = retained.tools.get(name) else {
                     return Self::FunctionCall { id, status, call_id, namespace: None, name, arguments };
                 };
                 let namespace = client_tool.namespace.as_deref();
@@ -341,7 +347,7 @@ impl<'a> ItemWritten<'a> {
 }
 
 /// An item's ID: a prefix for its type, then a stem and the index, which make it unique in the conversation.
-pub(super) fn item_id(block: &Block, (response_id, echo): (&str, &Echo), index: usize) -> String {
+pub(super) fn item_id(block: &Block, response_id: &str, retained: &Retained, index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
         Block::Image(_) => "ig",
@@ -352,7 +358,7 @@ pub(super) fn item_id(block: &Block, (response_id, echo): (&str, &Echo), index: 
         Block::Thinking { signature: None, .. } | Block::RedactedThinking { .. } => "rs",
         Block::ToolCall { .. } => "fc",
     };
-    let stem = echo.item_id_stem.as_deref().unwrap_or(response_id);
+    let stem = retained.item_id_stem.as_deref().unwrap_or(response_id);
     let stem: String = stem.chars().filter(char::is_ascii_alphanumeric).collect();
     format!("{kind}_{stem}_{index}")
 }

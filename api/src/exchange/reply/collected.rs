@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::ResponseContext;
 use crate::canonical::{Block, Usage};
-use crate::dialects::embeddings;
+use crate::dialects::{self, embeddings};
 use crate::error::Malformed;
 use crate::exchange::counting::envelope;
 use crate::exchange::unquote::Unquoter;
@@ -15,7 +15,7 @@ use crate::wire::Wire;
 impl ResponseContext {
     /// Translates a complete response body to the client's format.
     pub(super) fn translate(&self, body: &[u8], stats: &mut ResponseStats) -> Result<Bytes, Malformed> {
-        if let Some(codec) = self.upstream.embeddings() {
+        if let Some(codec) = dialects::embeddings_codec(self.upstream) {
             return self.translate_embeddings(codec, body, stats);
         }
         if let (Some(from), Some(to)) = (envelope(self.upstream), envelope(self.client)) {
@@ -24,9 +24,10 @@ impl ResponseContext {
             stats.complete = true;
             return Ok(Bytes::from((to.write)(tokens).to_string()));
         }
-        let (Some(from), Some(to)) = (self.upstream.codec(), self.client.codec()) else {
+        let (Some(from), Some(to)) = (dialects::codec(self.upstream), dialects::codec(self.client)) else {
             return Err(Malformed::new("the upstream's response format cannot be translated"));
         };
+
         unstreamed::record(self.upstream, body, stats)?;
         if stats.failed {
             return Ok(Bytes::new()); // The client gets `stats.failure` instead.
@@ -35,6 +36,8 @@ impl ResponseContext {
         if self.client == self.upstream {
             return Ok(Bytes::copy_from_slice(body)); // It only had to be validated.
         }
+
+        // The gateway supplies what the upstream did not report.
         if reply.created_s == 0 {
             reply.created_s = self.now_s;
         }
@@ -44,15 +47,18 @@ impl ResponseContext {
         if reply.model.is_empty() {
             reply.model.clone_from(&self.model);
         }
+
         let others = reply.other_choices.iter_mut().flat_map(|choice| &mut choice.blocks);
         for block in reply.blocks.iter_mut().chain(others) {
             if let Block::ToolCall { name, .. } = block {
-                self.echo.restore_tool_name(name);
-            } else if let (Block::Text(text), true) = (block, self.echo.is_text_quoted) {
+                self.retained.restore_tool_name(name);
+            } else if self.retained.is_text_quoted
+                && let Block::Text(text) = block
+            {
                 Unquoter::default().decode(text);
             }
         }
-        Ok(Bytes::from((to.encode_reply)(&reply, &self.echo)))
+        Ok(Bytes::from((to.encode_reply)(&reply, &self.retained)))
     }
 
     /// Converts an aggregated response to the client's format.

@@ -14,7 +14,14 @@ use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Vis
 /// A string that is borrowed unless it has escapes (serde never borrows a `Cow` inside an `Option`). Other JSON types
 /// deserialize as the empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Text<'a>(pub(crate) Cow<'a, str>);
+pub struct Text<'a>(pub Cow<'a, str>);
+
+impl Text<'_> {
+    /// Converts the text to an owned string. It is copied only if it was borrowed.
+    pub fn into_string(self) -> String {
+        self.0.into_owned()
+    }
+}
 
 impl Deref for Text<'_> {
     type Target = str;
@@ -28,39 +35,57 @@ impl Deref for Text<'_> {
 ///
 /// Some providers send content and reasoning as lists of parts where others send one string.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TextBytes(pub(crate) u64);
+pub struct TextBytes {
+    /// The decoded length in UTF-8.
+    pub bytes: u64,
+}
 
 /// A token count. Fractions are truncated, and values that are not numbers become `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Count(pub(crate) Option<u64>);
+pub struct Count {
+    /// The count, if the JSON value is a number.
+    pub value: Option<u64>,
+}
+
+impl Count {
+    /// The count, or 0 if there is none.
+    pub fn or_zero(self) -> u64 {
+        self.value.unwrap_or(0)
+    }
+}
 
 /// Whether a value is present and not null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Present(pub(crate) bool);
+pub struct Present {
+    /// False for a missing member and for `null`.
+    pub is_present: bool,
+}
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LenientVisitor(Self::default(), |value| match value {
+        let convert = |value: Visited<'de, '_>| match value {
             Visited::Borrowed(text) => Self(Cow::Borrowed(text)),
             Visited::Transient(text) => Self(Cow::Owned(text.to_owned())),
             Visited::Number(_) | Visited::Other => Self::default(),
-        }))
+        };
+        deserializer.deserialize_any(LenientVisitor { if_null: Self::default(), convert })
     }
 }
 
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LenientVisitor(Self::default(), |value| match value {
-            Visited::Number(number) => Self(Some(number)),
+        let convert = |value: Visited<'de, '_>| match value {
+            Visited::Number(number) => Self { value: Some(number) },
             Visited::Borrowed(_) | Visited::Transient(_) | Visited::Other => Self::default(),
-        }))
+        };
+        deserializer.deserialize_any(LenientVisitor { if_null: Self::default(), convert })
     }
 }
 
 impl<'de> Deserialize<'de> for Present {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // `null` deserializes to the first argument.
-        deserializer.deserialize_any(LenientVisitor(Self(false), |_| Self(true)))
+        let convert = |_: Visited<'de, '_>| Self { is_present: true };
+        deserializer.deserialize_any(LenientVisitor { if_null: Self { is_present: false }, convert })
     }
 }
 
@@ -72,8 +97,13 @@ enum Visited<'de, 'p> {
     Other,
 }
 
-/// Accepts any JSON value: returns the given default for `null`, and calls the given function otherwise.
-struct LenientVisitor<'de, T>(T, fn(Visited<'de, '_>) -> T);
+/// Accepts any JSON value.
+struct LenientVisitor<'de, T> {
+    /// The result for `null`.
+    if_null: T,
+    /// Converts every other value.
+    convert: fn(Visited<'de, '_>) -> T,
+}
 
 impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
     type Value = T;
@@ -83,23 +113,23 @@ impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
     }
 
     fn visit_unit<E>(self) -> Result<T, E> {
-        Ok(self.0)
+        Ok(self.if_null)
     }
 
     fn visit_borrowed_str<E>(self, text: &'de str) -> Result<T, E> {
-        Ok((self.1)(Visited::Borrowed(text)))
+        Ok((self.convert)(Visited::Borrowed(text)))
     }
 
     fn visit_str<E>(self, text: &str) -> Result<T, E> {
-        Ok((self.1)(Visited::Transient(text)))
+        Ok((self.convert)(Visited::Transient(text)))
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<T, E> {
-        Ok((self.1)(Visited::Number(number)))
+        Ok((self.convert)(Visited::Number(number)))
     }
 
     fn visit_i64<E>(self, number: i64) -> Result<T, E> {
-        Ok((self.1)(Visited::Number(u64::try_from(number).unwrap_or(0))))
+        Ok((self.convert)(Visited::Number(u64::try_from(number).unwrap_or(0))))
     }
 
     #[expect(
@@ -108,21 +138,21 @@ impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
         reason = "saturating is acceptable for an invalid count"
     )]
     fn visit_f64<E>(self, number: f64) -> Result<T, E> {
-        Ok((self.1)(Visited::Number(number as u64)))
+        Ok((self.convert)(Visited::Number(number as u64)))
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<T, E> {
-        Ok((self.1)(Visited::Other))
+        Ok((self.convert)(Visited::Other))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<T, A::Error> {
         while seq.next_element::<IgnoredAny>()?.is_some() {}
-        Ok((self.1)(Visited::Other))
+        Ok((self.convert)(Visited::Other))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<T, A::Error> {
         while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
-        Ok((self.1)(Visited::Other))
+        Ok((self.convert)(Visited::Other))
     }
 }
 
@@ -143,43 +173,43 @@ impl<'de> Visitor<'de> for TextBytesVisitor {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<TextBytes, E> {
-        Ok(TextBytes(text.len() as u64))
+        Ok(TextBytes { bytes: text.len() as u64 })
     }
 
     fn visit_unit<E>(self) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_u64<E>(self, _: u64) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_i64<E>(self, _: i64) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_f64<E>(self, _: f64) -> Result<TextBytes, E> {
-        Ok(TextBytes(0))
+        Ok(TextBytes::default())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<TextBytes, A::Error> {
         let mut sum = 0;
-        while let Some(TextBytes(bytes)) = seq.next_element()? {
+        while let Some(TextBytes { bytes }) = seq.next_element()? {
             sum += bytes;
         }
-        Ok(TextBytes(sum))
+        Ok(TextBytes { bytes: sum })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<TextBytes, A::Error> {
         let mut sum = 0;
-        while let Some((_, TextBytes(bytes))) = map.next_entry::<IgnoredAny, _>()? {
+        while let Some((_, TextBytes { bytes })) = map.next_entry::<IgnoredAny, _>()? {
             sum += bytes;
         }
-        Ok(TextBytes(sum))
+        Ok(TextBytes { bytes: sum })
     }
 }
 
@@ -204,9 +234,13 @@ mod tests {
         ];
         for (json, text, count, present, bytes) in cases {
             assert_eq!(&*serde_json::from_str::<Text<'_>>(json).unwrap(), text, "{json}");
-            assert_eq!(serde_json::from_str::<Count>(json).unwrap(), Count(count), "{json}");
-            assert_eq!(serde_json::from_str::<Present>(json).unwrap(), Present(present), "{json}");
-            assert_eq!(serde_json::from_str::<TextBytes>(json).unwrap(), TextBytes(bytes), "{json}");
+            assert_eq!(serde_json::from_str::<Count>(json).unwrap(), Count { value: count }, "{json}");
+            assert_eq!(
+                serde_json::from_str::<Present>(json).unwrap(),
+                Present { is_present: present },
+                "{json}"
+            );
+            assert_eq!(serde_json::from_str::<TextBytes>(json).unwrap(), TextBytes { bytes }, "{json}");
         }
     }
 }

@@ -63,11 +63,11 @@ impl OpenAiTokens {
         let output_details =
             self.completion_tokens_details.or(self.output_tokens_details).unwrap_or_default();
         let input = first([self.prompt_tokens, self.input_tokens]);
-        let reported = self.completion_tokens.0.or(self.output_tokens.0);
+        let reported = self.completion_tokens.value.or(self.output_tokens.value);
         let cached_input =
             first([input_details.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]);
         let sum = input.saturating_add(reported.unwrap_or(0));
-        let total = self.total_tokens.0.unwrap_or(sum);
+        let total = self.total_tokens.value.unwrap_or(sum);
         // Some servers count reasoning tokens or cached input tokens only in the total.
         let unlisted = if input > 0 && reported.is_some() { total.saturating_sub(sum) } else { 0 };
         let reasoning = first([output_details.reasoning_tokens]);
@@ -127,7 +127,7 @@ impl AnthropicTokens {
             (&mut self.cache_read_input_tokens, newer.cache_read_input_tokens),
             (&mut self.cache_creation_input_tokens, newer.cache_creation_input_tokens),
         ] {
-            old.0 = new.0.or(old.0);
+            old.value = new.value.or(old.value);
         }
         self.cache_creation = newer.cache_creation.or(self.cache_creation);
         self.output_tokens_details = newer.output_tokens_details.or(self.output_tokens_details);
@@ -137,7 +137,7 @@ impl AnthropicTokens {
     }
 
     /// The billing terms, or `None` if the usage reports none.
-    pub(super) fn terms(&self) -> Option<BillingTerms> {
+    pub(crate) fn terms(&self) -> Option<BillingTerms> {
         let Self { service_tier, speed, inference_geo, .. } = *self;
         let tier = speed.unwrap_or_default().or(service_tier.unwrap_or_default());
         let is_reported = service_tier.or(speed).or(inference_geo).is_some();
@@ -164,7 +164,7 @@ impl AnthropicTokens {
 }
 
 /// Encodes usage for chat and legacy completions.
-pub(super) fn completions_usage(usage: &Usage) -> Value {
+pub(crate) fn completions_usage(usage: &Usage) -> Value {
     json!({
         "prompt_tokens": usage.input,
         "completion_tokens": usage.output,
@@ -178,7 +178,7 @@ pub(super) fn completions_usage(usage: &Usage) -> Value {
 }
 
 /// Encodes usage for the Responses API.
-pub(super) fn responses_usage(usage: &Usage) -> Value {
+pub(crate) fn responses_usage(usage: &Usage) -> Value {
     json!({
         "input_tokens": usage.input,
         "input_tokens_details": {
@@ -192,7 +192,7 @@ pub(super) fn responses_usage(usage: &Usage) -> Value {
 }
 
 /// Encodes usage for Anthropic's `message_delta`.
-pub(super) fn messages_usage(usage: &Usage) -> Value {
+pub(crate) fn messages_usage(usage: &Usage) -> Value {
     let uncached = usage.input.saturating_sub(usage.cached_input).saturating_sub(usage.cache_creation_input);
     json!({
         "input_tokens": uncached,
@@ -206,7 +206,7 @@ pub(super) fn messages_usage(usage: &Usage) -> Value {
 
 /// The first count that is present, or 0.
 fn first<const N: usize>(counts: [Count; N]) -> u64 {
-    counts.iter().find_map(|count| count.0).unwrap_or(0)
+    counts.iter().find_map(|count| count.value).unwrap_or(0)
 }
 
 #[cfg(test)]
