@@ -12,7 +12,6 @@ use tollgate_admin_types::explain::{
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule, Snapshot};
-use tollgate_ledger::query::matches_name;
 use tollgate_ledger::survey::BucketUsage;
 use tollgate_pipeline::driver::{DryRun, Named, Sample};
 use tollgate_pipeline::gateway::Gateway;
@@ -21,6 +20,7 @@ use tollgate_pipeline::refusal::budget::BudgetRefusal;
 use tollgate_pipeline::{CapacityPreview, call, quota};
 use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::capacity::Meter;
+use tollgate_ratelimit::selector::matches_name;
 use tollgate_ratelimit::unit::Unit;
 
 use super::admin_request::AdminRequest;

@@ -9,10 +9,10 @@ use tollgate_admin_types::reconciliation::{DailyCheck, DailyChecks, Exports, Rec
 use tollgate_admin_types::regions::MissingRegion;
 use tollgate_crds::{BackendScope, Severity};
 use tollgate_ledger::cluster::LedgerRequest;
-use tollgate_ledger::query::matches_name;
 use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today};
 use tollgate_ledger::reconcile::report::AccountReport;
 use tollgate_ledger::reconcile::{MAX_DAYS, Reconciler};
+use tollgate_ratelimit::selector::matches_name;
 
 use super::admin_request::AdminRequest;
 use super::consensus::catch_up;

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tollgate_cluster::state::archive::{Archive, Digest, Segment};
+use tollgate_runtime::threads;
+use tollgate_upstream::store::Store;
 
 use crate::archiver::Archiver;
 use crate::directory::Directory;
-use crate::store::Store;
-use crate::threads;
 
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Other programs read the directory, so only the umask restricts it.

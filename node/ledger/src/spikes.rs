@@ -14,14 +14,13 @@ use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_ratelimit::time::HOUR_MS;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_runtime::clock;
+use tollgate_runtime::{clock, threads};
 
 use crate::archiver::Archiver;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::query::{Field, Filter, Line, Period, Query};
 use crate::session_spend::largest;
 pub use crate::session_spend::{SessionSpend, Spender, Subject};
-use crate::threads;
 use crate::webhook::Webhook;
 
 const INTERVAL: Duration = Duration::from_secs(5);

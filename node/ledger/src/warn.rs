@@ -13,11 +13,11 @@ use tollgate_cluster::state::warnings::{Level, THRESHOLDS, Warning};
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
+use tollgate_runtime::threads;
 
 use crate::cluster::Cluster;
 use crate::exhausted::ExhaustedBuckets;
 use crate::survey::{self, BucketUsage};
-use crate::threads;
 use crate::webhook::Webhook;
 
 const TICK_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,8 +9,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use ring::hmac;
 use serde_json::Value;
 use tollgate_runtime::clock;
-
-use crate::outbound::JsonEndpoint;
+use tollgate_upstream::outbound::JsonEndpoint;
 
 const SECRET_PREFIX: &str = "whsec_";
 /// The specification's bounds on the length of a secret.

@@ -8,4 +8,5 @@ pub mod files;
 pub mod machine;
 pub mod stop;
 pub mod tasks;
+pub mod threads;
 pub mod workers;

@@ -110,7 +110,7 @@ pub(super) fn send_with_token(
     path: &str,
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
-    let runtime = tollgate_ledger::outbound::runtime()?;
+    let runtime = tollgate_upstream::outbound::runtime()?;
     let timeout = if path.starts_with("/v1/ledger") || path.starts_with(backup::PATH) {
         TIMEOUT + tollgate_ledger::query::MAX_QUERY_DURATION
     } else {

@@ -49,7 +49,7 @@ fn sign_in(LoginArgs { team, no_browser, target }: &LoginArgs) -> Result<(), Str
     let code = if let Some(listener) = listener {
         open_browser(&url);
         let code = async { tokio::time::timeout(TIMEOUT, receive_code(listener, state.clone())).await };
-        tollgate_ledger::outbound::runtime()?.block_on(code).map_err(|_| "the sign-in timed out")??
+        tollgate_upstream::outbound::runtime()?.block_on(code).map_err(|_| "the sign-in timed out")??
     } else {
         eprint!("Then paste the code that it shows: ");
         std::io::stdin().lines().next().and_then(Result::ok).ok_or("no code was entered")?

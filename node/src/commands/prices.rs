@@ -104,7 +104,7 @@ fn read(source: &str) -> Result<Bytes, String> {
 }
 
 fn download(url: &str) -> Result<Bytes, String> {
-    let runtime = tollgate_ledger::outbound::runtime()?;
+    let runtime = tollgate_upstream::outbound::runtime()?;
     let body = async {
         tokio::time::timeout(DOWNLOAD_TIMEOUT, tollgate_upstream::download(url, MAX_SOURCE_BYTES)).await
     };

@@ -10,10 +10,10 @@ use tollgate_admin_types::Extensible;
 use tollgate_admin_types::ledger::LedgerReport;
 use tollgate_admin_types::tokens::Me;
 use tollgate_crds::{CLIENT_IDENTITY, Role};
-use tollgate_ledger::query::matches_name;
 use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
 use tollgate_ledger::reconcile::report::TeamUsage;
 use tollgate_ledger::spreadsheet::quoted;
+use tollgate_ratelimit::selector::matches_name;
 
 use super::output::{align, fetch, warn_of_missing_regions};
 use super::{fail, print, reconcile, report};

@@ -28,7 +28,7 @@ use tollgate_identity::consumer::Consumer;
 use tollgate_ledger::incidents::{Incident, Incidents};
 use tollgate_ledger::requests::RequestLog;
 use tollgate_ledger::session_spend::{SessionSpend, Spender};
-use tollgate_ledger::threads::SpawnError;
+use tollgate_runtime::threads::SpawnError;
 
 use crate::context::RequestContext;
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use tollgate_ledger::threads::{self, SpawnError};
+use tollgate_runtime::threads::{self, SpawnError};
 
 use self::collector::{Collector, CollectorError, ExportError, Settings, SettingsError};
 pub use self::content::SpanContent;

@@ -18,6 +18,7 @@ pub mod ext_auth;
 mod fetch;
 pub mod keys;
 mod oidc;
+pub mod outbound;
 pub mod per_model;
 mod pool;
 pub mod redact;
@@ -26,6 +27,7 @@ pub mod response;
 pub mod retry;
 pub mod selection;
 mod sharded_client;
+pub mod store;
 mod tls;
 pub mod tokens;
 

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tollgate_ledger::query::matches_name;
 use tollgate_ratelimit::budget::Key;
-use tollgate_ratelimit::selector::Dimension;
+use tollgate_ratelimit::selector::{Dimension, matches_name};
 
 use super::{BudgetContext, Operator};
 

@@ -248,7 +248,7 @@ async fn fetch_metadata(sign_in: &SignIn) -> Result<Metadata, ApiError> {
 }
 
 async fn send(request: HttpRequest) -> io::Result<HttpResponse> {
-    let response = tollgate_ledger::outbound::call(request.map(Bytes::from), REQUEST_TIMEOUT).await;
+    let response = tollgate_upstream::outbound::call(request.map(Bytes::from), REQUEST_TIMEOUT).await;
     Ok(response.map_err(io::Error::other)?.map(Vec::from))
 }
 

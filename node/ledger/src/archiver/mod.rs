@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tollgate_cluster::state::archive::{Archive, Digest, Segment, Step};
 use tollgate_cluster::state::history::Record;
+use tollgate_runtime::threads;
+use tollgate_upstream::store::{PART_BYTES, part_of};
 
 pub use self::close::SEGMENT_ROWS;
 pub use self::replace::Findings;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::directory::Directory;
 use crate::segment::Consumers;
-use crate::store::{PART_BYTES, part_of};
-use crate::threads;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a caller waits for a missing segment to be fetched.

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tollgate_runtime::threads::spawn_periodic;
+
 use super::Archiver;
 use crate::directory::{Directory, has_checksum};
 use crate::low_priority::run_low_priority;
 use crate::rollup::{self, Rollup};
-use crate::threads::spawn_periodic;
 use crate::verify::is_damage;
 
 const BUILD_INTERVAL: Duration = Duration::from_secs(10);

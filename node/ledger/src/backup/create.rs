@@ -7,10 +7,10 @@ use ring::digest::{Context, SHA256};
 use tollgate_cluster::backup::{Backup, BackupKey};
 use tollgate_cluster::state::archive::{Digest, Segment};
 use tollgate_runtime::clock;
+use tollgate_upstream::store::{Store, part_count, part_of};
 
 use super::manifest::{FORMAT, Manifest};
 use super::{OnMissing, Report, read_verified, segment_name, state_name};
-use crate::store::{Store, part_count, part_of};
 use crate::verify::{damage, digest, finish, is_damage};
 
 const MIN_PASSPHRASE_CHARS: usize = 16;
@@ -107,7 +107,7 @@ fn copy(source: &BackupSource<'_>, store: &Store, segment: &Segment) -> io::Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::PART_BYTES;
+    use tollgate_upstream::store::PART_BYTES;
 
     #[test]
     fn a_large_segment_appears_only_when_it_is_complete_and_intact() {

@@ -1,8 +1,7 @@
 //! A backup's manifest. It is plain JSON, so that operators can read it without the passphrase.
 
 use serde::{Deserialize, Serialize};
-
-use crate::store::Store;
+use tollgate_upstream::store::Store;
 
 /// The version of the backup layout and its encryption. The state has its own data format.
 pub(super) const FORMAT: u32 = 1;

@@ -16,10 +16,10 @@ use std::io;
 
 use tollgate_cluster::identity::ClusterId;
 use tollgate_cluster::state::archive::Digest;
+use tollgate_upstream::store::Store;
 
 pub use self::create::{BackupOptions, BackupSource, create};
 pub use self::restore::{RestoreOptions, restore};
-use crate::store::Store;
 use crate::verify::{damage, finish, is_damage};
 
 /// What a backup or a restore has done.

@@ -4,11 +4,11 @@ use tollgate_cluster::backup::{Backup, BackupKey, RestoreDirectory};
 use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::wallet::clock;
+use tollgate_upstream::store::Store;
 
 use super::manifest::{self, Manifest};
 use super::{OnMissing, Report, read_verified, segment_name, state_name};
 use crate::directory::Directory;
-use crate::store::Store;
 
 /// The settings of a restore.
 pub struct RestoreOptions<'a> {

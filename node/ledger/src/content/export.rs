@@ -10,11 +10,11 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
 use serde::Serialize;
+use tollgate_upstream::store::{Store, part_of};
 
 use super::entry::Header;
 use super::log_file::LogFile;
 use super::{Cipher, ContentStore};
-use crate::store::{Store, part_of};
 
 /// A file ends after the entry that makes it this large.
 const FILE_BYTES: usize = 4 << 20;

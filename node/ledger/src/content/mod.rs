@@ -25,15 +25,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tollgate_crds::ContentLog;
-use tollgate_runtime::clock;
+use tollgate_runtime::{clock, threads};
 
 pub use self::entry::{Cipher, Direction, Extent, Header, split};
 pub use self::export::ContentExport;
 use self::log_file::{LogFile, Slot};
 pub use self::queue::{Allowance, Share};
 use self::writer::Writer;
+use crate::disk;
 use crate::pseudonym::Pseudonymizer;
-use crate::{disk, threads};
 
 const QUEUE_BYTES: usize = 128 << 20;
 /// What an entry takes in the queue besides its body.

@@ -14,14 +14,12 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::selector::matches;
-use tollgate_runtime::clock;
+use tollgate_ratelimit::selector::{matches, matches_name};
+use tollgate_runtime::{clock, threads};
 
 use self::files::IncidentFiles;
-use crate::names::matches_name;
 use crate::pseudonym::Pseudonymizer;
 use crate::requests::Request;
-use crate::threads;
 
 /// The maximum number of search results. This many fit into one response between nodes.
 pub const MAX_RESULTS: usize = 100;

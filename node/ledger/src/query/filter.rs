@@ -3,9 +3,7 @@
 use std::fmt;
 
 use tollgate_ratelimit::quota_state::rows::{Column, PROVISIONAL_TAG};
-use tollgate_ratelimit::selector::matches;
-
-use crate::names::matches_name;
+use tollgate_ratelimit::selector::{matches, matches_name};
 
 /// A column, or one tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,7 +13,6 @@ pub(crate) use self::filter::is_provisional;
 pub use self::filter::{Field, Filter};
 pub use self::sums::Line;
 pub use self::time::Period;
-pub use crate::names::matches_name;
 
 /// A query with more result lines is aborted. This many lines use about 600 MB of memory.
 pub(crate) const MAX_LINES: usize = 2_010_000;

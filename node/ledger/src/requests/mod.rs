@@ -19,15 +19,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tollgate_runtime::{clock, workers};
+use tollgate_runtime::{clock, threads, workers};
 
 use self::files::Files;
 pub use self::record::{COLUMNS, FailedAttempt, GuardrailResult, Request, Tokens};
 use self::sealed::{Name, SealedFile};
 use self::search::Page;
 pub use self::search::{Found, MAX_RESULTS, Position, Search};
+use crate::disk;
 use crate::pseudonym::Pseudonymizer;
-use crate::{disk, threads};
 
 const SHARDS: usize = 8;
 /// The limit of one buffer, about 20,000 records.

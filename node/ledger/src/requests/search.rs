@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::selector::matches;
+use tollgate_ratelimit::selector::{matches, matches_name};
 
 use super::record::{COLUMNS, Keys, Request};
-use crate::names::matches_name;
 
 /// The max size of a page.
 pub const MAX_RESULTS: usize = 1_000;

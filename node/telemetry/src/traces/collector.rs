@@ -22,8 +22,8 @@ use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use percent_encoding::percent_decode_str;
 use tokio::runtime::Runtime;
 use tollgate_crds::Egress;
-use tollgate_ledger::outbound;
 use tollgate_upstream::connect::{Connector, TransportConfig};
+use tollgate_upstream::outbound;
 use tonic::transport::Endpoint;
 
 use super::EnvLookup;

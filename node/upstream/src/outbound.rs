@@ -54,7 +54,7 @@ pub fn runtime() -> Result<Runtime, String> {
 /// Sends a request and reads the whole response. Does not follow redirects.
 pub async fn call(request: Request<Bytes>, timeout: Duration) -> Result<Response<Bytes>, String> {
     let host = request.uri().host().unwrap_or_default().to_owned();
-    let exchange = tollgate_upstream::send_once(request, &Egress::Environment, MAX_RESPONSE_BYTES);
+    let exchange = crate::send_once(request, &Egress::Environment, MAX_RESPONSE_BYTES);
     let result = tokio::time::timeout(timeout, exchange)
         .await
         .map_err(|_| format!("{host}: no response within {timeout:?}"))?;

@@ -20,18 +20,18 @@ use ring::digest::{Context, SHA256};
 use crate::outbound;
 
 /// Larger files are transferred in parts of this size. S3 requires at least 5 MiB, and the HTTP client accepts 8 MiB.
-pub(crate) const PART_BYTES: usize = 6 << 20;
+pub const PART_BYTES: usize = 6 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A directory, or a prefix in a bucket.
-pub(crate) struct Store {
+pub struct Store {
     objects: Box<dyn ObjectStore>,
     prefix: Path,
 }
 
 impl Store {
     /// Like `open`, but creates a missing directory with the permissions `mode`.
-    pub(crate) fn create(location: &str, mode: u32) -> Result<Self, String> {
+    pub fn create(location: &str, mode: u32) -> Result<Self, String> {
         if let Some(directory) = directory_of(location)
             && !std::path::Path::new(directory).is_file()
         {
@@ -42,7 +42,7 @@ impl Store {
     }
 
     /// Opens a directory, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
-    pub(crate) fn open(location: &str) -> Result<Self, String> {
+    pub fn open(location: &str) -> Result<Self, String> {
         if let Some(directory) = directory_of(location) {
             if !std::fs::metadata(directory).map_err(|error| format!("{directory}: {error}"))?.is_dir() {
                 return Err(format!("{directory} is not a directory"));
@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// The size of a file, or `None` if it does not exist.
-    pub(crate) fn size(&self, name: &str) -> io::Result<Option<u64>> {
+    pub fn size(&self, name: &str) -> io::Result<Option<u64>> {
         block_on(async {
             match self.objects.head(&self.path(name)).await {
                 Ok(metadata) => Ok(Some(metadata.size)),
@@ -75,18 +75,18 @@ impl Store {
     }
 
     /// Whether a file of this size is known to exist. With write-only credentials, it never is.
-    pub(crate) fn has(&self, name: &str, size: u64) -> bool {
+    pub fn has(&self, name: &str, size: u64) -> bool {
         self.size(name).is_ok_and(|found| found == Some(size))
     }
 
     /// The names of the files in a directory, in any order.
-    pub(crate) fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+    pub fn list(&self, directory: &str) -> io::Result<Vec<String>> {
         let listed = block_on(self.objects.list_with_delimiter(Some(&self.path(directory))))?;
         Ok(listed.objects.iter().filter_map(|file| file.location.filename()).map(str::to_owned).collect())
     }
 
     /// Copies a file of this size to `output`. Returns the SHA-256 context that has seen all its bytes.
-    pub(crate) fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Context> {
+    pub fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Context> {
         let path = self.path(name);
         let mut context = Context::new(&SHA256);
         for start in (0..size).step_by(PART_BYTES) {
@@ -103,13 +103,13 @@ impl Store {
     }
 
     /// Creates or replaces a file with one request.
-    pub(crate) fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+    pub fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
         block_on(self.objects.put(&self.path(name), bytes.into())).map(drop)
     }
 
     /// Creates or replaces a file of this size. Calls `part` with the index of each part, in order. If `part` fails,
     /// nothing changes.
-    pub(crate) fn write(
+    pub fn write(
         &self,
         name: &str,
         size: u64,
@@ -137,12 +137,12 @@ impl Store {
 }
 
 /// The number of parts in a file of this size.
-pub(crate) fn part_count(size: u64) -> usize {
+pub fn part_count(size: u64) -> usize {
     usize::try_from(size.div_ceil(PART_BYTES as u64)).unwrap_or(usize::MAX).max(1)
 }
 
 /// The part of `bytes` with this index. It is empty after the last part.
-pub(crate) fn part_of(bytes: &Bytes, index: usize) -> Bytes {
+pub fn part_of(bytes: &Bytes, index: usize) -> Bytes {
     let start = index.saturating_mul(PART_BYTES).min(bytes.len());
     bytes.slice(start..bytes.len().min(start + PART_BYTES))
 }
