@@ -32,7 +32,15 @@ const IMPURE: [&str; 12] = [
 ];
 const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tests"];
 /// Source directories whose top-level modules must not import each other in a cycle.
-const ACYCLIC: &[&str] = &["node/cluster/src", "node/pipeline/src", "node/protocols/src", "node/src"];
+const ACYCLIC: &[&str] = &[
+    "node/cluster/src",
+    "node/ledger/src",
+    "node/logs/src",
+    "node/pipeline/src",
+    "node/protocols/src",
+    "node/src",
+    "node/telemetry/src",
+];
 /// The modules of `node/pipeline/src` that only the driver may call.
 const STEPS: [&str; 11] = [
     "accept",

@@ -8,7 +8,7 @@ use tollgate_api::transcript;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
-use tollgate_ledger::content::{self, Direction, Header};
+use tollgate_logs::content::{self, Direction, Header};
 use tollgate_pipeline::history::{CONTENT_CHUNK_BYTES, History};
 
 use super::admin_request::AdminRequest;

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::incidents::{IncidentList, NodeIncident, SearchResult, UnansweredNode};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
-use tollgate_ledger::incidents::{MAX_RESULTS, Search, SearchResults};
 use tollgate_ledger::query::{Field, Filter};
+use tollgate_logs::incidents::{MAX_RESULTS, Search, SearchResults};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 

@@ -11,7 +11,7 @@ use tollgate_cluster::wallet::clock;
 use tollgate_identity::person::full_consumer_name;
 use tollgate_ledger::archiver::Findings;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
-use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
+use tollgate_logs::pseudonym::{Person, Pseudonymizer};
 use tollgate_pipeline::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::incidents::NodeIncident;
 use tollgate_admin_types::refusals::{NodeRefusal, Refusal, RefusalList};
-use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
+use tollgate_logs::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
 use super::admin_request::AdminRequest;
 use super::incidents::search_scope;

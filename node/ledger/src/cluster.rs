@@ -11,11 +11,10 @@ use tollgate_cluster::run::Node;
 use tollgate_cluster::state::archive::Digest;
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::{Applied, Proposal, State};
-
-use crate::incidents::Search;
-use crate::pseudonym::Person;
-use crate::requests;
-use crate::session_spend::Subject;
+use tollgate_logs::incidents::Search;
+use tollgate_logs::pseudonym::Person;
+use tollgate_logs::requests;
+use tollgate_logs::session_spend::Subject;
 
 /// The timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

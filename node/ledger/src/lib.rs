@@ -7,8 +7,6 @@
 //!    ├────────────────────────────────────────┴▶ query       usage and cost
 //!    │                                             └▶ reconcile ◀─ providers' reports, focus
 //!    └────▶ survey ─▶ warn                                   forecasts, webhooks
-//!  requests ─┬▶ incidents                                    refused, truncated, failed over
-//!            └▶ content                                      prompts and responses, if a policy says so
 //! ```
 //!
 //! This crate uses blocking calls on dedicated threads. Client requests never wait for it.
@@ -16,23 +14,17 @@
 pub mod archiver;
 pub mod backup;
 pub mod cluster;
-pub mod content;
 pub mod counters;
 pub mod directory;
-mod disk;
 mod executor;
 pub mod exhausted;
 pub mod export;
 pub mod focus;
-pub mod incidents;
 mod low_priority;
-pub mod pseudonym;
 pub mod query;
 pub mod reconcile;
-pub mod requests;
 mod rollup;
 pub mod segment;
-pub mod session_spend;
 pub mod spikes;
 pub mod spreadsheet;
 pub mod survey;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tollgate_cluster::state::State;
+use tollgate_logs::session_spend::{SessionSpend, Subject, largest};
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_ratelimit::time::HOUR_MS;
@@ -19,8 +20,6 @@ use tollgate_runtime::{clock, threads};
 use crate::archiver::Archiver;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::query::{Field, Filter, Line, Period, Query};
-use crate::session_spend::largest;
-pub use crate::session_spend::{SessionSpend, Spender, Subject};
 use crate::webhook::Webhook;
 
 const INTERVAL: Duration = Duration::from_secs(5);

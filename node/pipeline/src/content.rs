@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::ContentLog;
-use tollgate_ledger::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
+use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
 use tollgate_runtime::clock;
 use tollgate_telemetry::guardrails::PendingCheck;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tollgate_config::Config;
 use tollgate_crds::AddressDetection;
 use tollgate_identity::key_sets::KeySetCache;
-use tollgate_ledger::content::Allowance;
+use tollgate_logs::content::Allowance;
 use tollgate_member::Member;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;

@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use tollgate_admin_types::content::{Content, Entry};
 use tollgate_admin_types::requests::{NodeRequest, RequestList};
-use tollgate_ledger::requests::{FailedAttempt, GuardrailResult, Request, Tokens};
+use tollgate_logs::requests::{FailedAttempt, GuardrailResult, Request, Tokens};
 use tollgate_ratelimit::money::format_dollars;
 
 use super::admin_client::call_admin;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use tollgate_ledger::requests::Limits;
+use tollgate_logs::requests::Limits;
 use tollgate_pipeline::history::LogSetup;
 
 use super::{QueryArgs, Switch, TimeRange, values};

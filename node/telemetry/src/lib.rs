@@ -25,9 +25,9 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use tollgate_identity::consumer::Consumer;
-use tollgate_ledger::incidents::{Incident, Incidents};
-use tollgate_ledger::requests::RequestLog;
-use tollgate_ledger::session_spend::{SessionSpend, Spender};
+use tollgate_logs::incidents::{Incident, Incidents};
+use tollgate_logs::requests::RequestLog;
+use tollgate_logs::session_spend::{SessionSpend, Spender};
 use tollgate_runtime::threads::SpawnError;
 
 use crate::context::RequestContext;

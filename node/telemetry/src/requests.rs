@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tollgate_crds::{NO_SESSION, ResourceName};
 use tollgate_identity::consumer::{Consumer, key_name};
-use tollgate_ledger::requests::{self, GuardrailResult, Request, Tokens};
+use tollgate_logs::requests::{self, GuardrailResult, Request, Tokens};
 use tollgate_ratelimit::Certainty;
 use tollgate_runtime::clock;
 

@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tollgate_ledger::content::Header;
+use tollgate_logs::content::Header;
 
 /// One page of a request's stored prompts and responses.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

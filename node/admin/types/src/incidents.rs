@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tollgate_ledger::incidents::Incident;
+use tollgate_logs::incidents::Incident;
 
 /// An incident and the node that recorded it.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

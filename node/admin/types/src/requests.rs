@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tollgate_ledger::requests::Request;
+use tollgate_logs::requests::Request;
 
 use crate::incidents::UnansweredNode;
 

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use tollgate_cluster::state::archive::{Digest, MAX_REPLACING, Replacement, Segment};
 use tollgate_cluster::state::history::Record;
+use tollgate_logs::pseudonym::Pseudonymizer;
 use tollgate_ratelimit::quota_state::rows::{Column, Cursor, Entry};
 
 use super::{Archiver, CLOSE_TIMEOUT, POLL_INTERVAL};
 use crate::low_priority::run_low_priority;
-use crate::pseudonym::Pseudonymizer;
 use crate::segment;
 
 /// Copies are kept in memory until they are offered together, up to this size.

@@ -4,12 +4,12 @@ use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use tollgate_cluster::state::archive::Segment;
+use tollgate_logs::pseudonym::Pseudonymizer;
 use tollgate_ratelimit::quota_state::rows::Column;
 
 use super::read::{read_column, read_text, text};
 use super::write::{GROUP_ROWS, new_writer, write_column};
 use super::{END_OF_COUNTERS, START_COLUMN};
-use crate::pseudonym::Pseudonymizer;
 use crate::verify::{VerifiedFile, digest};
 
 /// The columns that can name a person. They are the first ones of a segment.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::ContentLog;
 use tollgate_identity::consumer::key_name;
-use tollgate_ledger::content::Header;
+use tollgate_logs::content::Header;
 use tollgate_telemetry::context::RequestContext;
 
 use super::{Authorized, State};

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Response;
 use http_body_util::BodyExt as _;
-use tollgate_ledger::content::Extent;
+use tollgate_logs::content::Extent;
 
 use super::ResponseBody;
 use super::guarded::ResponseGuard;

@@ -9,7 +9,7 @@ use serde_json::json;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::transcript::{self, Message, Part};
 use tollgate_crds::SpanConvention;
-use tollgate_ledger::content::Share;
+use tollgate_logs::content::Share;
 
 /// The default limit of OpenTelemetry's SDKs.
 const MAX_ATTRIBUTES: usize = 128;

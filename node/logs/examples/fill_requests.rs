@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tollgate_ledger::requests::{Limits, Request, RequestLog, Tokens};
+use tollgate_logs::requests::{Limits, Request, RequestLog, Tokens};
 use tollgate_ratelimit::time::DAY_MS;
 use tollgate_runtime::clock;
 

@@ -1,0 +1,19 @@
+//! What a node records about single requests. The records stay on the node that served the request.
+//!
+//! ```text
+//!  finished request ─┬▶ requests        one record per request
+//!                    ├▶ incidents       those that were refused, truncated or failed over
+//!                    ├▶ content         prompts and responses, if a ContentLog selects them
+//!                    └▶ session_spend   this hour's most expensive sessions, in memory
+//!  pseudonym                            replaces a person's names, here and in the ledger
+//! ```
+//!
+//! Dedicated threads write the files, so a request never waits for the disk. This crate does not depend on the cluster:
+//! the admin API queries each node and merges the results.
+
+pub mod content;
+mod disk;
+pub mod incidents;
+pub mod pseudonym;
+pub mod requests;
+pub mod session_spend;
