@@ -34,6 +34,7 @@ const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tes
 /// Source directories whose top-level modules must not import each other in a cycle.
 const ACYCLIC: &[&str] = &[
     "node/cluster/src",
+    "node/finance/src",
     "node/ledger/src",
     "node/logs/src",
     "node/pipeline/src",

@@ -8,10 +8,10 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::reconciliation::{DailyCheck, DailyChecks, Exports, Reconciliation};
 use tollgate_admin_types::regions::MissingRegion;
 use tollgate_crds::{BackendScope, Severity};
+use tollgate_finance::reconcile::invoice::{Day, date_of, day_of, start_of, today};
+use tollgate_finance::reconcile::report::AccountReport;
+use tollgate_finance::reconcile::{MAX_DAYS, Reconciler};
 use tollgate_ledger::cluster::LedgerRequest;
-use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today};
-use tollgate_ledger::reconcile::report::AccountReport;
-use tollgate_ledger::reconcile::{MAX_DAYS, Reconciler};
 use tollgate_ratelimit::selector::matches_name;
 
 use super::admin_request::AdminRequest;

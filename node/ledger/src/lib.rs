@@ -5,7 +5,6 @@
 //!    │                                        ├▶ export      a directory, or S3
 //!    ├────────────────────────────────────────┼▶ backup      a directory, or S3
 //!    ├────────────────────────────────────────┴▶ query       usage and cost
-//!    │                                             └▶ reconcile ◀─ providers' reports, focus
 //!    └────▶ survey ─▶ warn                                   forecasts, webhooks
 //! ```
 //!
@@ -19,10 +18,8 @@ pub mod directory;
 mod executor;
 pub mod exhausted;
 pub mod export;
-pub mod focus;
 mod low_priority;
 pub mod query;
-pub mod reconcile;
 mod rollup;
 pub mod segment;
 pub mod spikes;

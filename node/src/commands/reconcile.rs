@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use http::Method;
 use serde_json::Value;
 use tollgate_admin_types::reconciliation::{Exports, Reconciliation};
-use tollgate_ledger::focus;
-use tollgate_ledger::focus::Export;
-use tollgate_ledger::reconcile::invoice::{Item, format_dollars};
-use tollgate_ledger::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
+use tollgate_finance::focus;
+use tollgate_finance::focus::Export;
+use tollgate_finance::reconcile::invoice::{Item, format_dollars};
+use tollgate_finance::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
 
 use super::admin_client::{call_admin, post_json};
 use super::output::{align, sanitize, warn_of_missing_regions};

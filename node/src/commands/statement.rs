@@ -10,8 +10,8 @@ use tollgate_admin_types::Extensible;
 use tollgate_admin_types::ledger::LedgerReport;
 use tollgate_admin_types::tokens::Me;
 use tollgate_crds::{CLIENT_IDENTITY, Role};
-use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
-use tollgate_ledger::reconcile::report::TeamUsage;
+use tollgate_finance::reconcile::invoice::{date_of, format_dollars, today};
+use tollgate_finance::reconcile::report::TeamUsage;
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::selector::matches_name;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tollgate_finance::reconcile::invoice::{date_of, format_dollars, today};
 use tollgate_harness::TestRequest;
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, report_skip, skip};
-use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
 
 use super::{Company, causes, cli, cli_json, within_one_day};
 

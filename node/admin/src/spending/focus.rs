@@ -3,9 +3,9 @@
 
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value, json};
+use tollgate_finance::reconcile::invoice::format_dollars;
 use tollgate_ledger::counters::Counters;
 use tollgate_ledger::query::{Field, Line, Period, Query, time};
-use tollgate_ledger::reconcile::invoice::format_dollars;
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::quota_state::rows::{Column, SEARCH};
 

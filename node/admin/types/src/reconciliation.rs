@@ -2,8 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tollgate_ledger::focus::Export;
-use tollgate_ledger::reconcile::report::AccountReport;
+use tollgate_finance::focus::Export;
+use tollgate_finance::reconcile::report::AccountReport;
 
 use crate::regions::MissingRegion;
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use tollgate_crds::{Backend, BackendScope, CLIENT_IDENTITY, Snapshot};
+use tollgate_ledger::archiver::Archiver;
+use tollgate_ledger::query::{Field, Period, Query};
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::{Row, Usage};
 
 use super::invoice::{Day, PerType, date_of};
 use super::models::family;
 use super::report::TeamUsage;
-use crate::archiver::Archiver;
-use crate::query::{Field, Period, Query};
 
 /// The columns that the query groups by.
 const COLUMNS: [Column; 7] = [

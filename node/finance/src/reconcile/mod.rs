@@ -18,11 +18,11 @@ pub mod report;
 use std::ops::Range;
 
 use tollgate_crds::{BackendScope, BillingAccount, Snapshot};
+use tollgate_ledger::archiver::Archiver;
 
 use self::invoice::{Day, Invoice, date_of, today};
 use self::recorded::Recorded;
 use self::report::{AccountReport, Amounts, Comparison};
-use crate::archiver::Archiver;
 
 /// The longest period that can be compared.
 pub const MAX_DAYS: Day = 400;

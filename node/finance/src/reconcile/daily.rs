@@ -9,14 +9,14 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tollgate_cluster::state::State;
 use tollgate_crds::{BillingAccount, Snapshot, Threshold};
+use tollgate_ledger::archiver::Archiver;
+use tollgate_ledger::webhook::Webhook;
 use tollgate_runtime::{clock, threads};
 use tollgate_upstream::outbound;
 
 use super::invoice::{Day, date_of, format_dollars, today};
 use super::report::{AccountReport, Amounts, Causes, Comparison, ReportLine};
 use super::{Reconciler, fetch};
-use crate::archiver::Archiver;
-use crate::webhook::Webhook;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// This many closed days are compared, in case the provider corrects them.
