@@ -57,18 +57,8 @@ const STEPS: [&str; 11] = [
     "settle",
 ];
 /// The crates in `node/` whose functions return typed errors.
-const TYPED_ERRORS: [&str; 10] = [
-    "admin",
-    "config",
-    "identity",
-    "import",
-    "kubernetes",
-    "mcp",
-    "member",
-    "pipeline",
-    "protocols",
-    "telemetry",
-];
+const TYPED_ERRORS: [&str; 9] =
+    ["admin", "config", "identity", "import", "kubernetes", "mcp", "pipeline", "protocols", "telemetry"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()

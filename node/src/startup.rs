@@ -1,6 +1,6 @@
 //! Starts this node's cluster membership: it creates a cluster, joins one, or resumes from its data directory.
 //!
-//! This is separate from [`tollgate_member`] because it needs the admin API and Kubernetes, which both depend on the
+//! This is separate from [`tollgate_cluster::member`] because it needs the admin API and Kubernetes, which both depend on the
 //! member.
 
 use std::io;
@@ -13,9 +13,9 @@ use tokio::time::sleep;
 use tollgate_admin::starting::{StartupServer, WaitingFor};
 use tollgate_cluster::identity::node_identity::NodeIdentity;
 use tollgate_cluster::identity::token::JoinToken;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::run::{ClusterListener, Node, Settings, Wallets};
 use tollgate_kubernetes::{JoinSecret, StartAction, pod};
-use tollgate_member::Member;
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use tollgate_admin_types::budgets::{BucketStatus, BudgetList, BudgetStatus};
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_ledger::survey;
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::quota_state::BucketView;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep};
+use tollgate_cluster::member::Member;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::transport::CallError;
-use tollgate_member::Member;
 
 /// How long a consistent read or a write waits for the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);

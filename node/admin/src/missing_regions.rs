@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_admin_types::regions::MissingRegion;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::state::nodes;
 use tollgate_cluster::wallet::clock;
-use tollgate_member::Member;
 use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::quota_state::regions::Phase;
 use tollgate_ratelimit::quota_state::{FENCED_AFTER_MS, VALIDITY_MS};

@@ -9,11 +9,11 @@ use tollgate_admin_types::nodes::{
     SnapshotWritten, WalletStatus,
 };
 use tollgate_cluster::gossip::view::ServingState;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
 use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
-use tollgate_member::Member;
 
 use super::admin_request::AdminRequest;
 use super::consensus::{catch_up, wait_until, write, write_idempotent};

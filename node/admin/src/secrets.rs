@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::secrets::{GossipKeyRotated, NewJoinToken};
 use tollgate_cluster::identity::secret::Purpose;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::{Applied, Proposal, Refused};
-use tollgate_member::Member;
 
 use super::admin_request::AdminRequest;
 use super::consensus::{ClusterError, catch_up, wait_until, write};

@@ -7,6 +7,7 @@
 //!  gossip ──▶ members ──▶ raft            selects voters among the live nodes
 //!  identity                               authentication: cluster ID, node ID, certificates, join token
 //!  run                                    assembles the parts into a node
+//!  member                                 a running node and its wallet: health checks, leaving and shutdown
 //!  wallet ──▶ transport ──▶ raft          reports this node's spending to the leader
 //!  consensus                              one Raft group on this node: its log, replica and handlers
 //!  regional                               a second Raft group in a large region, which grants leases there
@@ -23,6 +24,7 @@ mod consensus;
 pub mod engine;
 pub mod gossip;
 pub mod identity;
+pub mod member;
 pub mod members;
 pub mod planted;
 pub mod raft;

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tollgate_cluster::member::Member;
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::state::{Applied, Proposal, State};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::{BudgetTable, CompiledBudget};
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::quota_state::regions::RegionCommand;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::planted::{Planted, planted};
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::run::Changes;
@@ -14,7 +15,6 @@ use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource, Res
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
 use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
-use tollgate_member::Member;
 use tollgate_ratelimit::quota_state::outcome::Rejected;
 
 use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_cluster::identity::ClusterId;
 use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
+use tollgate_cluster::member::Member;
 use tollgate_crds::SignIn;
-use tollgate_member::Member;
 use tollgate_runtime::clock;
 
 /// What a token is for.

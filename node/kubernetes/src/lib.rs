@@ -42,8 +42,8 @@ use std::time::Duration;
 
 use kube::core::ApiResource;
 use tokio::runtime::{Builder, Runtime};
+use tollgate_cluster::member::Member;
 use tollgate_config::{Config, Store};
-use tollgate_member::Member;
 use tollgate_telemetry::kubernetes::KubernetesMetrics;
 use tollgate_telemetry::metrics::Metrics;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tollgate_member::Member;
+use tollgate_cluster::member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::pools::{self, Resource};
 

@@ -3,11 +3,11 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use tollgate_cluster::member::Member;
 use tollgate_config::Config;
 use tollgate_crds::AddressDetection;
 use tollgate_identity::key_sets::KeySetCache;
 use tollgate_logs::content::Allowance;
-use tollgate_member::Member;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;
 
@@ -16,6 +16,7 @@ use crate::capacity::Queues;
 use crate::history::History;
 use crate::pools::{Pool, Principals, Resource};
 use crate::quota::large_reservations::LargeReservations;
+use crate::quota::usage_stats::UsageStatsRegistry;
 use crate::sessions::Lineage;
 use crate::verdict_cache::VerdictCache;
 
@@ -73,6 +74,8 @@ pub struct Gateway {
     pub(crate) principals: Principals,
     /// The budgets that recently had a large reservation, which could take the quota that a small one needs to grow.
     pub(crate) large_reservations: LargeReservations,
+    /// What past responses have shown about each model and consumer.
+    pub(crate) usage_stats: UsageStatsRegistry,
     pub(crate) retries: RetryBudget,
     pub queues: Arc<Queues>,
     pub lineage: Lineage,
@@ -118,6 +121,7 @@ impl Gateway {
             long_waiters: Pool::new(Resource::Waiters, limits.requests / LONG_WAIT_DIVISOR),
             principals: Principals::default(),
             large_reservations: LargeReservations::default(),
+            usage_stats: UsageStatsRegistry::default(),
             retries: RetryBudget::default(),
             lineage: Lineage::default(),
             verdicts: VerdictCache::default(),

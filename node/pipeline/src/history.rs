@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use serde_json::json;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::state::State;
 use tollgate_config::Config;
 use tollgate_finance::reconcile::daily::{self, Checks};
@@ -21,7 +22,6 @@ use tollgate_logs::incidents::Incidents;
 use tollgate_logs::pseudonym::{Person, Pseudonymizer};
 use tollgate_logs::requests::{self, RequestLog};
 use tollgate_logs::session_spend::SessionSpend;
-use tollgate_member::Member;
 use tollgate_runtime::clock;
 
 /// The size of a chunk of content. It fits into one response between nodes.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use http::HeaderMap;
 use lru::LruCache;
 use ring::digest::{SHA256, digest};
+use tollgate_cluster::member::Member;
 use tollgate_crds::NO_SESSION;
-use tollgate_member::Member;
 
 use crate::peer::PeerRequest;
 

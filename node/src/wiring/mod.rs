@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{SignalKind, signal};
+use tollgate_cluster::member::Member;
 use tollgate_kubernetes::{self as kubernetes};
-use tollgate_member::Member;
 use tollgate_runtime::stop::shutdown_signal;
 
 use self::node::Node;

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tollgate_admin::{self as admin, Admin};
+use tollgate_cluster::member::Member;
 use tollgate_config::{self as config, Config, Reloader, Store};
 use tollgate_crds::Locality;
 use tollgate_kubernetes::{self as kubernetes, DifferenceRequests, JoinSecret};
 use tollgate_mcp::{self as mcp, McpGateway, McpState};
-use tollgate_member::Member;
 use tollgate_pipeline::gateway::{Gateway, GatewaySetup, Limits};
 use tollgate_pipeline::history::History;
 use tollgate_pipeline::{capacity, jobs, shared_health};

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 
 use serde_json::json;
 use tollgate_admin_types::doctor::Check;
+use tollgate_cluster::member::Member;
 use tollgate_config::expiry;
 use tollgate_crds::Protocol;
-use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 
 use super::Finding;

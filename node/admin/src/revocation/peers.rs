@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::state::nodes;
 use tollgate_config::revocation::{Revocation, RevocationError, RevocationRequest};
 use tollgate_config::{ActiveConfig, Config};
-use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::peer::PeerRequest;
 

@@ -17,7 +17,12 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     let hour = clock::unix_hour(clock::unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
     let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
-    let account = quota::account(&gateway.member, &plan.config, &facts, row).map_err(refusal_for)?;
+    let source = quota::AccountSource {
+        member: &gateway.member,
+        config: &plan.config,
+        usage_stats: &gateway.usage_stats,
+    };
+    let account = quota::account(source, &facts, row).map_err(refusal_for)?;
 
     let backend = &facts.candidate.backend;
     let is_client_paid = credentials::client_key(backend, &call.headers).is_some()

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Sleep, sleep};
 use tollgate_api::exchange::ResponseStats;
-use tollgate_member::Member;
-use tollgate_member::usage_stats::UsageStats;
+use tollgate_cluster::member::Member;
 use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress};
 use tollgate_ratelimit::time::NodeTime;
@@ -17,6 +16,7 @@ use tollgate_ratelimit::wallet::{ExpectedGrowth, RefusalReason, Refused};
 
 use super::active::ActiveReservation;
 use super::bill::{self, Bill};
+use crate::quota::usage_stats::UsageStats;
 use crate::quota::{self, Account};
 
 /// How long buffered output is still read after the budget runs out. This is far shorter than a provider's reaction to

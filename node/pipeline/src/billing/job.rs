@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_cluster::member::Member;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{CompiledBudget, ReservationMode};
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
@@ -20,6 +20,7 @@ use super::bill::{self, Bill, Outcome};
 use super::post_charge::Charges;
 use super::{Admission, AttemptState, meter};
 use crate::billing::bill::RuleCandidate;
+use crate::quota::usage_stats::UsageStatsRegistry;
 use crate::quota::{self, Account, Delivery, Pricing, Share};
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
@@ -258,7 +259,7 @@ impl Admission {
 
 /// Adds up the responses of a job.
 pub(crate) struct JobMeter<'a> {
-    pub(crate) member: &'a Member,
+    pub(crate) usage_stats: &'a UsageStatsRegistry,
     pub(crate) config: &'a ActiveConfig,
     pub(crate) served_by: RuleCandidate<'a>,
     pub(crate) charges: &'a JobCharges,
@@ -323,7 +324,7 @@ impl JobMeter<'_> {
         let Some(model) = self.charges.models.get(index) else { return };
         let backend = &self.served_by.rule.candidates[self.served_by.candidate].backend;
         let quota = &self.config.snapshot.quota;
-        let pricing = Pricing { prices: &quota.prices, usage_stats: &self.member.usage_stats };
+        let pricing = Pricing { prices: &quota.prices, usage_stats: self.usage_stats };
         let account = Account::for_pricing(model.key.clone(), pricing, backend, &model.upstream);
         let tier = TermValue::new(model.window.as_deref().unwrap_or_default());
         let terms = BillingTerms { tier, ..BillingTerms::default() }.billed(stats.terms);

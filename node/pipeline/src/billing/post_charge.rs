@@ -7,9 +7,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::{PendingWrite, Reservation};
 use tollgate_crds::ReservationMode;
-use tollgate_member::Member;
 use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::unit::Amount;
 

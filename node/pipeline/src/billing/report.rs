@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use tollgate_api::endpoint::Dialect;
-use tollgate_member::Member;
+use tollgate_cluster::member::Member;
 use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Refill;

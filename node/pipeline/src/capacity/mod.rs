@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use hashbrown::HashMap;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Notify;
+use tollgate_cluster::member::Member;
 use tollgate_config::Config;
 use tollgate_crds::{Candidate, Claim};
-use tollgate_member::Member;
 
 pub(crate) use headers::{PickerHeaders, requested_priority};
 pub(crate) use shared_queue::{SharedQueue, Waiting};

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use tokio::sync::{Notify, oneshot};
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::Config;
 use tollgate_crds::Capacity;
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::capacity::{
     Draw, DrawResult, Event, Meter, Queue, Request, Settings, Source, Supply, Ticket,

@@ -110,7 +110,7 @@ impl Job {
         let endpoint = self.endpoint();
         let served_by = RuleCandidate { rule: &account.rule, candidate: account.candidate };
         let meter = JobMeter {
-            member: &self.gateway.member,
+            usage_stats: &self.gateway.usage_stats,
             config: &account.config,
             served_by,
             charges,

@@ -64,7 +64,7 @@ impl Payer {
             let config = gateway.config.latest();
             let mut usage = charges.nothing();
             let meter = JobMeter {
-                member: &gateway.member,
+                usage_stats: &gateway.usage_stats,
                 config: &config,
                 served_by: RuleCandidate { rule: &rule, candidate },
                 charges,

@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex};
 
 use tollgate_crds::{Backend, BudgetRequest, ModelFacts, Price, PriceOrigin, PriceTable};
 use tollgate_identity::consumer::{ANONYMOUS, key_name};
-use tollgate_member::usage_stats::{LearnedPrice, UsageStats, UsageStatsRegistry};
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::price::UsageBounds;
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::searches::Searches;
 
 use super::shares::Shares;
+use crate::quota::usage_stats::{LearnedPrice, UsageStats, UsageStatsRegistry};
 
 /// A token and search count that is large enough to have a non-zero cost at any non-zero price.
 const LARGE_COUNT: u64 = 1 << 40;

@@ -98,8 +98,8 @@ fn end_user(consumer: Option<&Arc<Consumer>>) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use crate::quota::usage_stats::UsageStatsRegistry;
     use std::collections::BTreeMap;
-    use tollgate_member::usage_stats::UsageStatsRegistry;
 
     use http::{HeaderMap, Method};
     use tollgate_crds::{ResourceName, Rule};

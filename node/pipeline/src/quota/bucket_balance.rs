@@ -3,8 +3,8 @@
 //! Quota moves between the bucket, leases and reservations at any time. A sum of separate reads can miss an amount
 //! that moved in between, and a response would then get too low an output cap. So the bucket is read once.
 
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock::stamp;
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::{BucketName, Budget};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;

@@ -6,9 +6,9 @@
 
 use std::sync::PoisonError;
 
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock::stamp;
 use tollgate_crds::CompiledBudget;
-use tollgate_member::Member;
 use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::overrides::BucketLimit;

@@ -5,10 +5,10 @@ use std::cell::RefCell;
 use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashMap;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::time::NodeTime;
@@ -20,6 +20,7 @@ use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
 use super::bucket_balance::BucketBalance;
 use super::shares::{CachedBalance, Share, Shares};
+use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
 
 /// How long a bucket's balance is cached. The value is advisory: limits are not enforced with it. The longer TTLs apply
@@ -117,20 +118,28 @@ struct CachedBudget {
     local_buckets: HashMap<Key, Share>,
 }
 
+/// The state of this node from which accounts are built.
+#[derive(Clone, Copy)]
+pub(crate) struct AccountSource<'a> {
+    pub(crate) member: &'a Member,
+    pub(crate) config: &'a ActiveConfig,
+    pub(crate) usage_stats: &'a UsageStatsRegistry,
+}
+
 /// Returns the account for a request in the given hour, with its shares in all budgets that cover the request.
 pub(crate) fn account(
-    member: &Member,
-    config: &ActiveConfig,
+    source: AccountSource<'_>,
     request: &BudgetRequest<'_>,
     row: RowContext<'_>,
 ) -> Result<Arc<Account>, LocalBucketError> {
-    let account = CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, None))?;
+    let member = source.member;
+    let account = CACHE.with_borrow_mut(|cache| cache.account(source, request, row, None))?;
     if member.wallet.is_global(account.covering.wallet()) {
         return Ok(account);
     }
     match bypass_wallet(member, &account) {
         Some(global) => {
-            BYPASS_CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, Some(global)))
+            BYPASS_CACHE.with_borrow_mut(|cache| cache.account(source, request, row, Some(global)))
         }
         None => Ok(account),
     }
@@ -233,8 +242,7 @@ impl WorkerCache {
     /// `wallet` overrides the node's current wallet, and must be the same in every call.
     fn account(
         &mut self,
-        member: &Member,
-        config: &ActiveConfig,
+        AccountSource { member, config, usage_stats }: AccountSource<'_>,
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
         wallet: Option<NodeWallet>,
@@ -258,7 +266,7 @@ impl WorkerCache {
 
         // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
         let is_cacheable = !request.rule.tags.uses_headers() && revision == self.revision;
-        let pricing = Pricing { prices: &quota.prices, usage_stats: &member.usage_stats };
+        let pricing = Pricing { prices: &quota.prices, usage_stats };
         let cached = if is_cacheable { self.accounts.find(pricing, request, row) } else { None };
         // If budgets depend on more of the request, the cached account has only the price and the ledger row.
         let has_own_shares = quota.budgets.uses_request_attributes();

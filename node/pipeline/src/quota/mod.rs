@@ -10,6 +10,7 @@ pub mod large_reservations;
 mod local_buckets;
 mod reporting;
 mod shares;
+pub(crate) mod usage_stats;
 pub(crate) mod wait;
 
 pub use account::is_free;
@@ -18,7 +19,8 @@ pub(crate) use budget_status::BudgetStatus;
 pub use budget_status::budget_status_of_key;
 pub use local_buckets::available;
 pub(crate) use local_buckets::{
-    LocalBucketError, Remaining, account, has_switched, invalidate, remaining_uncached, unspent,
+    AccountSource, LocalBucketError, Remaining, account, has_switched, invalidate, remaining_uncached,
+    unspent,
 };
 pub(crate) use reporting::reported_budgets;
 pub(crate) use shares::{Share, Shares};

@@ -4,8 +4,8 @@
 use std::sync::PoisonError;
 
 use smallvec::SmallVec;
+use tollgate_cluster::member::Member;
 use tollgate_crds::ReservationMode;
-use tollgate_member::Member;
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::NodeTime;
 

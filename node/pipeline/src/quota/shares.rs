@@ -5,9 +5,9 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use http::HeaderMap;
+use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_crds::CompiledBudget;
-use tollgate_member::Member;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::LocalBucket;

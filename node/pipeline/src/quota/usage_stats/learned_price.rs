@@ -10,16 +10,16 @@ const DECAY_DIVISOR: u64 = 64;
 
 /// The prices of input and output tokens. Both are 0 until something is learned, and never again afterwards.
 #[derive(Debug, Default)]
-pub struct LearnedPrice([AtomicU64; 2]);
+pub(crate) struct LearnedPrice([AtomicU64; 2]);
 
 impl LearnedPrice {
     /// Whether no response has cost more than expected.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(|price| price.load(Ordering::Relaxed) == 0)
     }
 
     /// Records the prices of a response. A higher one applies at once.
-    pub fn record(&self, prices: [PerMillion; 2]) {
+    pub(crate) fn record(&self, prices: [PerMillion; 2]) {
         for (known, seen) in self.0.iter().zip(prices) {
             let next = |old: u64| {
                 let decayed = old - old.saturating_sub(seen) / DECAY_DIVISOR;
@@ -30,7 +30,7 @@ impl LearnedPrice {
     }
 
     /// The cost of this many input and output tokens, in nano-dollars.
-    pub fn cost(&self, tokens: [u64; 2]) -> Amount {
+    pub(crate) fn cost(&self, tokens: [u64; 2]) -> Amount {
         let parts = self
             .0
             .iter()

@@ -10,14 +10,14 @@ use hashbrown::HashMap;
 use tollgate_ratelimit::response::{LengthCache, ModelProfile};
 
 use conversations::Conversations;
-pub use learned_price::LearnedPrice;
+pub(crate) use learned_price::LearnedPrice;
 
 /// Max consumer and model pairs. The statistics are cleared when this is reached.
 const MAX_PAIRS: usize = 10_000;
 
 /// The statistics for one consumer and model.
 #[derive(Clone)]
-pub struct UsageStats {
+pub(crate) struct UsageStats {
     /// The response lengths of this consumer with this model.
     consumer: Arc<ModelProfile>,
     /// Calls of provider-hosted tools, such as web search, per response. Only requests that offer such tools count.
@@ -27,7 +27,7 @@ pub struct UsageStats {
     /// Hash of the model name, which identifies the model in `by_request_size`.
     model_hash: u64,
     /// The model's statistics across all consumers, including its token rate and tokens per byte.
-    pub model: Arc<ModelProfile>,
+    pub(crate) model: Arc<ModelProfile>,
 }
 
 /// Statistics keyed by consumer and model.
@@ -35,7 +35,7 @@ type Profiles = HashMap<(String, String), Arc<ModelProfile>>;
 
 /// The statistics of all consumers and models.
 #[derive(Default)]
-pub struct UsageStatsRegistry {
+pub(crate) struct UsageStatsRegistry {
     lengths: Mutex<Profiles>,
     tool_uses: Mutex<Profiles>,
     /// By the hash of backend, model and price version.
@@ -46,7 +46,7 @@ pub struct UsageStatsRegistry {
 
 impl UsageStatsRegistry {
     /// Returns what was learned about a model at a backend. `names` must include the version of its price.
-    pub fn learned_price(&self, names: impl Hash) -> Arc<LearnedPrice> {
+    pub(crate) fn learned_price(&self, names: impl Hash) -> Arc<LearnedPrice> {
         let mut all = self.prices.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_PAIRS {
             // Clients choose model names, and must not make the node forget a price.
@@ -60,7 +60,7 @@ impl UsageStatsRegistry {
     }
 
     /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
-    pub fn get(&self, consumer: &str, model: &str) -> UsageStats {
+    pub(crate) fn get(&self, consumer: &str, model: &str) -> UsageStats {
         let find = |profiles: &Mutex<Profiles>, consumer: &str| {
             let mut all = profiles.lock().unwrap_or_else(PoisonError::into_inner);
             if all.len() >= MAX_PAIRS {
@@ -81,42 +81,42 @@ impl UsageStatsRegistry {
 
 impl UsageStats {
     /// Returns a quantile of the response length in tokens. For example, `thousandths` = 500 gives the median.
-    pub fn length(&self, thousandths: u64) -> Option<u64> {
+    pub(crate) fn length(&self, thousandths: u64) -> Option<u64> {
         self.consumer.length_quantile(thousandths).or_else(|| self.model.length_quantile(thousandths))
     }
 
     /// Whether the consumer's responses, or all of the model's, have had about the same length.
-    pub fn has_uniform_lengths(&self) -> bool {
+    pub(crate) fn has_uniform_lengths(&self) -> bool {
         self.consumer.has_uniform_lengths() || self.model.has_uniform_lengths()
     }
 
     /// Returns the longest response to requests of a similar size, if enough were seen.
-    pub fn length_by_request_size(&self, request_bytes: usize) -> Option<u64> {
+    pub(crate) fn length_by_request_size(&self, request_bytes: usize) -> Option<u64> {
         self.by_request_size.max_tokens(self.model_hash, request_bytes as u64)
     }
 
     /// Returns a quantile of the number of hosted tool calls per response, among requests that offer hosted tools.
-    pub fn tool_uses(&self, thousandths: u64) -> Option<u64> {
+    pub(crate) fn tool_uses(&self, thousandths: u64) -> Option<u64> {
         self.tool_uses.length_quantile(thousandths)
     }
 
     /// Records the number of hosted tool calls in a response whose request offered hosted tools.
-    pub fn record_tool_uses(&self, uses: u64) {
+    pub(crate) fn record_tool_uses(&self, uses: u64) {
         self.tool_uses.record_length(uses, false);
     }
 
     /// Returns the length in tokens of the conversation that ends with response `id`.
-    pub fn conversation(&self, id: &str) -> Option<u64> {
+    pub(crate) fn conversation(&self, id: &str) -> Option<u64> {
         self.conversations.tokens(id)
     }
 
     /// Records the length of the conversation that ends with response `id`, which a later request may continue.
-    pub fn record_conversation(&self, id: &str, tokens: u64) {
+    pub(crate) fn record_conversation(&self, id: &str, tokens: u64) {
         self.conversations.record(id, tokens);
     }
 
     /// Records the length of a finished response.
-    pub fn record_length(&self, request_bytes: usize, tokens: u64, was_truncated: bool) {
+    pub(crate) fn record_length(&self, request_bytes: usize, tokens: u64, was_truncated: bool) {
         // A response that reached its limit counts as complete if similar requests got exactly this length.
         let was_truncated = was_truncated && self.length_by_request_size(request_bytes) != Some(tokens);
         self.by_request_size.record(

@@ -1,11 +1,6 @@
 //! This node's membership in the cluster: health checks, leaving and shutdown. Cluster tasks have their own runtime, so
 //! that client requests do not delay consensus.
 
-#![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
-#![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
-
-pub mod usage_stats;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +8,12 @@ use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use tollgate_cluster::gossip::view::ServingState;
-use tollgate_cluster::run::{Node, Wallets};
-use tollgate_cluster::state::Proposal;
-use tollgate_cluster::state::nodes::NodeRemoval;
-use tollgate_cluster::wallet::clock;
 
-use crate::usage_stats::UsageStatsRegistry;
+use crate::gossip::view::ServingState;
+use crate::run::{Node, Wallets};
+use crate::state::Proposal;
+use crate::state::nodes::NodeRemoval;
+use crate::wallet::clock;
 
 /// The cluster node, its wallet and the runtime that runs them.
 pub struct Member {
@@ -27,8 +21,6 @@ pub struct Member {
     pub node: Node,
     /// The node's leases, which admit requests.
     pub wallet: Arc<Wallets>,
-    /// Usage statistics of past responses.
-    pub usage_stats: UsageStatsRegistry,
     runtime: Runtime,
     data: PathBuf,
     /// Set when the node is asked to leave the cluster permanently.
@@ -49,14 +41,7 @@ impl AsRef<Node> for Member {
 impl Member {
     /// Wraps a started node. `runtime` runs its tasks, and `data` is its data directory.
     pub fn new(node: Node, wallet: Arc<Wallets>, runtime: Runtime, data: PathBuf) -> Self {
-        Self {
-            node,
-            wallet,
-            usage_stats: UsageStatsRegistry::default(),
-            runtime,
-            data,
-            leave_requested: watch::Sender::new(false),
-        }
+        Self { node, wallet, runtime, data, leave_requested: watch::Sender::new(false) }
     }
 
     /// The runtime for cluster tasks.
