@@ -12,7 +12,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::models::{Model, ModelList, Prices, Trial, TrialRequest};
 use tollgate_api::models::ListedModel;
 use tollgate_crds::{InboundPort, Listener, ListenerAddress, Protocol, Rule, Snapshot};
-use tollgate_identity::session::{TokenCipher, TokenKind};
+use tollgate_pipeline::authenticate::session_token::{TokenCipher, TokenKind};
 use tollgate_pipeline::call;
 use tollgate_pipeline::driver::Sample;
 use tollgate_protocols::console::ConsoleCall;

@@ -5,8 +5,8 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
-use tollgate_identity::session::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_ledger::query::{Field, Filter};
+use tollgate_pipeline::authenticate::session_token::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 

@@ -10,6 +10,5 @@ mod key_set;
 pub mod key_sets;
 pub mod person;
 pub mod secret;
-pub mod session;
 pub mod share;
 pub mod token;

@@ -13,7 +13,7 @@
 
 mod accept;
 mod admit;
-mod authenticate;
+pub mod authenticate;
 mod authorize;
 mod billing;
 pub mod call;

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tollgate_cluster::cluster_metrics;
 use tollgate_pipeline::history::History;
 use tollgate_telemetry::attributes::HeaderAttributes;
 use tollgate_telemetry::extra_labels::ExtraLabels;
@@ -14,7 +15,10 @@ use crate::settings::Run;
 
 pub(super) fn metrics(settings: &Run) -> Result<(Metrics, HeaderAttributes), Box<dyn Error>> {
     let attributes = HeaderAttributes::from_variables(&|name| std::env::var(name).ok());
-    let metrics = Metrics::new(ExtraLabels::new(&settings.metrics.metric_labels, &attributes))?;
+    let metrics = Metrics::new(
+        ExtraLabels::new(&settings.metrics.metric_labels, &attributes),
+        &cluster_metrics::DESCRIPTIONS,
+    )?;
     metrics.install()?;
     Ok((metrics, attributes))
 }

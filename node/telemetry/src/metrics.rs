@@ -11,7 +11,6 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Level, Metadata, R
 use metrics_exporter_prometheus::{
     BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
 };
-use tollgate_cluster::cluster_metrics;
 
 use self::models::ModelMetrics;
 use super::context::guardrails::RuleResult;
@@ -148,8 +147,11 @@ pub struct Gauges {
 pub struct RecorderAlreadySet;
 
 impl Metrics {
-    /// Registers buckets and descriptions.
-    pub fn new(extra_labels: ExtraLabels) -> Result<Self, BuildError> {
+    /// Registers buckets and descriptions. `cluster_descriptions` has the name and help text of each cluster metric.
+    pub fn new(
+        extra_labels: ExtraLabels,
+        cluster_descriptions: &[(&'static str, &'static str)],
+    ) -> Result<Self, BuildError> {
         let mut mcp_buckets = [&DURATION_BUCKETS_S[..], &MCP_BUCKETS_S].concat();
         mcp_buckets.sort_by(f64::total_cmp);
         mcp_buckets.dedup();
@@ -204,7 +206,7 @@ impl Metrics {
             (KUBERNETES_STATUS_WRITES, "Status updates sent to the API server, by outcome."),
             (LOG_LINES_DROPPED, "Access log lines dropped due to a full buffer or a write error."),
         ];
-        for (name, help) in descriptions.into_iter().chain(cluster_metrics::DESCRIPTIONS) {
+        for (name, help) in descriptions.into_iter().chain(cluster_descriptions.iter().copied()) {
             let name = KeyName::from_const_str(name);
             let help = SharedString::const_str(help);
             recorder.describe_gauge(name, None, help);

@@ -5,6 +5,7 @@
 
 mod jwt;
 pub(crate) mod network;
+pub mod session_token;
 
 use std::sync::Arc;
 
@@ -19,13 +20,13 @@ use tollgate_crds::{
 use tollgate_identity::consumer::Consumer;
 use tollgate_identity::extract::{CredentialFinder, default_sources, remove_credential};
 use tollgate_identity::person;
-use tollgate_identity::session::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_identity::token::{Token, TokenError};
 use tollgate_runtime::clock;
 
 use self::jwt::{authenticate_jwt, check_person, consumer_of_token, verify_jwt};
 use super::gateway::Gateway;
 use super::refusal::Refusal;
+use crate::authenticate::session_token::{InvalidToken, TokenCipher, TokenKind};
 use crate::call::caller::Caller;
 use crate::call::{Call, Ingress};
 
