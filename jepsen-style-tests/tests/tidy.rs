@@ -42,11 +42,13 @@ const ACYCLIC: &[&str] = &[
     "node/src",
     "node/telemetry/src",
 ];
-/// The modules of `node/pipeline/src` that only the driver may call.
+/// The directories of `node/pipeline/src` whose modules are also checked one by one.
+const PIPELINE_GROUPS: &[&str] = &["state", "steps"];
+/// The modules of `node/pipeline/src/steps` that only the driver may call.
 const STEPS: [&str; 11] = [
     "accept",
     "authenticate",
-    "inspect",
+    "ext_auth",
     "authorize",
     "route",
     "admit",
@@ -208,8 +210,15 @@ fn top_level_modules_have_no_import_cycle() {
 }
 
 #[test]
+fn grouped_pipeline_modules_have_no_import_cycle() {
+    let imports = imports_with_groups(&root().join("node/pipeline/src"), PIPELINE_GROUPS);
+    check("import cycles in node/pipeline/src", &cycles(&imports));
+}
+
+#[test]
 fn steps_do_not_import_each_other() {
-    let imports = imports(&root().join("node/pipeline/src"));
+    let imports = imports_with_groups(&root().join("node/pipeline/src"), PIPELINE_GROUPS);
+    assert!(imports["relay"].contains_key("settle"), "imports between steps are found");
     let mut offenders = Vec::new();
     for step in STEPS {
         for (other, place) in &imports[step] {
@@ -375,6 +384,11 @@ fn shortest_cycle<'a>(imports: &'a Imports, start: &'a str) -> Option<Vec<&'a st
 
 /// Follows the `mod` declarations from the crate root. Items that the root re-exports are not resolved.
 fn imports(directory: &Path) -> Imports {
+    imports_with_groups(directory, &[])
+}
+
+/// Like [`imports`], but the modules inside the top-level modules `groups` count as top-level modules themselves.
+fn imports_with_groups(directory: &Path, groups: &[&str]) -> Imports {
     let mut imports = Imports::new();
     let mut modules: Vec<Vec<String>> = vec![Vec::new()];
     while let Some(module) = modules.pop() {
@@ -389,8 +403,17 @@ fn imports(directory: &Path) -> Imports {
         let text = fs::read_to_string(directory.join(file)).expect("source is text");
         let found = scan(&text, module.len());
         modules.extend(found.submodules.iter().map(|name| [&module[..], &[(*name).to_owned()]].concat()));
-        let Some(from) = module.first() else { continue };
-        for (to, line) in found.imports.into_iter().filter(|(to, _)| to != from) {
+
+        let is_grouped = module.first().is_some_and(|first| groups.contains(&first.as_str()));
+        let Some(from) = module.get(usize::from(is_grouped)) else { continue };
+        let mut imported = found.imports;
+        imported.retain(|(name, _)| !groups.contains(name));
+        for (parent, name, line) in found.nested_imports {
+            if parent.map_or(is_grouped, |parent| groups.contains(&parent)) {
+                imported.push((name, line));
+            }
+        }
+        for (to, line) in imported.into_iter().filter(|(to, _)| to != from) {
             let targets = imports.entry(from.clone()).or_default();
             targets.entry(to.to_owned()).or_insert_with(|| format!("{file}:{line}"));
         }
@@ -405,6 +428,9 @@ struct Scan<'a> {
     submodules: Vec<&'a str>,
     /// Names in the crate root that paths refer to, with their line numbers.
     imports: Vec<(&'a str, usize)>,
+    /// Names one level below the crate root that paths refer to, each between its top-level module and its line
+    /// number. That module is `None` if the path reaches the file's own top-level module through `super`.
+    nested_imports: Vec<(Option<&'a str>, &'a str, usize)>,
 }
 
 /// Scans a file whose module is `depth` levels below the crate root.
@@ -430,6 +456,16 @@ fn scan(text: &str, depth: usize) -> Scan<'_> {
                         .imports
                         .extend(first_segments(&rest[2 * steps..]).into_iter().map(|name| (name, lines[at])));
                 }
+                let path = &rest[2 * steps..];
+                if rest[0] == "crate" || steps == depth {
+                    for (parent, name) in segment_pairs(path) {
+                        found.nested_imports.push((Some(parent), name, lines[at]));
+                    }
+                } else if steps + 1 == depth {
+                    for name in first_segments(path) {
+                        found.nested_imports.push((None, name, lines[at]));
+                    }
+                }
                 at += 2 * steps - 1;
             }
             _ => {}
@@ -452,6 +488,26 @@ fn item_length(tokens: &[&str]) -> usize {
         }
     }
     tokens.len()
+}
+
+/// The first two segments of each path that has two: `(x, y)` and `(x, z)` for `{w, x::{y, z::a}}`.
+fn segment_pairs<'a>(tokens: &[&'a str]) -> Vec<(&'a str, &'a str)> {
+    match tokens {
+        ["{", ..] => {
+            let tree = &tokens[..item_length(tokens)];
+            let mut pairs = Vec::new();
+            let mut depth = 0;
+            for (index, token) in tree.iter().enumerate() {
+                depth += i32::from(*token == "{") - i32::from(*token == "}");
+                if depth == 1 && matches!(*token, "{" | ",") {
+                    pairs.extend(segment_pairs(&tree[index + 1..]));
+                }
+            }
+            pairs
+        }
+        [first, "::", rest @ ..] => first_segments(rest).into_iter().map(|second| (*first, second)).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// `x` for `x::y`, and `x` and `z` for `{x::y, z}`.

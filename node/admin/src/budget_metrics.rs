@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use metrics::{Key, Label, Recorder as _};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use tollgate_ledger::survey::{self, BucketUsage};
-use tollgate_pipeline::history::History;
+use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_telemetry::metrics::{
     BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CONTENT_DROPPED, FILES_DAMAGED,

@@ -9,7 +9,7 @@ use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_logs::content::{self, Direction, Header};
-use tollgate_pipeline::history::{CONTENT_CHUNK_BYTES, History};
+use tollgate_pipeline::state::history::{CONTENT_CHUNK_BYTES, History};
 
 use super::admin_request::AdminRequest;
 use super::params;

@@ -6,8 +6,8 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::guardrails::{Found, GuardrailReport, TestReport, TestRequest};
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Guardrail, Snapshot};
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
+use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_ratelimit::selector::matches;
 
 use super::admin_request::AdminRequest;

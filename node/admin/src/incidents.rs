@@ -8,7 +8,7 @@ use tollgate_admin_types::incidents::{IncidentList, NodeIncident, SearchResult, 
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_logs::incidents::{MAX_RESULTS, Search, SearchResults};
-use tollgate_pipeline::history::History;
+use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
 use super::admin_request::AdminRequest;

@@ -73,7 +73,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_telemetry::metrics::Gauges;
 
 pub use self::limits::ConcurrencyLimits;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 use tokio::runtime::Handle;
 use tollgate_config::revocation::Revocation;
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_runtime::clock;
 
 use crate::revocation::peers;

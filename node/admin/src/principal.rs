@@ -6,7 +6,7 @@ use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
 use tollgate_identity::extract::CredentialFinder;
 use tollgate_ledger::query::{Field, Filter};
-use tollgate_pipeline::authenticate::session_token::{InvalidToken, TokenCipher, TokenKind};
+use tollgate_pipeline::session_token::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 

@@ -12,7 +12,7 @@ use tollgate_identity::person::full_consumer_name;
 use tollgate_ledger::archiver::Findings;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_logs::pseudonym::{Person, Pseudonymizer};
-use tollgate_pipeline::history::{History, HistoryError};
+use tollgate_pipeline::state::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::admin_request::AdminRequest;

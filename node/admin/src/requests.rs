@@ -8,7 +8,7 @@ use tollgate_admin_types::requests::{NodeRequest, RequestList};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::Filter;
 use tollgate_logs::requests::{COLUMNS, Found, MAX_RESULTS, Position, Request, Search};
-use tollgate_pipeline::history::History;
+use tollgate_pipeline::state::history::History;
 use tollgate_runtime::clock;
 
 use super::admin_request::AdminRequest;

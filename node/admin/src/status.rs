@@ -12,7 +12,7 @@ use tollgate_cluster::cluster_metrics;
 
 use tollgate_config::{ActiveConfig, expiry};
 use tollgate_crds::Severity;
-use tollgate_pipeline::readiness::Readiness as NodeReadiness;
+use tollgate_pipeline::state::readiness::Readiness as NodeReadiness;
 use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;

@@ -19,9 +19,9 @@ use super::transport::{
     CALL_TIMEOUT, Failure, MAX_RESPONSE_BYTES, METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER,
     VERSION_HEADER, decode_header_value, encode_header_value, header_str, is_event_stream, read_body,
 };
+use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::driver::Admitted;
-use tollgate_pipeline::headers::hop;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{AttemptState, Charge, Unmetered};
 

@@ -12,8 +12,8 @@ use tollgate_crds::Jwks;
 use super::transport::header_str;
 use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::{self, Incoming};
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::Gateway;
 
 /// The response headers that a browser's MCP client must be able to read.
 pub const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static("mcp-session-id, www-authenticate");

@@ -18,8 +18,8 @@ use super::response::empty_response;
 use super::session::BackendSession;
 use super::transport::{Outgoing, SHORT_TIMEOUT, Target};
 use tollgate_pipeline::Unmetered;
-use tollgate_pipeline::peer::{McpNotice, PeerRequest};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::peer::{McpNotice, PeerRequest};
 
 /// How long the client waits for a message to be delivered. Delivery to a slower server continues in the background.
 const DELIVERY_WAIT: Duration = Duration::from_secs(2);

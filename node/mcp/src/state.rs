@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tollgate_cluster::member::Member;
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::pools::{self, Resource};
+use tollgate_pipeline::state::gateway::Gateway;
 
 use super::broker::{Broker, BrokerState, Pool, Waiters};
 use super::cache::Cache;

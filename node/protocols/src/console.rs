@@ -15,8 +15,8 @@ use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Ingress, MODEL_HEADER};
 use tollgate_pipeline::driver::Sample;
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_telemetry::context::RequestContext;
 
 use crate::models;

@@ -5,9 +5,9 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 use tollgate_crds::{InboundPort, MatchedHttpRule, PathChange, Protocol, Redirect};
 use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::client::FORWARDED_FOR;
+use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress, MODEL_HEADER};
-use tollgate_pipeline::headers::hop;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_telemetry::context::RequestContext;
 

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use tollgate_crds::Listener;
 use tollgate_pipeline::ResponseBody;
-use tollgate_pipeline::gateway::Gateway;
-use tollgate_pipeline::readiness::Readiness;
+use tollgate_pipeline::state::gateway::Gateway;
+use tollgate_pipeline::state::readiness::Readiness;
 
 /// HTTPRoutes that match this path take precedence.
 pub(super) const DEFAULT_PATH: &str = "/readyz";

@@ -4,8 +4,8 @@ use tollgate_config::ActiveConfig;
 use tollgate_crds::{Listener, ListenerId};
 
 use tollgate_pipeline::call::{self, Incoming};
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::Gateway;
 
 /// Returns None if no Gateway serves the host on the port that the client connected to.
 pub(super) fn find(config: &ActiveConfig, incoming: &Incoming) -> Result<Option<ListenerId>, Refusal> {

@@ -5,7 +5,7 @@ use tollgate_kubernetes::{JoinSettings, Options};
 use tollgate_ledger::export::Export;
 use tollgate_ledger::spikes::SpikeRule;
 use tollgate_ledger::webhook::{Secrets, Webhook};
-use tollgate_pipeline::history::HistorySetup;
+use tollgate_pipeline::state::history::HistorySetup;
 use tollgate_upstream::outbound::JsonEndpoint;
 
 use super::{HistoryArgs, Run, Switch};

@@ -6,7 +6,7 @@ use clap::Args;
 use tollgate_admin::port::AdminPort;
 use tollgate_admin::tls::{CertificateError, CertificateFiles};
 use tollgate_crds::{AddressDetection, Network};
-use tollgate_pipeline::gateway::ReverseProxy;
+use tollgate_pipeline::state::gateway::ReverseProxy;
 
 #[derive(Debug, Args)]
 pub(crate) struct NetworkArgs {

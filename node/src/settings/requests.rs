@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use tollgate_logs::requests::Limits;
-use tollgate_pipeline::history::LogSetup;
+use tollgate_pipeline::state::history::LogSetup;
 
 use super::{QueryArgs, Switch, TimeRange, values};
 

@@ -7,8 +7,9 @@ use tollgate_admin::{self as admin};
 use tollgate_cluster::run::PeerQueryHandler;
 use tollgate_kubernetes::DifferenceRequests;
 use tollgate_mcp::{self as mcp, McpGateway};
-use tollgate_pipeline::peer::PeerRequest;
-use tollgate_pipeline::{capacity, items};
+use tollgate_pipeline::items;
+use tollgate_pipeline::state::capacity;
+use tollgate_pipeline::state::peer::PeerRequest;
 
 /// Handles the requests of other nodes.
 pub(super) fn peer_handler(

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tollgate_cluster::cluster_metrics;
-use tollgate_pipeline::history::History;
+use tollgate_pipeline::state::history::History;
 use tollgate_telemetry::attributes::HeaderAttributes;
 use tollgate_telemetry::extra_labels::ExtraLabels;
 use tollgate_telemetry::metrics::{Gauges, Metrics};

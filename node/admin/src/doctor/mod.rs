@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tollgate_admin_types::Extensible;
 use tollgate_admin_types::doctor::{self, Check, Report};
-use tollgate_pipeline::peer::PeerRequest;
+use tollgate_pipeline::state::peer::PeerRequest;
 
 pub use self::nodes::Exposure;
 use super::admin_request::AdminRequest;

@@ -8,7 +8,7 @@ use tollgate_admin_types::doctor::Check;
 use tollgate_cluster::member::Member;
 use tollgate_config::expiry;
 use tollgate_crds::Protocol;
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::state::gateway::Gateway;
 
 use super::Finding;
 use crate::port::AdminPort;

@@ -7,7 +7,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::sign_in::SignInConfig;
 use tollgate_crds::{KeySource, SignIn};
 use tollgate_identity::extract::CredentialFinder;
-use tollgate_pipeline::authenticate::session_token::{TokenCipher, TokenKind};
+use tollgate_pipeline::session_token::{TokenCipher, TokenKind};
 
 use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
 use crate::admin_request::AdminRequest;

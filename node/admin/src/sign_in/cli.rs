@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::sign_in::{StartRequest, Started, TokenRequest, Tokens};
 use tollgate_crds::{Person, SignIn};
-use tollgate_pipeline::authenticate::session_token::{TokenCipher, TokenKind};
+use tollgate_pipeline::session_token::{TokenCipher, TokenKind};
 use tollgate_ratelimit::time::DAY_MS;
 use tollgate_runtime::clock;
 

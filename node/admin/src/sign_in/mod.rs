@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tollgate_admin_types::error::ApiError;
 use tollgate_crds::{Grant, Person, SignIn};
-use tollgate_pipeline::authenticate::session_token::{TokenCipher, TokenKind};
+use tollgate_pipeline::session_token::{TokenCipher, TokenKind};
 use tollgate_runtime::clock;
 
 pub(super) use self::provider::DiscoveryCache;

@@ -15,8 +15,8 @@ use super::waiters::Reply;
 use super::{Action, Broker, Event, Events, Operation, QuestionId};
 use crate::session::hash;
 use crate::transport::Failure;
-use tollgate_pipeline::gateway::Gateway;
-use tollgate_pipeline::peer::PeerRequest;
+use tollgate_pipeline::state::gateway::Gateway;
+use tollgate_pipeline::state::peer::PeerRequest;
 
 /// How long another node has to accept an operation or a notice.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);

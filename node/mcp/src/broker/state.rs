@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::state::gateway::Gateway;
 
 use super::{Pool, Waiters};
 use crate::list_cache::ListCache;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::state::gateway::Gateway;
 
 use crate::cache::Cache;
 

@@ -9,7 +9,7 @@ use tollgate_upstream::choice::{self, CandidateState, Readiness};
 
 use super::Call;
 use super::plan::Plan;
-use crate::gateway::Gateway;
+use crate::state::gateway::Gateway;
 
 /// Per-candidate state is stored on the stack for up to this many candidates, which covers most rules.
 const INLINE_CANDIDATES: usize = 8;

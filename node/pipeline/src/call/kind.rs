@@ -3,7 +3,7 @@
 use tollgate_api::endpoint::{Dialect, Endpoint};
 use tollgate_crds::Candidate;
 
-use crate::objects;
+use crate::state::objects;
 
 /// Token counting has rate limits and permissions of its own.
 /// <https://docs.anthropic.com/en/docs/build-with-claude/token-counting#pricing-and-rate-limits>

@@ -4,9 +4,11 @@ pub mod caller;
 pub(crate) mod choice;
 pub mod client;
 pub mod connection;
+pub mod headers;
 pub mod kind;
 pub mod plan;
 pub mod response;
+pub(crate) mod timeouts;
 pub(crate) mod upstream_request;
 
 use std::net::SocketAddr;
@@ -24,9 +26,9 @@ use tollgate_api::peek::Peek;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{InboundPort, ListenerId};
 
-use super::gateway::Gateway;
 use crate::pools::Permit;
 use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
 use client::Remote;
 use connection::Connection;
 use kind::Kind;

@@ -8,10 +8,10 @@ use tollgate_crds::{Access, BudgetRequest, MatchedHttpRule, Rule};
 
 use super::Call;
 use super::caller::Caller;
-use crate::gateway::Gateway;
-use crate::objects::affinity::Affinity;
-use crate::objects::scope::{Involvement, Scope};
 use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
+use crate::state::objects::affinity::Affinity;
+use crate::state::objects::scope::{Involvement, Scope};
 
 /// The matched rule and the caller, from which the later steps choose a backend.
 #[derive(Clone)]

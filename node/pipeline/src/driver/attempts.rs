@@ -1,10 +1,10 @@
-//! The attempt loop. It is the only place where a call is sent again, and [`crate::retry`] decides how.
+//! The attempt loop. It is the only place where a call is sent again, and [`crate::steps::retry`] decides how.
 
 use std::time::Duration;
 
-use crate::retry::{Cause, Next, Role};
-use crate::send::error::AttemptError;
-use crate::send::failover::Failover;
+use crate::steps::retry::{Cause, Next, Role};
+use crate::steps::send::error::AttemptError;
+use crate::steps::send::failover::Failover;
 
 /// The max delay before a request is retried at the same backend. Jitter scales it to 50-100%.
 const MAX_BACKOFF: Duration = Duration::from_millis(200);

@@ -14,9 +14,9 @@ use crate::jobs::submission::Submission;
 use crate::jobs::{self, Job, JobKind};
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
-use crate::send::account::AccountClient;
-use crate::translate::{self, ClientRequest};
-use crate::{admit, route};
+use crate::steps::send::account::AccountClient;
+use crate::steps::translate::{self, ClientRequest};
+use crate::steps::{admit, route};
 
 /// The max cost of the lines that have passed the driver.
 #[derive(Default)]

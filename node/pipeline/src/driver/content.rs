@@ -10,8 +10,8 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::{Authorized, State};
 use crate::call::kind::{Kind, Step};
-use crate::content::Recorder;
 use crate::refusal::Refusal;
+use crate::steps::content::Recorder;
 
 impl State {
     pub(super) fn has_content_logs(&self) -> bool {
@@ -71,7 +71,8 @@ impl State {
     /// that `pseudonymize` finds the record.
     fn end_user(&self) -> Option<String> {
         let known = self.plan.caller.consumer.authenticated().filter(|known| known.trusted_for_end_users)?;
-        let mut name = known.end_user.clone().or_else(|| crate::authenticate::end_user(known, &self.call))?;
+        let mut name =
+            known.end_user.clone().or_else(|| crate::steps::authenticate::end_user(known, &self.call))?;
         name.truncate(name.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
         Some(name)
     }

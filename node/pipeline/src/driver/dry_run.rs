@@ -15,13 +15,14 @@ use super::identify::{self, Identified};
 use super::named::{self, Named};
 use super::sample::Sample;
 use super::{Authorized, token_count};
-use crate::admit::preview::{self, Unpaid};
+use crate::call::headers;
 use crate::call::plan::Routed;
 use crate::call::{Call, Ingress};
-use crate::gateway::Gateway;
-use crate::queue::{self, Preview};
 use crate::refusal::Refusal;
-use crate::{headers, route};
+use crate::state::gateway::Gateway;
+use crate::steps::admit::preview::{self, Unpaid};
+use crate::steps::queue::{self, Preview};
+use crate::steps::route;
 
 /// What the steps of a dry run have found. Those that the request would not reach leave their fields empty.
 #[derive(Default)]

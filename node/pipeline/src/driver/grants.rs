@@ -13,15 +13,16 @@ use tollgate_telemetry::context::RequestContext;
 use super::guard::{Guarding, UPLOAD_PARAMETER};
 use super::identify::{self, ExternalCheck, Identified};
 use super::{Admitted, Authorized, State};
-use crate::authenticate::{Authentication, network};
 use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::Plan;
 use crate::call::{Call, Ingress, MODEL_HEADER};
-use crate::objects::ids::{BackendId, Origin};
 use crate::refusal::Refusal;
-use crate::send::account::AccountClient;
-use crate::{authorize, ext_auth, objects};
+use crate::state::objects;
+use crate::state::objects::ids::{BackendId, Origin};
+use crate::steps::authenticate::{Authentication, network};
+use crate::steps::send::account::AccountClient;
+use crate::steps::{authorize, ext_auth};
 
 /// The rules that a call could use.
 #[derive(Clone, Copy)]

@@ -14,10 +14,10 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::{Admitted, Authorized, State};
 use crate::call::kind::{Kind, Step};
-use crate::guardrails::{self, Guard, Services};
 use crate::refusal::Refusal;
-use crate::relay::guarded::{Protocol, ResponseGuard};
-use crate::relay::steps::ResponseSteps;
+use crate::steps::guardrails::{self, Guard, Services};
+use crate::steps::relay::guarded::{Protocol, ResponseGuard};
+use crate::steps::relay::steps::ResponseSteps;
 
 /// The parameter in the ID of a resumable upload that names the Guardrails of the request that started it.
 pub(super) const UPLOAD_PARAMETER: &str = "&tollgate_guardrails=";

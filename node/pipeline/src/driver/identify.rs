@@ -7,14 +7,15 @@ use tollgate_crds::{ExtAuth, KeyRecord, RequestScope};
 use tollgate_identity::consumer::{ANONYMOUS, Consumer};
 use tollgate_telemetry::context::RequestContext;
 
-use crate::authenticate::{self, Authentication};
 use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
-use crate::ext_auth::{self, HeaderChanges};
 use crate::refusal::Refusal;
-use crate::{route, sessions};
+use crate::state::sessions;
+use crate::steps::authenticate::{self, Authentication};
+use crate::steps::ext_auth::{self, HeaderChanges};
+use crate::steps::route;
 
 /// A client, and the rule that it was authenticated for.
 pub(super) struct Identified {

@@ -21,22 +21,22 @@ use crate::call::plan::Routed;
 use crate::call::response::{ClientLink, ModelResponse};
 use crate::call::upstream_request;
 use crate::jobs::background::Poller;
-use crate::objects::recorder::Recorder;
-use crate::objects::scope::Involvement;
-use crate::queue::Entry;
 use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::Reason;
-use crate::relay::forwarding::Forwarding;
-use crate::relay::respond::Relayed;
-use crate::relay::{ResponseBody, filter, respond, waiting};
-use crate::retry::{Cause, Next};
-use crate::send::account::AccountClient;
-use crate::send::error::AttemptError;
-use crate::send::failover::Failover;
-use crate::send::{Attempt, Tracking};
-use crate::settle::Handover;
-use crate::{admit, route};
+use crate::state::objects::recorder::Recorder;
+use crate::state::objects::scope::Involvement;
+use crate::steps::queue::Entry;
+use crate::steps::relay::forwarding::Forwarding;
+use crate::steps::relay::respond::Relayed;
+use crate::steps::relay::{ResponseBody, filter, respond, waiting};
+use crate::steps::retry::{Cause, Next};
+use crate::steps::send::account::AccountClient;
+use crate::steps::send::error::AttemptError;
+use crate::steps::send::failover::Failover;
+use crate::steps::send::{Attempt, Tracking};
+use crate::steps::settle::Handover;
+use crate::steps::{admit, route};
 
 /// The attempts of one model call.
 struct ModelCall<'a> {

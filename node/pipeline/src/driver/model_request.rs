@@ -11,11 +11,11 @@ use crate::call::plan::Routed;
 use crate::call::response::ModelResponse;
 use crate::call::upstream_request::{PreparedRequest, RequestOptions};
 use crate::refusal::Refusal;
-use crate::retry::{Cause, Next};
-use crate::send::error::AttemptError;
-use crate::send::failover::Failover;
-use crate::send::{Addressed, Attempt, Tracking};
-use crate::translate::{self, ClientRequest};
+use crate::steps::retry::{Cause, Next};
+use crate::steps::send::error::AttemptError;
+use crate::steps::send::failover::Failover;
+use crate::steps::send::{Addressed, Attempt, Tracking};
+use crate::steps::translate::{self, ClientRequest};
 
 /// A request body, and the changes that its backend has needed so far.
 pub(super) struct ModelRequest<'a> {

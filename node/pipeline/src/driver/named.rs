@@ -9,12 +9,12 @@ use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::identify::{self, Identified};
-use crate::authenticate::check_identity;
 use crate::call::caller::Caller;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
-use crate::route;
+use crate::steps::authenticate::check_identity;
+use crate::steps::route;
 
 /// A caller whose secret is not known.
 pub enum Named {

@@ -13,9 +13,9 @@ use tollgate_ratelimit::Usage;
 use crate::billing::meter;
 use crate::call::response::{Content, ModelResponse};
 use crate::refusal::Refusal;
-use crate::retry::Cause;
-use crate::send::error::AttemptError;
-use crate::send::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
+use crate::steps::retry::Cause;
+use crate::steps::send::error::AttemptError;
+use crate::steps::send::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
 
 /// High enough to hide the latency of a call, and low enough to stay within a provider's rate limits.
 const MAX_CONCURRENT_PARTS: usize = 8;

@@ -14,14 +14,14 @@ use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionEr
 
 use super::watch::{Watch, Watched};
 use super::{Admitted, Authorized, State, take_turn};
+use crate::call::headers::hop;
 use crate::call::response::{ClientLink, PermitBody};
-use crate::headers::hop;
-use crate::queue::Entry;
+use crate::call::timeouts::Timeouts;
 use crate::refusal::Refusal;
-use crate::relay::tunnel::Tunnel;
-use crate::relay::unmetered::{ProxiedBody, Revoked, Source, Unmetered};
-use crate::send::transport::{self, Blame, Sending};
-use crate::timeouts::Timeouts;
+use crate::steps::queue::Entry;
+use crate::steps::relay::tunnel::Tunnel;
+use crate::steps::relay::unmetered::{ProxiedBody, Revoked, Source, Unmetered};
+use crate::steps::send::transport::{self, Blame, Sending};
 
 /// The max time without data from the upstream, before or during its response.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);

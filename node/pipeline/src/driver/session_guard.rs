@@ -12,9 +12,9 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::{RealtimeLink, State};
 use crate::call::{Call, Ingress};
-use crate::content::{Recorder, ResponseRecorder};
-use crate::guardrails::{EventFilter, Guard};
 use crate::refusal::Refusal;
+use crate::steps::content::{Recorder, ResponseRecorder};
+use crate::steps::guardrails::{EventFilter, Guard};
 
 /// The Guardrails and ContentLogs that cover a session.
 #[derive(Default)]

@@ -14,9 +14,9 @@ use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::response::{ClientLink, Content, ModelResponse};
 use crate::refusal::Refusal;
-use crate::send::error::AttemptError;
-use crate::send::failover::Failover;
-use crate::send::{Attempt, Tracking};
+use crate::steps::send::error::AttemptError;
+use crate::steps::send::failover::Failover;
+use crate::steps::send::{Attempt, Tracking};
 
 const ESTIMATED_HEADER: HeaderName = HeaderName::from_static("x-tollgate-estimated");
 

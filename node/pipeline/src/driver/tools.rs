@@ -6,7 +6,7 @@ use tollgate_crds::McpEndpoint;
 
 use super::{Authorized, State};
 use crate::call::kind::Kind;
-use crate::send::tool_server::ToolServers;
+use crate::steps::send::tool_server::ToolServers;
 
 impl Authorized {
     /// The servers of the MCPRoute that the call matched.

@@ -13,9 +13,9 @@ use super::identify;
 use crate::call::caller::Caller;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
-use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::route;
+use crate::state::gateway::Gateway;
+use crate::steps::route;
 
 /// The time between two looks at the configuration revision.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,10 +17,10 @@ use crate::billing::Admission;
 use crate::billing::job::JobCost;
 use crate::detach::detach;
 use crate::jobs::JobSpec;
-use crate::objects::ids::Origin;
-use crate::objects::scope::Scope;
 use crate::refusal::Refusal;
-use crate::send::account::{AccountClient, AccountRequest, Payload};
+use crate::state::objects::ids::Origin;
+use crate::state::objects::scope::Scope;
+use crate::steps::send::account::{AccountClient, AccountRequest, Payload};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_INTERVAL: Duration = Duration::from_secs(2);

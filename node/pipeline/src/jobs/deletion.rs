@@ -7,9 +7,9 @@ use tollgate_api::error::Malformed;
 use super::background::{self, State};
 use super::results::Polled;
 use super::{Job, JobKind, catch_up, tasks_of};
-use crate::objects::ids::Origin;
 use crate::refusal::Refusal;
-use crate::send::account::AccountClient;
+use crate::state::objects::ids::Origin;
+use crate::steps::send::account::AccountClient;
 
 const CONCURRENT_POLLS: usize = 8;
 

@@ -8,7 +8,7 @@ use tollgate_api::error::Malformed;
 use crate::call::response::PermitBody;
 use crate::pools::Permit;
 use crate::refusal::Refusal;
-use crate::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
+use crate::steps::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
 
 /// A line is in the buffer, and may be changed into a copy.
 const LINE_COPIES: usize = 2;

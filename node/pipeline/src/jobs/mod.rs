@@ -30,11 +30,11 @@ use tollgate_telemetry::context::RequestContext;
 
 use crate::billing::job::{JobCharges, JobCost, JobUsage};
 use crate::detach::detach;
-use crate::gateway::Gateway;
-use crate::objects::ids::Owner;
 use crate::quota::wait::Wait;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
+use crate::state::gateway::Gateway;
+use crate::state::objects::ids::Owner;
 
 /// Long enough for a leader election.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

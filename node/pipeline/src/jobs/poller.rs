@@ -11,8 +11,8 @@ use tollgate_ratelimit::quota_state::jobs::JobId;
 
 use super::results::Polled;
 use super::{Job, JobKind, background};
-use crate::gateway::Gateway;
 use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
 
 /// A job is polled again after a quarter of its age, within these limits.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);

@@ -20,10 +20,10 @@ use super::{Job, JobKind};
 use crate::billing::bill::RuleCandidate;
 use crate::billing::job::{JobMeter, JobUsage};
 use crate::detach::detach;
-use crate::objects;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
-use crate::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
+use crate::state::objects;
+use crate::steps::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
 
 const MAX_RESULT_BYTES: usize = 64 * 1024 * 1024;
 const ENDPOINTS: [Endpoint; 7] = [

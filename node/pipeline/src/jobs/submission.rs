@@ -9,11 +9,11 @@ use tollgate_api::objects::batches;
 
 use super::{Job, ReserveError};
 use crate::billing::job::JobCost;
-use crate::objects::ids::Origin;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
-use crate::send::account::{AccountClient, AccountRequest, Payload};
-use crate::send::transport::CLOSED;
+use crate::state::objects::ids::Origin;
+use crate::steps::send::account::{AccountClient, AccountRequest, Payload};
+use crate::steps::send::transport::CLOSED;
 
 /// A batch whose lines have passed the driver.
 pub struct Submission {

@@ -14,8 +14,8 @@ use crate::billing::Admission;
 use crate::billing::bill::RuleCandidate;
 use crate::billing::job::{JobCost, JobMeter};
 use crate::detach::detach;
-use crate::gateway::Gateway;
 use crate::jobs::JobSpec;
+use crate::state::gateway::Gateway;
 
 /// The budgets and the ledger row of an earlier request.
 #[derive(Clone)]

@@ -18,10 +18,10 @@ use crate::json;
 use crate::objects::batch::Viewer;
 use tollgate_pipeline::call::Ingress;
 use tollgate_pipeline::driver::Authorized;
-use tollgate_pipeline::objects::ObjectCipher;
-use tollgate_pipeline::objects::ids::{self, BackendId, Origin};
-use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::objects::ObjectCipher;
+use tollgate_pipeline::state::objects::ids::{self, BackendId, Origin};
+use tollgate_pipeline::state::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::{AccountClient, ResponseBody, jobs};
 
 /// The max number of pages that are read from one account. The pages have everybody's objects, so the limit is high and

@@ -11,9 +11,10 @@ use tollgate_identity::consumer::Consumer;
 use tollgate_pipeline::RuleApi;
 use tollgate_pipeline::call::{Call, Ingress, MAX_MODEL_BYTES};
 use tollgate_pipeline::driver::{Authorized, ExternalCheck, named_model};
-use tollgate_pipeline::objects::scope::Scope;
+use tollgate_pipeline::in_rule;
 use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::{in_rule, objects};
+use tollgate_pipeline::state::objects;
+use tollgate_pipeline::state::objects::scope::Scope;
 
 /// If the request names a model, keeps only that model's rule, and returns the model. Envoy AI Gateway's clients send a
 /// form field or a query parameter.

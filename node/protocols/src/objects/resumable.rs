@@ -4,13 +4,13 @@
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use tollgate_crds::ObjectPolicy;
 use tollgate_identity::consumer::Consumer;
+use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::{Call, Ingress};
-use tollgate_pipeline::gateway::Gateway;
-use tollgate_pipeline::headers::hop;
-use tollgate_pipeline::objects::ids::Origin;
-use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
+use tollgate_pipeline::state::gateway::Gateway;
+use tollgate_pipeline::state::objects::ids::Origin;
+use tollgate_pipeline::state::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::{AccountRequest, ResponseBody};
 use tollgate_telemetry::context::RequestContext;
 

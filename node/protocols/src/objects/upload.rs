@@ -15,9 +15,9 @@ use tollgate_telemetry::context::RequestContext;
 use tollgate_pipeline::Payload;
 use tollgate_pipeline::call::ClientBody;
 use tollgate_pipeline::driver::Authorized;
-use tollgate_pipeline::gateway::{Gateway, Limits};
 use tollgate_pipeline::pools::Permit;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::{Gateway, Limits};
 
 /// The max size of an upload. OpenAI takes files of 512 MB, and Anthropic of 500 MB.
 const MAX_BYTES: usize = 513 * 1024 * 1024;

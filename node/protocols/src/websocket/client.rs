@@ -13,8 +13,8 @@ use tollgate_telemetry::context::RequestContext;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, CallContent, Ingress};
 use tollgate_pipeline::driver::{Authorized, ExternalCheck};
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::Gateway;
 
 /// What a connection keeps of its handshake.
 pub(super) struct Client {

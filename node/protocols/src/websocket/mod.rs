@@ -19,9 +19,9 @@ use tollgate_telemetry::context::RequestContext;
 use client::Client;
 use socket::Socket;
 use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::call::headers::hop;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
-use tollgate_pipeline::headers::hop;
 use tollgate_pipeline::refusal::Refusal;
 
 /// The subprotocol that carries an API key, for browsers, which cannot set headers.

@@ -17,9 +17,9 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
-use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::pools::{Full, Permit};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::gateway::Gateway;
 
 use super::client::Client;
 use super::event::Failure;

@@ -12,9 +12,9 @@ use tollgate_telemetry::context::RequestContext;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, CallContent, Ingress};
 use tollgate_pipeline::driver::{Authorized, BatchCost};
-use tollgate_pipeline::objects;
-use tollgate_pipeline::objects::ids::ProviderAccount;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::objects;
+use tollgate_pipeline::state::objects::ids::ProviderAccount;
 
 /// The max number of different models in one batch.
 const MAX_MODELS: usize = 16;

@@ -13,8 +13,8 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::check::{Checker, invalid, locate};
 use tollgate_pipeline::jobs::lines::Lines;
-use tollgate_pipeline::objects::scope::Scope;
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::objects::scope::Scope;
 use tollgate_pipeline::{AccountClient, AccountRequest, Payload, TIMEOUT};
 
 /// The max size of an input file. OpenAI's limit is 200 MB.

@@ -19,10 +19,10 @@ use tollgate_pipeline::AccountClient;
 use tollgate_pipeline::call::{Call, Ingress};
 use tollgate_pipeline::driver::{Admitted, BatchCost};
 use tollgate_pipeline::jobs::submission::Submission;
-use tollgate_pipeline::objects::ObjectCipher;
-use tollgate_pipeline::objects::ids::Origin;
-use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::state::objects::ObjectCipher;
+use tollgate_pipeline::state::objects::ids::Origin;
+use tollgate_pipeline::state::objects::scope::{OwnIds, Scope};
 
 /// A request to create a batch, whose IDs have been checked and replaced.
 pub(super) struct NewBatch<'a> {

@@ -1,0 +1,13 @@
+//! What a node keeps between requests. [`gateway::Gateway`] holds it, and every call has a reference to that.
+//!
+//! These modules know nothing of calls or steps.
+
+pub mod capacity;
+pub mod gateway;
+pub mod history;
+pub mod objects;
+pub mod peer;
+pub mod readiness;
+pub mod sessions;
+pub mod shared_health;
+pub(crate) mod verdict_cache;

@@ -1,0 +1,45 @@
+//! Decides whether a node that accepts connections can admit requests. Both ports report this.
+
+use tollgate_cluster::run::Refusing;
+use tollgate_ratelimit::budget::Enforcement;
+
+use crate::state::gateway::Gateway;
+
+/// Whether a load balancer should send requests to this node.
+pub enum Readiness {
+    Ready,
+    /// It serves, although it is partitioned for this reason.
+    Partitioned(String),
+    NotReady(String),
+}
+
+impl Gateway {
+    pub fn readiness(&self) -> Readiness {
+        let config = self.config.latest();
+        let wallet = &self.member.wallet;
+        let has_strict_budgets = || {
+            let mut budgets = config.snapshot.quota.budgets.all();
+            budgets.any(|kept| kept.budget.enforcement == Enforcement::Strict && kept.budget.is_listed())
+        };
+        if self.slots.used() >= self.slots.limit() {
+            return Readiness::NotReady("at the limit of concurrent requests".to_owned());
+        }
+        if let Some(failure) = self.member.failure() {
+            return Readiness::NotReady(failure);
+        }
+        match (self.member.partition_reason(), wallet.refusing()) {
+            // Without a leader, strict budgets have only this node's remaining leases.
+            (Some(cause), _) if has_strict_budgets() && !wallet.is_regional() => {
+                Readiness::NotReady(format!("cannot renew leases for strict budgets: {cause}"))
+            }
+            (Some(cause), Refusing::Recently | Refusing::Now) => {
+                Readiness::NotReady(format!("this region has run out of quota for many requests: {cause}"))
+            }
+            (Some(cause), Refusing::No) => Readiness::Partitioned(cause),
+            (None, Refusing::Now) => {
+                Readiness::NotReady("many requests timed out waiting for the leader".to_owned())
+            }
+            (None, Refusing::Recently | Refusing::No) => Readiness::Ready,
+        }
+    }
+}

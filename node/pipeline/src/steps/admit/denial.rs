@@ -1,0 +1,66 @@
+//! Why a reservation failed, and whether waiting or another candidate may help.
+
+use std::time::Duration;
+
+use tollgate_ratelimit::budget::OnExhausted;
+
+use crate::quota::Share;
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+use crate::state::gateway::Gateway;
+
+/// A failed reservation: the refusal, and whether to try another candidate.
+pub(crate) struct Denial {
+    pub(crate) refusal: Refusal,
+    pub(super) on_exhausted: OnExhausted,
+    /// The budget that refused.
+    pub(super) share: Option<Share>,
+}
+
+impl From<BudgetRefusal> for Denial {
+    fn from(refusal: BudgetRefusal) -> Self {
+        Refusal::from(refusal).into()
+    }
+}
+
+impl From<Refusal> for Denial {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, on_exhausted: OnExhausted::Refuse, share: None }
+    }
+}
+
+impl Denial {
+    /// Records the denial for the budget warnings and the readiness probe.
+    pub(super) fn record(&self, gateway: &Gateway) {
+        if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
+        {
+            gateway.history.exhausted.record_refusal(share.local_bucket.name(), state.requested_and_left());
+        } else if matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { cause, .. }) if cause.is_lost_quorum())
+        {
+            gateway.member.wallet.record_unreachable();
+        }
+    }
+
+    /// Whether other requests have reserved the missing quota, so that waiting may help.
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Contended { .. }))
+    }
+
+    /// Turns an exhausted budget into a temporary refusal that suggests a retry after `wait`.
+    pub(super) fn into_temporary(self, wait: Duration) -> Self {
+        if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = self.refusal {
+            return Self { refusal: BudgetRefusal::Contended { state, wait }.into(), ..self };
+        }
+        self
+    }
+
+    /// Whether the budget cannot pay this amount in the current window.
+    pub(super) fn is_final(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)))
+    }
+
+    /// Whether the cluster gave no decision, for example because of a timeout.
+    pub(super) fn is_inconclusive(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { .. }))
+    }
+}

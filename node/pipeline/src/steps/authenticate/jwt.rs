@@ -1,0 +1,170 @@
+//! Authenticates a client with a JSON Web Token, and finds the consumer that the token stands for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{Allowlist, ClaimHeader, Issuer, JwtAccess, KeyRecord, ResourceName, TenantTable};
+use tollgate_identity::extract::CredentialFinder;
+use tollgate_identity::key_sets::{Freshness, KeySetCache};
+use tollgate_identity::person;
+use tollgate_identity::token::{Token, TokenError};
+
+use super::{Authentication, is_own_credential, keyless_identity, now_s, token_refusal};
+use crate::refusal::Refusal;
+use crate::steps::authenticate::Realm;
+
+/// Authenticates with a JWT from one of the policy's issuers.
+pub(super) async fn authenticate_jwt(
+    key_sets: &KeySetCache,
+    Realm { config, scope }: Realm<'_>,
+    JwtAccess { issuers, optional }: &JwtAccess,
+    finder: &CredentialFinder<'_>,
+    auth: &mut Authentication,
+) -> Result<(), Refusal> {
+    // Clear all claim headers first, so that a client cannot forge them.
+    let claims = issuers.iter().flat_map(|issuer| &issuer.claims);
+    auth.headers.extend(claims.map(|claim| (claim.header.clone(), None)));
+    let mut refusal = None;
+    for issuer in issuers {
+        for source in &issuer.sources {
+            let Some(text) = finder.find(source) else { continue };
+            if *optional && is_own_credential(&config.snapshot.quota.consumers, &text) {
+                continue; // SDKs send API keys in the same header as tokens.
+            }
+            match verify_jwt(key_sets, issuer, &text).await {
+                Ok(token) => {
+                    let value = |claim: &ClaimHeader| HeaderValue::try_from(token.claim(&claim.claim)?).ok();
+                    let claims = issuer.claims.iter();
+                    auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
+                    auth.sources.push(source.clone());
+                    let of_key = auth.identity.take();
+                    auth.identity = Some(identity(Realm { config, scope }, issuer, &token, of_key)?);
+                    auth.issuer = Some(Arc::clone(issuer));
+                    auth.claims = token.into_claims();
+                    auth.token = text.into_owned();
+                    return Ok(());
+                }
+                Err(error) => refusal = Some(error),
+            }
+        }
+    }
+    match refusal {
+        Some(refusal) => Err(refusal),
+        None if *optional => Ok(()),
+        None => Err(Refusal::NoToken),
+    }
+}
+
+/// Parses and verifies a JWT. If its signing key is unknown, retries with a newer JWKS.
+pub(super) async fn verify_jwt<'t>(
+    key_sets: &KeySetCache,
+    issuer: &Issuer,
+    text: &'t str,
+) -> Result<Token<'t>, Refusal> {
+    let token = Token::parse(text).map_err(token_refusal)?;
+    let keys = async |wanted| {
+        let keys = key_sets.get(&issuer.jwks, wanted).await;
+        keys.map_err(|reason| {
+            tracing::warn!(issuer = %issuer.name, %reason, "cannot verify tokens: the JWKS is unavailable");
+            Refusal::JwksUnavailable { issuer: issuer.name.clone() }
+        })
+    };
+    let mut result = token.verify(issuer, &*keys(Freshness::Cached).await?, now_s());
+    if result == Err(TokenError::UnknownKey) {
+        result = token.verify(issuer, &*keys(Freshness::Refetch).await?, now_s());
+    }
+    result.map(|()| token).map_err(token_refusal)
+}
+
+/// Refuses the verified token of an offboarded person, also if a Consumer without their user names its subject.
+pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(), Refusal> {
+    if !config.people.has_no_leavers()
+        && let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
+        && let Ok(person) = sign_in.person(token.claims(), None)
+    {
+        config.people.check_user(&person.user)?;
+    }
+    Ok(())
+}
+
+/// The Consumer for the `iss` and `sub` of a token that `issuer` has verified.
+pub(super) fn consumer_of_token<'c>(
+    config: &'c ActiveConfig,
+    issuer: &Issuer,
+    name: &str,
+    subject: &str,
+) -> Option<&'c Arc<tollgate_crds::Consumer>> {
+    if name.contains(char::is_control) {
+        return None;
+    }
+    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
+    consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
+}
+
+/// The identity of a verified token: the Consumer that names its subject, else that of the client's API key, else the
+/// person. Only a subject to whom no SignIn applies gets an identity of its own, which has no restrictions.
+fn identity(
+    Realm { config, scope }: Realm<'_>,
+    issuer: &Issuer,
+    token: &Token<'_>,
+    of_key: Option<KeyRecord>,
+) -> Result<KeyRecord, Refusal> {
+    check_person(config, token)?;
+    let subject = token.subject().map_err(token_refusal)?;
+    let consumer = consumer_of_token(config, issuer, token.issuer(), subject);
+    let consumer = consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
+    if let Some(consumer) = consumer {
+        return Ok(keyless_identity(Arc::clone(consumer)));
+    }
+    if let Some(of_key) = of_key {
+        return Ok(of_key);
+    }
+    let person = person_identity(config, issuer, token)?;
+    Ok(person.unwrap_or_else(|| subject_identity(config, issuer, subject)))
+}
+
+/// Applies the SignIn's rules to a token from its provider.
+fn person_identity(
+    config: &ActiveConfig,
+    issuer: &Issuer,
+    token: &Token<'_>,
+) -> Result<Option<KeyRecord>, Refusal> {
+    if config.snapshot.tenants.has_issuer(issuer) {
+        return Ok(None);
+    }
+    // The token's own claim decides, because a policy need not name the issuer.
+    let sign_in =
+        config.snapshot.sign_in_for(token.issuer()).map_err(|reason| Refusal::BadToken { reason })?;
+    let Some(sign_in) = sign_in else { return Ok(None) };
+    let person = sign_in.person(token.claims(), None).map_err(|reason| {
+        tracing::debug!(?reason, "a token does not identify a person");
+        let reason =
+            "a claim that the SignIn needs is missing or invalid, or the e-mail address is not verified";
+        Refusal::BadToken { reason }
+    })?;
+    let consumer = person::consumer(&config.snapshot, sign_in, &person)
+        .map_err(|error| Refusal::BadToken { reason: error.reason() })?;
+    Ok(Some(keyless_identity(consumer)))
+}
+
+/// Creates an identity for a JWT subject that matches no Consumer.
+fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> KeyRecord {
+    let namespace = issuer.namespace();
+    let is_tenant = config.snapshot.tenants.has_issuer(issuer);
+    keyless_identity(Arc::new(tollgate_crds::Consumer {
+        name: ResourceName::new(namespace, subject),
+        full_name: format!("{}/{subject}", issuer.name),
+        organization: None,
+        team: None,
+        user: Some(if is_tenant { format!("{namespace}/{subject}") } else { subject.to_owned() }),
+        labels: BTreeMap::new(),
+        trusted_for_end_users: false,
+        model_aliases: [].into(),
+        allowlist: Allowlist::default(),
+        end_user: None,
+        identity: 0,
+        is_tenant,
+    }))
+}

@@ -1,0 +1,125 @@
+//! Hands a call's prompts and responses to the ContentLogs that cover it. They get what the provider gets and sends:
+//! masked, and without the values that a Guardrail restores for the client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_crds::ContentLog;
+use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
+use tollgate_runtime::clock;
+use tollgate_telemetry::guardrails::PendingCheck;
+
+use crate::refusal::Refusal;
+use crate::steps::guardrails::Guard;
+
+/// The ContentLogs of one call or session.
+pub(crate) struct Recorder {
+    pub(crate) store: Arc<ContentStore>,
+    pub(crate) policies: Vec<Arc<ContentLog>>,
+    pub(crate) header: Header,
+    pub(crate) endpoint: Option<Endpoint>,
+    /// Set if the request's span gets the content, with the memory that all spans share for it.
+    pub(crate) span: Option<(Arc<PendingCheck>, Allowance)>,
+}
+
+/// Collects a response, and records as much as there is when it is dropped.
+pub(crate) struct ResponseRecorder {
+    recorder: Arc<Recorder>,
+    pub(crate) guard: Option<Arc<Guard>>,
+    body: Vec<u8>,
+    pub(crate) extent: Extent,
+    memory: Share,
+}
+
+impl Recorder {
+    /// Records a request's body. Returns whether any ContentLog has taken it, and fails if a required one is full.
+    pub(crate) fn request(&self, body: &[u8]) -> Result<bool, Refusal> {
+        let is_full =
+            |policy: &&Arc<ContentLog>| policy.is_required && !self.store.has_room(policy, body.len());
+        if let Some(policy) = self.policies.iter().find(is_full) {
+            return Err(Refusal::NotRecorded { policy: policy.name.to_string() });
+        }
+        Ok(self.record(Direction::Request, body, Extent::Whole))
+    }
+
+    /// Starts to collect a response. `guard` masks the values that it has restored for the client.
+    pub(crate) fn response(self: &Arc<Self>, guard: Option<Arc<Guard>>) -> ResponseRecorder {
+        // Vectors would fill the store.
+        let extent =
+            if self.endpoint == Some(Endpoint::Embeddings) { Extent::Omitted } else { Extent::Whole };
+        ResponseRecorder {
+            recorder: Arc::clone(self),
+            guard,
+            body: Vec::new(),
+            extent,
+            memory: self.store.memory.take(0),
+        }
+    }
+
+    fn max_bytes(&self) -> usize {
+        self.policies.iter().map(|policy| policy.max_bytes).max().unwrap_or(0)
+    }
+
+    /// Hands a body to each ContentLog and to the span. Returns whether any ContentLog has taken it.
+    fn record(&self, direction: Direction, body: &[u8], extent: Extent) -> bool {
+        let kept = &body[..body.len().min(self.max_bytes())];
+        // An error without a length only means that the last character is cut off.
+        let is_binary = std::str::from_utf8(kept).is_err_and(|error| error.error_len().is_some());
+        let extent = if is_binary {
+            Extent::Omitted
+        } else if kept.len() < body.len() {
+            Extent::Truncated
+        } else {
+            extent
+        };
+        let body = if is_binary { Bytes::new() } else { Bytes::copy_from_slice(kept) };
+
+        if let Some((check, memory)) = &self.span
+            && memory.has_room(body.len())
+        {
+            check.with_content(|content| {
+                content.conventions = self.policies.iter().flat_map(|policy| policy.spans.clone()).collect();
+                content.endpoint = self.endpoint;
+                content.memory.push(memory.take(body.len()));
+                if direction == Direction::Request {
+                    content.request = body.clone();
+                } else {
+                    content.response = body.clone();
+                }
+            });
+        }
+
+        let header = Header { time_ms: clock::unix_ms(), direction, extent, ..self.header.clone() };
+        let mut is_taken = false;
+        for policy in &self.policies {
+            is_taken |= self.store.push(policy, header.clone(), body.clone());
+        }
+        is_taken
+    }
+}
+
+impl ResponseRecorder {
+    /// A chunk is kept whole, so that no restored value is cut before it is masked again.
+    pub(crate) fn push(&mut self, chunk: &[u8]) {
+        let Recorder { store, policies, .. } = &*self.recorder;
+        let has_room = store.memory.has_room(chunk.len()) || policies.iter().any(|policy| policy.is_required);
+        if self.extent == Extent::Whole && has_room && self.body.len() <= self.recorder.max_bytes() {
+            self.memory.grow(chunk.len());
+            self.body.extend_from_slice(chunk);
+        } else if self.extent == Extent::Whole && !chunk.is_empty() {
+            self.extent = Extent::Truncated;
+        }
+    }
+}
+
+impl Drop for ResponseRecorder {
+    fn drop(&mut self) {
+        // The buffer's share is released first, because the store counts its own copy.
+        self.memory = self.recorder.store.memory.take(0);
+        let masked = self.guard.as_ref().and_then(|guard| guard.without_restored(&self.body));
+        if !self.body.is_empty() || self.extent != Extent::Whole {
+            self.recorder.record(Direction::Response, masked.as_ref().unwrap_or(&self.body), self.extent);
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Asks the external checks of a call's rules, side by side.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use ring::digest::{Context, SHA256};
+use serde_json::{Value, json};
+use tollgate_api::edit::Segments;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{GuardrailAction, GuardrailService};
+use tollgate_guardrails::service::{Check, Protocol, Text, Verdict};
+use tollgate_guardrails::{Finding, Phase};
+use tollgate_identity::consumer::Consumer;
+use tollgate_telemetry::guardrails::Outcome;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::keys::KeyAffinity;
+use tollgate_upstream::{Endpoint, connect};
+
+use super::Guard;
+use crate::refusal::Refusal;
+use crate::refusal::guardrail::{Cause, GuardrailRefusal};
+use crate::state::gateway::Gateway;
+use crate::state::verdict_cache::Key;
+use crate::steps::send::auth::CredentialRequest;
+use crate::steps::send::transport;
+
+const CONCURRENT_CALLS: usize = 8;
+/// A long text is sent in pieces that overlap. spaCy, for one, refuses more than a million characters.
+const OVERLAP_BYTES: usize = 256;
+/// A response may be this many times as large as its request, plus `MAX_EXTRA_RESPONSE_BYTES`.
+const MAX_RESPONSE_FACTOR: usize = 16;
+const MAX_EXTRA_RESPONSE_BYTES: usize = 1 << 20;
+
+/// What is needed to call the services for one caller.
+pub(crate) struct Services {
+    gateway: Arc<Gateway>,
+    config: Arc<ActiveConfig>,
+    /// Identifies the consumer and the end user in the keys of the verdict cache.
+    caller: String,
+    /// What the generic API is told about the call.
+    call: Value,
+}
+
+/// Why a service gave no decision. It never has a part of the response, which may repeat the content or a key.
+#[derive(Debug, thiserror::Error)]
+enum ServiceError {
+    #[error("it has no usable address or credential")]
+    Unusable,
+    #[error("{0}")]
+    Unreachable(&'static str),
+    #[error("it did not respond in time")]
+    Timeout,
+    #[error("it responded with status {0}")]
+    Status(StatusCode),
+    #[error("its response is not a decision of this API")]
+    Invalid,
+}
+
+impl Guard {
+    /// Returns the findings of each text.
+    pub(super) async fn ask_services(
+        &self,
+        phase: Phase,
+        texts: &[Text<'_>],
+    ) -> Result<Vec<Vec<Finding>>, Refusal> {
+        let mut asked = Vec::new();
+        let mut checks = Vec::new();
+        for (index, rule) in self.rules_of(phase) {
+            if let Some(services) = &self.services
+                && let Some(service) = &rule.service
+            {
+                asked.push((index, service));
+                checks.push(services.check_in_pieces(service, phase, texts));
+            }
+        }
+        let verdicts = join_all(checks).await;
+
+        let mut all = vec![Vec::new(); texts.len()];
+        let mut failed_rule = None;
+        for ((index, service), verdict) in asked.into_iter().zip(verdicts) {
+            let rule = &self.rules[index];
+            let monitors = rule.action == GuardrailAction::Monitor;
+            match verdict {
+                Ok(Verdict { is_rejected: true, .. }) if monitors => self.note(rule, phase, Outcome::Flagged),
+                Ok(Verdict { is_rejected: true, .. }) => return Err(self.block(rule, phase, Cause::Found)),
+                Ok(Verdict { findings, .. }) => {
+                    for (all, found) in all.iter_mut().zip(findings) {
+                        all.extend(found.into_iter().map(|finding| Finding { rule: index, ..finding }));
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(rule = &*rule.name, "a guardrail's service failed: {error}");
+                    self.note(rule, phase, Outcome::Failed);
+                    if !service.fails_open && !monitors {
+                        failed_rule.get_or_insert(&rule.name);
+                    }
+                }
+            }
+        }
+        match failed_rule {
+            Some(rule) => Err(GuardrailRefusal::of(rule, phase, Cause::ServiceFailed)),
+            None => Ok(all),
+        }
+    }
+}
+
+impl Services {
+    pub(crate) fn new(
+        gateway: &Arc<Gateway>,
+        config: &Arc<ActiveConfig>,
+        consumer: &Consumer,
+        model: &str,
+        request_id: &str,
+    ) -> Self {
+        let request_data = match consumer.authenticated() {
+            Some(known) => json!({
+                "user_api_key_alias": known.full_name,
+                "user_api_key_user_id": known.user,
+                "user_api_key_team_id": known.team,
+                "user_api_key_org_id": known.organization,
+                "user_api_key_end_user_id": known.end_user,
+            }),
+            None => json!({}),
+        };
+        let call = json!({"litellm_call_id": request_id, "model": model, "request_data": request_data});
+        let end_user = consumer.authenticated().and_then(|known| known.end_user.as_deref());
+        let caller = format!("{:?}", (consumer.owner(), end_user));
+        Self { gateway: Arc::clone(gateway), config: Arc::clone(config), caller, call }
+    }
+
+    /// Cuts the texts into pieces that the service accepts, and maps its findings back to the whole texts.
+    async fn check_in_pieces(
+        &self,
+        service: &GuardrailService,
+        phase: Phase,
+        texts: &[Text<'_>],
+    ) -> Result<Verdict, ServiceError> {
+        let size = service.protocol.piece_bytes();
+        let mut pieces = Vec::new();
+        let mut places = Vec::new();
+        for (index, &Text { text, message }) in texts.iter().enumerate() {
+            for start in (0..text.len()).step_by(size) {
+                let end = text.floor_char_boundary(start.saturating_add(size));
+                let start = text.floor_char_boundary(start.saturating_sub(OVERLAP_BYTES));
+                pieces.push(Text { text: &text[start..end], message });
+                places.push((index, start));
+            }
+        }
+
+        let Verdict { findings: of_pieces, is_rejected } = self.check(service, phase, &pieces).await?;
+        let mut findings = vec![Vec::new(); texts.len()];
+        for ((index, start), found) in places.into_iter().zip(of_pieces) {
+            let moved =
+                |one: Finding| Finding { range: start + one.range.start..start + one.range.end, ..one };
+            findings[index].extend(found.into_iter().map(moved));
+        }
+        Ok(Verdict { findings, is_rejected })
+    }
+
+    /// Sends only the texts that the service has not seen recently, each once.
+    async fn check(
+        &self,
+        service: &GuardrailService,
+        phase: Phase,
+        texts: &[Text<'_>],
+    ) -> Result<Verdict, ServiceError> {
+        let cache = &self.gateway.verdicts;
+        let keys = self.keys(service, phase, texts);
+        let mut known = hashbrown::HashMap::new();
+        let mut new_keys = Vec::new();
+        let mut new = Vec::new();
+        for (key, text) in keys.iter().zip(texts) {
+            known.entry(*key).or_insert_with(|| {
+                cache.get(key).unwrap_or_else(|| {
+                    new_keys.push(*key);
+                    new.push(*text);
+                    Vec::new()
+                })
+            });
+        }
+
+        let checks = service.protocol.checks(&new);
+        // Verdicts are cached as they arrive, so a retry after a timeout sends only the rest.
+        let remember = |check: &Check<'_>, verdict: &Verdict| {
+            if !verdict.is_rejected {
+                for (key, findings) in new_keys[check.range.clone()].iter().zip(&verdict.findings) {
+                    cache.insert(*key, findings.clone());
+                }
+            }
+        };
+        let ask = |check| self.ask(service, phase, check).inspect_ok(move |verdict| remember(check, verdict));
+        let calls: Vec<_> = checks.iter().map(ask).collect();
+        let mut verdicts = stream::iter(calls).buffered(CONCURRENT_CALLS);
+
+        let deadline = tokio::time::Instant::now() + service.timeout;
+        for check in &checks {
+            let next = tokio::time::timeout_at(deadline, verdicts.try_next()).await;
+            let verdict = next.map_err(|_| ServiceError::Timeout)??.ok_or(ServiceError::Invalid)?;
+            if verdict.is_rejected {
+                return Ok(verdict);
+            }
+            known.extend(new_keys[check.range.clone()].iter().copied().zip(verdict.findings));
+        }
+        Ok(Verdict { findings: keys.iter().map(|key| known[key].clone()).collect(), is_rejected: false })
+    }
+
+    /// The verdict cache's key for each text.
+    fn keys(&self, service: &GuardrailService, phase: Phase, texts: &[Text<'_>]) -> Vec<Key> {
+        let mut start = Context::new(&SHA256);
+        start.update(format!("{:?}", (&service.identity, &self.caller, phase)).as_bytes());
+        let key = |text: &Text<'_>| {
+            let mut hash = start.clone();
+            hash.update(text.text.as_bytes());
+            *hash.finish().as_ref().first_chunk().expect("a digest has 32 bytes")
+        };
+        texts.iter().map(key).collect()
+    }
+
+    /// Sends one check. It is sent once more if a pooled connection was stale.
+    async fn ask(
+        &self,
+        service: &GuardrailService,
+        phase: Phase,
+        check: &Check<'_>,
+    ) -> Result<Verdict, ServiceError> {
+        let body = Bytes::from(check.request(phase, &self.call).to_string());
+        let send = |(endpoint, request)| transport::start(endpoint, request);
+        let mut response = send(self.request(service, &body).await?).await;
+        if response.as_ref().is_err_and(|error| connect::is_stale(error)) {
+            response = send(self.request(service, &body).await?).await;
+        }
+        let name = service.backend.name.to_string();
+        let response =
+            response.map_err(|error| ServiceError::Unreachable(transport::describe(&name, &error)))?;
+        if !response.status().is_success() {
+            return Err(ServiceError::Status(response.status()));
+        }
+        let limited =
+            Limited::new(response.into_body(), MAX_RESPONSE_FACTOR * body.len() + MAX_EXTRA_RESPONSE_BYTES);
+        let response = limited.collect().await.map_err(|_| ServiceError::Invalid)?.to_bytes();
+        check.verdict(&response).ok_or(ServiceError::Invalid)
+    }
+
+    async fn request(
+        &self,
+        service: &GuardrailService,
+        body: &Bytes,
+    ) -> Result<(&Endpoint, Request<UpstreamBody>), ServiceError> {
+        let upstream = self.config.upstreams.get(&service.backend.name).ok_or(ServiceError::Unusable)?;
+        let endpoint =
+            upstream.sticky_endpoint(None, self.gateway.elapsed_ms()).ok_or(ServiceError::Unusable)?;
+        let uri = endpoint.uri(&service.path).map_err(|_| ServiceError::Unusable)?;
+        let body = Segments::from(body.clone());
+        let mut headers =
+            HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        if let Some(key) = service.api_key.as_ref().map(|key| key.expose().trim()) {
+            let (name, value) = match service.protocol {
+                Protocol::Generic { .. } => (HeaderName::from_static("x-api-key"), key.to_owned()),
+                Protocol::Presidio { .. } | Protocol::Bedrock { .. } | Protocol::Moderation { .. } => {
+                    (header::AUTHORIZATION, format!("Bearer {key}"))
+                }
+            };
+            let mut value = HeaderValue::try_from(value).map_err(|_| ServiceError::Unusable)?;
+            value.set_sensitive(true);
+            headers.insert(name, value);
+        }
+        let unsigned = CredentialRequest {
+            backend: &service.backend,
+            client: &HeaderMap::new(),
+            method: &Method::POST,
+            uri: &uri,
+            body: Some(&body),
+            affinity: KeyAffinity::None,
+            model: "",
+            timeout: Some(service.timeout),
+        };
+        unsigned.apply(&self.gateway, upstream, &mut headers).await.map_err(|_| ServiceError::Unusable)?;
+        let mut request = Request::new(body.into());
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = uri;
+        *request.headers_mut() = headers;
+        Ok((endpoint, request))
+    }
+}

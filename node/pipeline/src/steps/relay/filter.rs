@@ -1,0 +1,142 @@
+//! Changes a response body on its way to the client. A stream is changed event by event, and any other body as a whole.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Bytes, BytesMut};
+use http::{HeaderMap, Response, header};
+use hyper::body::{Body, Frame};
+use tollgate_api::exchange::{Adapter, ResponseAdapter};
+use tollgate_api::sse::Splitter;
+
+use super::{ResponseAborted, ResponseBody};
+use crate::state::objects::recorder::Recorder;
+use crate::state::objects::scope::Rewriter;
+
+/// The max size of a body that is not a stream.
+const MAX_PENDING_BYTES: usize = 64 * 1024 * 1024;
+
+/// A change to a body.
+pub(crate) enum Filter {
+    /// Replaces the provider's IDs of stored objects.
+    Ids(Rewriter),
+    /// Stores the output items, and changes nothing.
+    Items(Recorder),
+    /// Converts to the format of a cloud SDK.
+    Adapter(Box<ResponseAdapter>),
+}
+
+/// A body that is changed as it is read.
+pub struct FilteredBody {
+    /// `None` after its end.
+    inner: Option<ResponseBody>,
+    filter: Filter,
+    /// `None` if the body is not a stream.
+    events: Option<Splitter>,
+    /// A body that is not a stream, so far.
+    pending: BytesMut,
+}
+
+/// Whether a response is a stream of server-sent events.
+pub fn is_event_stream(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    content_type.is_some_and(|value| value.to_ascii_lowercase().contains("text/event-stream"))
+}
+
+/// Returns the response with the gateway's IDs.
+pub fn with_ids(response: Response<ResponseBody>, rewriter: Rewriter) -> Response<ResponseBody> {
+    let is_stream = is_event_stream(response.headers());
+    FilteredBody::wrap(response, Filter::Ids(rewriter), is_stream)
+}
+
+/// Returns the response, whose items are stored before the client gets them.
+pub(crate) fn with_stored_items(
+    response: Response<ResponseBody>,
+    recorder: Recorder,
+) -> Response<ResponseBody> {
+    let is_stream = is_event_stream(response.headers());
+    FilteredBody::wrap(response, Filter::Items(recorder), is_stream)
+}
+
+/// Returns the response in the format of a cloud SDK.
+pub fn adapted(mut response: Response<ResponseBody>, adapter: &Adapter) -> Response<ResponseBody> {
+    let is_stream = is_event_stream(response.headers());
+    match adapter.response(response.status(), response.headers_mut()) {
+        Some(adapter) => FilteredBody::wrap(response, Filter::Adapter(Box::new(adapter)), is_stream),
+        None => response,
+    }
+}
+
+impl Filter {
+    fn apply(&mut self, text: Bytes) -> Result<Bytes, ResponseAborted> {
+        match self {
+            Self::Ids(rewriter) => Ok(rewriter.rewrite(&text)),
+            Self::Items(recorder) => {
+                recorder.record(&text);
+                Ok(text)
+            }
+            Self::Adapter(adapter) => adapter.convert(text).map_err(|_| ResponseAborted),
+        }
+    }
+}
+
+impl FilteredBody {
+    fn wrap(
+        mut response: Response<ResponseBody>,
+        mut filter: Filter,
+        is_stream: bool,
+    ) -> Response<ResponseBody> {
+        response.headers_mut().remove(header::CONTENT_LENGTH);
+        response.map(|mut inner| {
+            // A complete body keeps a known length.
+            if !is_stream
+                && let ResponseBody::Complete { chunks, .. } = &mut inner
+                && let Ok(body) = filter.apply(chunks.make_contiguous().concat().into())
+            {
+                return ResponseBody::from_bytes(body);
+            }
+            ResponseBody::Filtered(Box::new(Self {
+                inner: Some(inner),
+                filter,
+                events: is_stream.then(Splitter::new),
+                pending: BytesMut::new(),
+            }))
+        })
+    }
+
+    pub(crate) fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
+        while let Some(inner) = &mut self.inner {
+            let ready = if let Some(frame) = ready!(Pin::new(inner).poll_frame(cx)).transpose()? {
+                self.push(frame.data_ref().map_or(&[], |data| data))?
+            } else {
+                self.inner = None;
+                self.pending.extend_from_slice(self.events.as_ref().map_or(&[], Splitter::pending));
+                self.filter.apply(self.pending.split().freeze())?
+            };
+            if !ready.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(ready))));
+            }
+        }
+        Poll::Ready(None)
+    }
+
+    /// Returns the events that `chunk` completes.
+    fn push(&mut self, chunk: &[u8]) -> Result<Bytes, ResponseAborted> {
+        let Some(events) = &mut self.events else {
+            self.pending.extend_from_slice(chunk);
+            if self.pending.len() > MAX_PENDING_BYTES {
+                return Err(ResponseAborted);
+            }
+            return Ok(Bytes::new());
+        };
+        let mut changed = Vec::new();
+        let mut at = 0;
+        while let Some(block) = events.next_block(chunk, &mut at).map_err(|_| ResponseAborted)? {
+            changed.extend_from_slice(&self.filter.apply(Bytes::copy_from_slice(block.raw))?);
+        }
+        Ok(changed.into())
+    }
+}

@@ -1,0 +1,125 @@
+//! Builds the client's response. Its body owns the settlement.
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use tollgate_cluster::wallet::PendingWrite;
+use tollgate_ratelimit::money::format_dollars;
+use tollgate_telemetry::context::{EndReason, RequestContext};
+
+use super::unmetered::{Relay, Source, Unmetered};
+use super::{ModelStream, ResponseBody};
+use crate::billing::{Admission, AttemptState, Charged};
+use crate::call::headers::response_headers;
+use crate::call::response::{Content, ModelResponse};
+use crate::refusal::Refusal;
+use crate::steps::settle::{self, Charge, Handover, SettlementGuard};
+
+/// The cost of the request, in US dollars.
+const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
+
+/// The budget that truncated the response.
+const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
+
+/// A response, and the journal record of its settlement.
+pub(crate) struct Relayed {
+    pub(crate) response: Response<ResponseBody>,
+    pub(crate) unwritten: Option<PendingWrite>,
+}
+
+/// Builds the client's response to a model call. The request is settled when the body is complete. If it already is,
+/// the response must wait for `unwritten`.
+pub(crate) fn when_done(
+    response: ModelResponse,
+    admission: Admission,
+    handover: Option<Handover>,
+    context: &mut RequestContext,
+) -> Relayed {
+    let mut metered = settle::observe(response);
+    let status = metered.response.status;
+    // Drop the upstream's headers early: each value keeps the whole read buffer alive.
+    let upstream = std::mem::take(&mut metered.response.headers);
+    let mut headers = response_headers(&upstream, metered.response.processor.mode());
+    let report = admission.budget_report();
+    let dialect = context.dialect();
+    let mut charged = Charged::No;
+    drop(upstream);
+    context.status = status;
+    let mut settlement = SettlementGuard::new(admission, handover, context.take());
+
+    let mut unwritten = None;
+    let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
+        Content::Complete(chunks) => {
+            settlement.context.end = EndReason::Complete;
+            if let Some(exhausted) = metered.response.truncated_by.take() {
+                settlement.context.record_truncation(exhausted);
+            }
+            settlement.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+            unwritten = settlement.finish(&metered);
+            write_cost_headers(&settlement.context, &mut headers);
+            charged = Charged::Yes;
+            ResponseBody::from_chunks(chunks)
+        }
+        Content::Streaming(chunks, upstream) => {
+            ResponseBody::streaming(ModelStream::new(chunks, upstream, metered, settlement))
+        }
+    };
+    if let Some(report) = report {
+        report.write(dialect, charged, &mut headers);
+    }
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    Relayed { response, unwritten }
+}
+
+/// Like `when_done`, for an HTTPRoute request or an MCP message, which counts as one request without tokens.
+pub(crate) fn unmetered(
+    forwarded: Result<Response<Unmetered>, Refusal>,
+    mut admission: Admission,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let response = match forwarded {
+        Ok(response) => response,
+        Err(refusal) => {
+            // A request that the upstream may have run is charged. Any other counts only toward request limits.
+            let never_ran = matches!(
+                refusal,
+                Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::CredentialRejected { .. }
+            );
+            if never_ran || !admission.was_received() {
+                admission.fail_attempt(AttemptState::Rejected);
+            }
+            return Err(refusal);
+        }
+    };
+    context.status = response.status();
+    let mut settlement = SettlementGuard::new(admission, None, context.take());
+    // An MCP stream decides later whether its call ran.
+    if !matches!(response.body(), Unmetered::Stream(Source::Mcp(_))) {
+        settlement.decide(Charge::Due);
+    }
+    Ok(response.map(|body| match body {
+        Unmetered::Complete(body) => {
+            let context = settlement.context();
+            context.end = EndReason::Complete;
+            context.reply_bytes = body.len() as u64;
+            ResponseBody::from_bytes(body)
+        }
+        Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, settlement))),
+        Unmetered::Tunnel(tunnel) => {
+            tokio::spawn(tunnel.run(settlement));
+            ResponseBody::from_chunks(Vec::new())
+        }
+    }))
+}
+
+/// Adds the cost, and the budget that truncated the response, if any. These are known before the headers are sent only
+/// if the response is buffered.
+fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
+    let cost = context.cost_nano_usd.map(|nano_usd| HeaderValue::try_from(format_dollars(nano_usd)));
+    let ended_by = context.budget.as_deref().map(HeaderValue::try_from);
+    for (name, value) in [(COST_HEADER, cost), (ENDED_BY_HEADER, ended_by)] {
+        if let Some(Ok(value)) = value {
+            headers.insert(name, value);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! What a response passes on its way to the client: its Guardrails, and then its ContentLogs.
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::Response;
+use http_body_util::BodyExt as _;
+use tollgate_logs::content::Extent;
+
+use super::ResponseBody;
+use super::guarded::ResponseGuard;
+use crate::refusal::Refusal;
+use crate::steps::content::ResponseRecorder;
+use crate::steps::guardrails;
+
+/// The steps of one response. Most responses have none.
+#[derive(Default)]
+pub struct ResponseSteps {
+    pub(crate) guard: Option<ResponseGuard>,
+    pub(crate) recorder: Option<Box<ResponseRecorder>>,
+}
+
+impl ResponseSteps {
+    /// Returns the response, or the backend's error, as the client may get it.
+    pub async fn apply(
+        self,
+        response: Result<Response<ResponseBody>, Refusal>,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let response = ResponseGuard::apply(self.guard, response).await;
+        let Some(mut recorder) = self.recorder else { return response };
+        if let Err(Refusal::Upstream { body, .. }) = &response {
+            recorder.extent = Extent::Whole;
+            recorder.push(body);
+        }
+        let response = response?;
+        if guardrails::is_opaque(response.headers()) {
+            recorder.extent = Extent::Omitted;
+        }
+        if let ResponseBody::Complete { chunks, .. } = response.body() {
+            for chunk in chunks {
+                recorder.push(chunk);
+            }
+            return Ok(response);
+        }
+        Ok(response.map(|body| {
+            ResponseBody::Guarded(
+                body.into_data_stream().inspect_ok(move |chunk| recorder.push(chunk)).boxed(),
+            )
+        }))
+    }
+}

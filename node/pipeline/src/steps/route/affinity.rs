@@ -1,0 +1,79 @@
+//! Finds the account that has a request's stored objects, or its conversation in the prompt cache.
+
+use smallvec::SmallVec;
+use tollgate_api::endpoint::{Dialect, Endpoint};
+use tollgate_api::objects::{names, session};
+use tollgate_crds::{ObjectIds, SessionAffinity};
+use tollgate_upstream::keys::ApiKeyPool;
+
+use super::placement;
+use crate::call::Call;
+use crate::call::plan::Plan;
+use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
+use crate::state::objects::affinity::Pinned;
+use crate::state::objects::scope::Pin;
+use crate::state::objects::scope::{Involvement, Need, Scope};
+use crate::steps::route::placement::RuleApi;
+
+/// Keeps the calls of one conversation at one backend and key.
+pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Plan, call: &Call) {
+    let rule = &plan.rule;
+    let consumer = &plan.caller.consumer;
+    let has_keys = |candidate| {
+        let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_deref());
+        keys.is_some_and(ApiKeyPool::has_multiple)
+    };
+    let has_choice = rule.candidates.len() > 1 || rule.candidates.iter().any(has_keys);
+    plan.affinity.session = match rule.objects.affinity {
+        SessionAffinity::Enabled if has_choice => {
+            session::hash(consumer.name(), endpoint, &call.headers, &call.body)
+        }
+        SessionAffinity::Owner if has_choice => {
+            let scope = Scope::new(gateway.cipher(), consumer, rule.objects);
+            Some(scope.owner_with(rule.objects.sharing).session())
+        }
+        SessionAffinity::Enabled | SessionAffinity::Owner | SessionAffinity::Disabled => None,
+    };
+}
+
+/// Replaces the gateway's IDs in a model request, and pins the plan to the account that has the objects.
+pub(super) fn resolve_objects(
+    gateway: &Gateway,
+    endpoint: Endpoint,
+    plan: &mut Plan,
+    call: &mut Call,
+) -> Result<(), Refusal> {
+    let rule = &plan.rule;
+    let consumer = &plan.caller.consumer;
+    let Some(involvement) = Involvement::of(endpoint, &call.body, rule.objects) else { return Ok(()) };
+    let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
+    call.rewrite_body(scope.resolve(&call.body)?);
+
+    // A cache can be listed, so its name must tell its account before it is sent.
+    if endpoint == Endpoint::CreateCache
+        && rule.objects.ids != ObjectIds::Provider
+        && let Some((_, index, key)) = placement::in_rule(
+            gateway,
+            &plan.config,
+            RuleApi { rule, dialect: Dialect::Gemini, caller: &plan.caller },
+            &scope,
+        )
+    {
+        let origin = scope.new_origin(&rule.candidates[index], key);
+        scope.pin = Some(Pin { account: origin.account, need: Need::Object });
+        call.rewrite_body(names::mark_display_name(call.body.clone(), &gateway.cipher().name_prefix(origin)));
+    }
+
+    // If the rule lacks the backend, another one may have the same account. Otherwise the provider refuses the ID.
+    plan.affinity.pinned = scope.pin.and_then(|pin| {
+        let is_pinned = |index: &usize| {
+            gateway.cipher().backend(&rule.candidates[*index].backend.name) == pin.account.backend
+        };
+        let indexes: SmallVec<_> = (0..rule.candidates.len()).filter(is_pinned).collect();
+        (!indexes.is_empty()).then(|| Box::new(Pinned { pin, candidates: indexes }))
+    });
+    scope.is_scattered |= scope.pin.is_some() && plan.affinity.pinned.is_none();
+    plan.objects = Some(Box::new((scope, involvement)));
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! Chooses the account for a new object. Health and distance are ignored, so that all nodes keep an owner's objects in
+//! one account, where they can be used together.
+
+use tollgate_api::endpoint::{Dialect, Schema};
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{Backend, Distance, Endpoint, Rule};
+use tollgate_upstream::choice::{self, CandidateState, Readiness};
+
+use crate::call::caller::Caller;
+use crate::state::gateway::Gateway;
+use crate::state::objects::affinity::Affinity;
+use crate::state::objects::scope::Scope;
+use crate::state::objects::{api, candidate_of};
+
+/// How well a rule suits a new object, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    /// It has the account of an object that the new one refers to.
+    HasReference,
+    FirstParty,
+    /// Most servers with a compatible API store nothing.
+    Compatible,
+}
+
+/// A rule, the API that its backend must have, and who must be allowed to use it.
+#[derive(Clone, Copy)]
+pub struct RuleApi<'a> {
+    pub rule: &'a Rule,
+    pub dialect: Dialect,
+    pub caller: &'a Caller,
+}
+
+/// Returns the candidate and the key at which a rule stores a new object. `scope` has resolved the request's body.
+pub fn in_rule(
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    RuleApi { rule, dialect, caller }: RuleApi<'_>,
+    scope: &Scope,
+) -> Option<(Rank, usize, u32)> {
+    if let Some(pin) = scope.pin
+        && let Some(candidate) = candidate_of(gateway.cipher(), rule, pin.account)
+    {
+        return Some((Rank::HasReference, candidate, pin.account.key));
+    }
+
+    let session = scope.owner_with(rule.objects.sharing).session();
+    let states = rule.candidates.iter().enumerate().map(|(index, candidate)| {
+        let is_eligible = api(&candidate.backend).serves(dialect)
+            && !candidate.is_context_fallback
+            && caller.may_use(candidate);
+        let state = CandidateState {
+            priority: candidate.priority,
+            distance: Distance::default(),
+            weight: if is_eligible { candidate.weight } else { 0 },
+            readiness: Readiness::Ready,
+            tried: false,
+            session_draw: None,
+        };
+        Affinity::of_session(session).apply(index, candidate, state)
+    });
+    let index = choice::next(states, 0)?;
+    let candidate = &rule.candidates[index];
+    let keys = config.upstream(candidate)?.auth.keys.iter().flat_map(|keys| keys.numbers());
+    let key = keys.min_by_key(|number| choice::session_draw(session, number.to_le_bytes())).unwrap_or(0);
+    let rank = if is_first_party(&candidate.backend) { Rank::FirstParty } else { Rank::Compatible };
+    Some((rank, index, key))
+}
+
+fn is_first_party(backend: &Backend) -> bool {
+    let is_own = |host: &str| host.ends_with("api.openai.com") || host == "api.anthropic.com";
+    backend.schema == Schema::AzureOpenAi
+        || backend
+            .endpoints
+            .iter()
+            .any(|endpoint| matches!(endpoint, Endpoint::Host { host, .. } if is_own(host)))
+}

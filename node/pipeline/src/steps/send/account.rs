@@ -1,0 +1,275 @@
+//! Calls one provider account about its stored objects. There is no failover, because no other account has them, and no
+//! retry, because a repeated creation would leave a duplicate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use tokio::sync::mpsc;
+use tollgate_api::edit::Segments;
+use tollgate_api::endpoint::Schema;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{Backend, Candidate, Endpoint, Rule};
+use tollgate_upstream::Upstream;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::credentials;
+use tollgate_upstream::keys::KeyAffinity;
+use tollgate_upstream::redact::UrlSecrets;
+
+use super::auth::{Credential, CredentialError, CredentialRequest};
+use super::transport::{self, SendError};
+use super::{MAX_COLLECTED_BYTES, with_timeout};
+use crate::call::Call;
+use crate::call::headers::{self, hop, untranslated_headers};
+use crate::call::plan::Plan;
+use crate::call::response::PermitBody;
+use crate::pools::Permit;
+use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
+use crate::state::objects::api;
+
+/// The max time for the response headers, and for a body that is read whole.
+pub const TIMEOUT: Duration = Duration::from_mins(2);
+const MAX_BATCH_BYTES: usize = 256 * 1024 * 1024;
+/// The reason for a batch that can never be read.
+pub(crate) const OVERSIZED_BATCH: &str = "the batch with its results is larger than 256 MiB or --body-memory";
+/// The max time for an upload.
+const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// A backend of a rule, and one of its keys. Only the driver creates one.
+#[derive(Clone)]
+pub struct AccountClient {
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) config: Arc<ActiveConfig>,
+    pub(crate) rule: Arc<Rule>,
+    pub(crate) candidate: usize,
+    pub(crate) key: u32,
+    /// The headers of the client's request.
+    pub(crate) headers: HeaderMap,
+    /// An empty permit of the caller, for what is read from the account.
+    pub(crate) memory: Arc<Permit>,
+}
+
+/// A request to one of the account's endpoints.
+pub struct AccountRequest<'a> {
+    pub method: Method,
+    /// The path after the version prefix.
+    pub segments: &'a [&'a str],
+    pub query: &'a [(String, String)],
+    pub payload: Payload,
+}
+
+/// A request body.
+pub enum Payload {
+    /// JSON, or nothing.
+    Json(Bytes),
+    /// A form or a file.
+    Form {
+        /// Ends with `None`. Closing the channel before that aborts the request.
+        chunks: mpsc::Receiver<Option<Bytes>>,
+        length: Option<u64>,
+        /// `None` keeps the client's.
+        content_type: Option<HeaderValue>,
+    },
+}
+
+impl AccountClient {
+    pub(crate) fn new(gateway: &Arc<Gateway>, plan: &Plan, call: &Call, candidate: usize, key: u32) -> Self {
+        let gateway = Arc::clone(gateway);
+        let config = Arc::clone(&plan.config);
+        let rule = Arc::clone(&plan.rule);
+        Self {
+            gateway,
+            config,
+            rule,
+            candidate,
+            key,
+            headers: call.headers.clone(),
+            memory: Arc::new(call.memory.sibling()),
+        }
+    }
+
+    pub fn gateway(&self) -> &Arc<Gateway> {
+        &self.gateway
+    }
+
+    /// The number of the API key, or 0 without one.
+    pub const fn key(&self) -> u32 {
+        self.key
+    }
+
+    /// Deletes a file that the gateway has uploaded, if it can. Such a file expires anyway.
+    pub async fn delete_file(&self, id: &str) {
+        let segments = &["files", id];
+        let payload = Payload::Json(Bytes::new());
+        drop(self.send(AccountRequest { method: Method::DELETE, segments, query: &[], payload }).await);
+    }
+
+    pub fn candidate(&self) -> &Candidate {
+        &self.rule.candidates[self.candidate]
+    }
+
+    /// Whether the account is an Azure resource, whose `/openai/v1` API a backend can also call with OpenAI's schema.
+    pub fn is_azure(&self) -> bool {
+        let Backend { schema, endpoints, .. } = &*self.candidate().backend;
+        let is_azure_host = |host: &str| host.ends_with(".azure.com");
+        *schema == Schema::AzureOpenAi
+            || endpoints
+                .iter()
+                .any(|endpoint| matches!(endpoint, Endpoint::Host { host, .. } if is_azure_host(host)))
+    }
+
+    /// Whether the account is the client's own, so that no other node could call it.
+    pub(crate) fn has_client_credentials(&self) -> bool {
+        headers::has_client_credentials(&self.candidate().backend, &self.headers)
+    }
+
+    /// Reads a JSON document.
+    pub async fn get(&self, segments: &[&str], query: &[(String, String)]) -> Result<Bytes, Refusal> {
+        let request =
+            AccountRequest { method: Method::GET, segments, query, payload: Payload::Json(Bytes::new()) };
+        self.collect(self.send(request).await?.into_body()).await
+    }
+
+    /// Returns when the headers of a success response have arrived.
+    pub async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
+        let AccountRequest { method, segments, query, payload } = request;
+        let backend = &self.candidate().backend;
+        let query: Vec<_> =
+            query.iter().filter(|(name, _)| !credentials::is_account_parameter(name)).cloned().collect();
+        let path = api(backend).path(segments, &query).map_err(Refusal::Untranslatable)?;
+        let (upstream, endpoint, mut request) = self.begin(method, &path)?;
+
+        let (body, signed, timeout) = match payload {
+            Payload::Json(body) => (Segments::from(body.clone()).into(), Some(body.into()), TIMEOUT),
+            Payload::Form { chunks, length, content_type } => {
+                let headers = request.headers_mut();
+                let content_type = content_type.or_else(|| self.headers.get(header::CONTENT_TYPE).cloned());
+                if let Some(content_type) = content_type {
+                    headers.insert(header::CONTENT_TYPE, content_type);
+                }
+                if let Some(length) = length {
+                    headers.append(header::CONTENT_LENGTH, HeaderValue::from(length));
+                }
+                (UpstreamBody::Channel(chunks), None, UPLOAD_TIMEOUT)
+            }
+        };
+        let credential = self.authenticate(upstream, &mut request, signed.as_ref()).await?;
+        let request = request.map(|()| body);
+
+        // A failure may be the client's, so it does not count against the circuit breaker.
+        let response = match with_timeout(Some(timeout), transport::start(endpoint, request)).await {
+            Some(result) => result.map_err(SendError::Connection),
+            None => Err(SendError::Timeout(timeout)),
+        };
+        let response = response.map_err(|error| error.into_refusal(backend.name.to_string()))?;
+        self.check_status(response, &credential).await
+    }
+
+    /// Reads a whole response body.
+    pub async fn collect(&self, body: PermitBody) -> Result<Bytes, Refusal> {
+        let collected = with_timeout(Some(TIMEOUT), Limited::new(body, MAX_COLLECTED_BYTES).collect()).await;
+        let collected =
+            collected.and_then(Result::ok).ok_or_else(|| self.invalid("incomplete or oversized body"))?;
+        Ok(collected.to_bytes())
+    }
+
+    /// Reads a batch. Gemini's contains all its results, so it may be large, and it counts toward the body memory.
+    pub async fn collect_batch(&self, mut body: PermitBody) -> Result<Bytes, Refusal> {
+        let mut permit = self.memory.sibling();
+        let mut batch = Vec::new();
+        let limit = MAX_BATCH_BYTES.min(self.gateway.limits.body_memory);
+        let incomplete = || self.invalid("incomplete body");
+        while let Some(frame) = with_timeout(Some(TIMEOUT), body.frame()).await.ok_or_else(incomplete)? {
+            let chunk = frame.map_err(|_| incomplete())?.into_data().unwrap_or_default();
+            if batch.len() + chunk.len() > limit {
+                return Err(self.invalid(OVERSIZED_BATCH));
+            }
+            permit.grow(chunk.len())?;
+            batch.extend_from_slice(&chunk);
+        }
+        Ok(batch.into())
+    }
+
+    pub fn invalid(&self, reason: &str) -> Refusal {
+        Refusal::InvalidResponse {
+            backend: self.candidate().backend.name.to_string(),
+            reason: reason.to_owned(),
+        }
+    }
+
+    async fn check_status(
+        &self,
+        response: Response<PermitBody>,
+        credential: &Credential,
+    ) -> Result<Response<PermitBody>, Refusal> {
+        let status = response.status();
+        if response.headers().contains_key(header::CONTENT_ENCODING) {
+            Err(self.invalid("unexpected Content-Encoding"))
+        } else if status.is_success() {
+            Ok(response)
+        } else if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
+            // The key may only lack the permission for stored objects, so it is not paused.
+            Err(Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() })
+        } else if status.is_client_error() || status.is_server_error() {
+            let headers = Box::new(hop::error_headers(response.headers()));
+            let body = credential.redact(self.collect(response.into_body()).await?);
+            Err(Refusal::Upstream { status, headers, body })
+        } else {
+            Err(self.invalid(&format!("status {status}; redirects are not followed")))
+        }
+    }
+
+    pub(crate) async fn authenticate(
+        &self,
+        upstream: &Upstream,
+        request: &mut Request<()>,
+        body: Option<&Segments>,
+    ) -> Result<Credential, Refusal> {
+        let mut headers = std::mem::take(request.headers_mut());
+        let unsigned = CredentialRequest {
+            backend: &self.candidate().backend,
+            client: &self.headers,
+            method: request.method(),
+            uri: request.uri(),
+            body,
+            affinity: KeyAffinity::Required(self.key),
+            model: "",
+            timeout: Some(TIMEOUT),
+        };
+        let credential = unsigned.apply(&self.gateway, upstream, &mut headers).await;
+        *request.headers_mut() = headers;
+        UrlSecrets::mark(&self.candidate().backend, request);
+        credential.map_err(|error| match error {
+            CredentialError::TimedOut => self.unreachable("no valid access token is available"),
+            CredentialError::Refused(refusal) => *refusal,
+        })
+    }
+
+    /// Starts a request to `path`, without the credential.
+    pub(crate) fn begin(
+        &self,
+        method: Method,
+        path: &str,
+    ) -> Result<(&Upstream, &tollgate_upstream::Endpoint, Request<()>), Refusal> {
+        let candidate = self.candidate();
+        let upstream = self
+            .config
+            .upstream(candidate)
+            .ok_or_else(|| self.unreachable("its configuration is invalid"))?;
+        let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
+        let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
+        let mut request = Request::new(());
+        let required = api(&candidate.backend).headers(&self.headers);
+        *request.method_mut() = method;
+        *request.uri_mut() = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;
+        *request.headers_mut() = untranslated_headers(&self.headers, &self.rule, candidate, required)?;
+        Ok((upstream, endpoint, request))
+    }
+
+    pub(crate) fn unreachable(&self, reason: &'static str) -> Refusal {
+        Refusal::Unreachable { backend: self.candidate().backend.name.to_string(), reason }
+    }
+}

@@ -1,0 +1,164 @@
+//! Which backends a call has tried, and which it could still try.
+
+use std::sync::atomic::Ordering;
+
+use super::error::AttemptError;
+use crate::call::choice::{self, Tried};
+use crate::call::plan::Routed;
+use crate::call::response::ClientLink;
+use crate::refusal::Refusal;
+use crate::steps::retry::{Alternatives, Cause, Next, Retries, Role};
+
+/// The max number of attempts after the first, unless a policy overrides it.
+const DEFAULT_RETRIES: u32 = 3;
+
+/// The failover state of one call.
+pub(crate) struct Failover<'a> {
+    pub(crate) routed: Routed<'a>,
+    pub(crate) client: &'a ClientLink,
+    /// The candidate of the current attempt.
+    pub(crate) index: usize,
+    tried: Tried,
+    retries: Retries,
+    /// The candidates that are not primaries of this call.
+    fallbacks: Tried,
+    /// A primary that was avoided for its health, unless a primary has been tried since.
+    avoided_primary: Option<usize>,
+    /// Whether this is one of several requests within an attempt, which cannot go to another backend on its own.
+    is_part: bool,
+}
+
+impl<'a> Failover<'a> {
+    /// Starts at the candidate `index`, and never goes to those in `skipped`.
+    pub(crate) fn new(routed: Routed<'a>, client: &'a ClientLink, index: usize, mut skipped: Tried) -> Self {
+        let fallbacks = choice::fallbacks(routed.plan, &skipped);
+        let avoided_primary =
+            if fallbacks[index] { choice::choose_any(routed.plan, &fallbacks) } else { None };
+        skipped[index] = true;
+        Self {
+            routed,
+            client,
+            index,
+            tried: skipped,
+            retries: Retries::default(),
+            fallbacks,
+            avoided_primary,
+            is_part: false,
+        }
+    }
+
+    /// The state for one of several requests within the current attempt.
+    pub(crate) fn for_part(&self) -> Self {
+        Self { tried: self.tried.clone(), fallbacks: self.fallbacks.clone(), is_part: true, ..*self }
+    }
+
+    /// Decides what follows a failure, and goes to that candidate.
+    pub(crate) fn advance(&mut self, error: &AttemptError) -> Next {
+        let larger_context =
+            if self.has_context_fallback() { self.choose(&self.without_context_fallbacks()) } else { None };
+        if self.role() == Role::Primary {
+            self.avoided_primary = None;
+        }
+        let may_retry = !self.is_part && !error.is_past_deadline();
+        let alternatives = Alternatives {
+            current: self.index,
+            role: self.role(),
+            avoided_primary: self.avoided_primary,
+            may_add_load: true,
+            max_retries: if may_retry { self.max_retries() } else { None },
+            has_policy: self.has_policy(),
+            may_change_key: !self.routed.plan.affinity.is_bound(),
+            backend: self.choose(&self.tried),
+            larger_context,
+        };
+        let cause = self.cause_of(error);
+        let before = self.retries;
+        let mut next = self.retries.next(cause, error.remedy, alternatives);
+        if next.adds_load() && !self.has_policy() && !self.routed.gateway.retries.spend() {
+            // The node's retry budget is exhausted, so the decision is made again without that option.
+            self.retries = before;
+            next =
+                self.retries.next(cause, error.remedy, Alternatives { may_add_load: false, ..alternatives });
+        }
+
+        if let Next::LargerContext(_) = next {
+            self.tried = self.without_context_fallbacks();
+        } else if let Next::Back(_) | Next::BackLater(_) = next {
+            // The candidate now runs as it would alone: it neither spills over nor times out early.
+            self.tried.fill(true);
+        }
+        if let Some(index) = next.candidate() {
+            self.index = index;
+            self.tried[index] = true;
+        }
+        next
+    }
+
+    /// The role of the current candidate.
+    pub(crate) fn role(&self) -> Role {
+        if self.fallbacks[self.index] { Role::Fallback } else { Role::Primary }
+    }
+
+    /// Whether a BackendTrafficPolicy says how often or what to retry.
+    fn has_policy(&self) -> bool {
+        let policy = &self.routed.plan.rule.retry_policy;
+        policy.retries.is_some() || policy.statuses.is_some()
+    }
+
+    /// A policy's statuses decide about every error response. Envoy treats a timeout like a 504.
+    fn cause_of(&self, error: &AttemptError) -> Cause {
+        let policy = &self.routed.plan.rule.retry_policy;
+        if error.cause == Cause::Backend && error.is_unfit() {
+            return Cause::Unfit;
+        }
+        if let Refusal::UpstreamTimeout { timeout, .. } = error.refusal
+            && Some(timeout) == policy.headers_timeout
+        {
+            return Cause::Slow;
+        }
+        let Some(statuses) = &policy.statuses else { return error.cause };
+        let is_listed = |status: u16| statuses.iter().any(|range| range.contains(&status));
+        if let Refusal::Upstream { status, .. } = &error.refusal {
+            error.cause.under_policy(is_listed(status.as_u16()))
+        } else if matches!(error.refusal, Refusal::CredentialRejected { .. }) {
+            error.cause.under_policy(is_listed(401))
+        } else if matches!(error.refusal, Refusal::UpstreamTimeout { .. })
+            && error.cause == Cause::Backend
+            && is_listed(504)
+        {
+            Cause::Transient
+        } else {
+            error.cause
+        }
+    }
+
+    /// Whether another candidate could take over from the current attempt.
+    pub(crate) fn has_fallback(&self) -> bool {
+        self.retries.has_more(self.max_retries()) && self.choose(&self.tried).is_some()
+    }
+
+    /// Whether a candidate is left that has not been tried.
+    pub(crate) fn has_untried(&self) -> bool {
+        self.choose(&self.tried).is_some()
+    }
+
+    /// Whether the rule has context window fallbacks that are not in use yet.
+    pub(crate) fn has_context_fallback(&self) -> bool {
+        !self.retries.needs_larger_context
+            && self.routed.plan.rule.candidates.iter().any(|candidate| candidate.is_context_fallback)
+    }
+
+    /// The candidates to skip once the prompt has exceeded a context window.
+    fn without_context_fallbacks(&self) -> Tried {
+        self.routed.plan.rule.candidates.iter().map(|candidate| !candidate.is_context_fallback).collect()
+    }
+
+    fn choose(&self, tried: &[bool]) -> Option<usize> {
+        choice::choose(self.routed.gateway, self.routed.plan, self.routed.call, tried)
+    }
+
+    fn max_retries(&self) -> Option<u32> {
+        let retries = self.routed.plan.rule.retry_policy.retries.unwrap_or(DEFAULT_RETRIES);
+        (!self.client.is_gone.load(Ordering::Relaxed)).then_some(retries)
+    }
+}

@@ -1,0 +1,191 @@
+//! Updates a backend's health from its response, and finds the cause of a failure.
+//!
+//! Rate limits and overloads are recorded per model, and other failures per endpoint. Health moves everybody's calls,
+//! so nothing is recorded that one caller can bring about alone.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use tollgate_api::error::{ApiError, ErrorKind};
+use tollgate_upstream::breaker::Breaker;
+use tollgate_upstream::keys::KeyGuard;
+
+use super::auth::UpstreamCall;
+use super::error::{AttemptError, AttemptProgress};
+use super::{Attempt, milliseconds};
+use crate::call::headers;
+use crate::call::kind::Kind;
+use crate::state::capacity::Throttle;
+use crate::steps::retry::Cause;
+
+/// How long a model is avoided after a 429 without `Retry-After`.
+pub(super) const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
+/// How long a model is avoided after an account limit at a backend that has no API key to pause.
+const KEYLESS_ACCOUNT_PAUSE: Duration = Duration::from_mins(1);
+
+/// Whether an error status concerns only this request. OpenAI returns 401 for an endpoint that a restricted key lacks,
+/// and 429 for one request that is larger than the whole rate limit.
+pub(crate) fn is_own_fault(status: StatusCode, body: &[u8]) -> bool {
+    let has = |text: &str| memchr::memmem::find(body, text.as_bytes()).is_some();
+    (status == StatusCode::UNAUTHORIZED && has("Missing scopes"))
+        || (status == StatusCode::TOO_MANY_REQUESTS && has("Request too large"))
+}
+
+impl Attempt<'_> {
+    /// The name under which pauses and overloads are recorded.
+    pub(crate) fn health_name(&self) -> &str {
+        Kind::Model(self.endpoint).health_name().unwrap_or(&self.model)
+    }
+
+    /// Whether the call uses a provider account of the client's, whose limits say nothing about the gateway's.
+    fn has_own_account(&self) -> bool {
+        let backend = &self.candidate().backend;
+        let client = &self.call.headers;
+        headers::has_client_credentials(backend, client)
+            || headers::forwards_key(&self.plan.rule, backend, client)
+    }
+
+    pub(crate) fn record_success(&self, breaker: &Breaker) {
+        breaker.record_success();
+        breaker.models.record_success(self.health_name(), self.gateway.elapsed_ms());
+    }
+
+    /// Records an error status in the circuit breaker and returns the cause.
+    pub(crate) fn record_error_status(
+        &self,
+        call: &UpstreamCall<'_>,
+        status: StatusCode,
+        retry_after: Option<Duration>,
+    ) -> Cause {
+        let breaker = &call.endpoint.breaker;
+        let listed_statuses = &self.plan.rule.retry_policy.statuses;
+        let is_listed = |status: u16| listed_statuses.iter().flatten().any(|range| range.contains(&status));
+        let cause = match status.as_u16() {
+            _ if let Some(cause) = self.record_rejection(call, status, retry_after) => cause,
+            429 => return self.record_throttle(breaker, call.credential.key(), retry_after),
+            503 | 529 => return self.record_overload(breaker),
+            // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
+            501 | 505 => return Cause::Backend,
+            408 | 500..=599 => return self.record_failure(breaker),
+            status if is_listed(status) => Cause::Transient,
+            // Another backend may have the credit or the model that this one lacks.
+            402..=404 => Cause::Backend,
+            // Bedrock returns 424 when the model failed but the service is healthy.
+            424 => Cause::Transient,
+            _ => Cause::Request,
+        };
+        self.record_success(breaker);
+        cause
+    }
+
+    /// Records an error event that arrived before any output was sent to the client.
+    pub(crate) fn record_error_event(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        error: &ApiError,
+    ) -> AttemptError {
+        let cause = match error.kind {
+            ErrorKind::InvalidRequest | ErrorKind::TooLarge if error.is_context_overflow() => {
+                self.record_success(breaker);
+                Cause::ContextOverflow
+            }
+            // One caller's prompts must not open the circuit breaker for everybody.
+            ErrorKind::Upstream if error.is_generation_failure() => Cause::Transient,
+            ErrorKind::InvalidRequest | ErrorKind::TooLarge => {
+                self.record_success(breaker);
+                Cause::Request
+            }
+            ErrorKind::Authentication | ErrorKind::Permission | ErrorKind::NotFound => {
+                self.record_success(breaker);
+                Cause::Backend
+            }
+            ErrorKind::QuotaExhausted if error.is_account_limit() => self.record_account_limit(breaker, key),
+            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.record_throttle(breaker, key, None),
+            ErrorKind::Overloaded => self.record_overload(breaker),
+            ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.record_failure(breaker),
+        };
+        let cause = if cause == Cause::Key { Cause::KeyInResponse } else { cause };
+        let refusal = self.event_refusal(key, error);
+        AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) }
+    }
+
+    /// The cause to report for a prompt that exceeds the context window. If the rule has no context window fallback, a
+    /// policy that retries this status still applies.
+    pub(crate) fn retry_on_overflow(&self, status_cause: Cause) -> Cause {
+        if status_cause == Cause::Request || self.failover.has_context_fallback() {
+            Cause::ContextOverflow
+        } else {
+            status_cause
+        }
+    }
+
+    /// Avoids a provider account that has no credit or has reached a spend limit.
+    pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> Cause {
+        let candidate = self.candidate();
+        let now_ms = self.gateway.elapsed_ms();
+        breaker.record_success();
+        if self.has_own_account() {
+            return Cause::Backend;
+        }
+        tracing::warn!(
+            backend = %candidate.backend.name,
+            "the provider account has no credit or has reached a spend limit"
+        );
+        let keys = self.plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
+        let Some((key, keys)) = key.zip(keys) else {
+            return self.record_rate_limit(breaker, None, Some(KEYLESS_ACCOUNT_PAUSE));
+        };
+        key.record_account_limit(now_ms);
+        if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
+    }
+
+    /// Records a rate limit that waiting can overcome.
+    fn record_throttle(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        retry_after: Option<Duration>,
+    ) -> Cause {
+        let cause = self.record_rate_limit(breaker, key, retry_after);
+        if cause == Cause::Backend {
+            self.tracking.throttle.get_or_init(|| Throttle(retry_after));
+        }
+        cause
+    }
+
+    fn record_rate_limit(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        retry_after: Option<Duration>,
+    ) -> Cause {
+        let now_ms = self.gateway.elapsed_ms();
+        let pause_ms = milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE));
+        breaker.record_success();
+        if self.has_own_account() {
+            return Cause::Backend;
+        }
+        let keys =
+            self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
+        let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
+            breaker.models.entry(self.health_name(), now_ms).pause(now_ms, pause_ms);
+            return Cause::Backend;
+        };
+        key.record_rate_limit(self.health_name(), now_ms, pause_ms);
+        if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
+    }
+
+    fn record_overload(&self, breaker: &Breaker) -> Cause {
+        breaker.record_success();
+        self.record_failure(&breaker.models.entry(self.health_name(), self.gateway.elapsed_ms()))
+    }
+
+    pub(crate) fn record_failure(&self, breaker: &Breaker) -> Cause {
+        // A backend whose token counting fails may still serve model calls.
+        if !self.endpoint.only_counts() {
+            breaker.record_failure_of(self.plan.caller.id(), self.gateway.elapsed_ms());
+        }
+        Cause::Transient
+    }
+}

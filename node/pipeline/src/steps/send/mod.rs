@@ -1,0 +1,290 @@
+//! Send: makes one request to one backend, and reads the response until its first output. The client has received
+//! nothing yet, so a failure needs no rollback. The driver decides what follows it.
+
+pub(crate) mod account;
+pub(crate) mod auth;
+pub(crate) mod error;
+pub(crate) mod failover;
+mod gather;
+mod health;
+mod response;
+mod stream_start;
+mod tls_error;
+pub(crate) mod tool_server;
+pub(crate) mod transport;
+pub(crate) mod websocket;
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use http::{HeaderName, Method, Request, Response};
+use tollgate_api::endpoint::Endpoint as ApiEndpoint;
+use tollgate_api::exchange::ResponseContext;
+use tollgate_crds::Candidate;
+use tollgate_telemetry::context;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::breaker::Breaker;
+use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::redact::UrlSecrets;
+use tollgate_upstream::response::UpstreamResponse;
+use tollgate_upstream::selection::{EndpointSelection, SelectionError, UpstreamRequest};
+use tollgate_upstream::{Endpoint, Upstream};
+
+use crate::call::Call;
+use crate::call::plan::{Plan, Routed};
+use crate::call::response::{ModelResponse, PermitBody, ResponseGuards};
+use crate::call::upstream_request::{OutgoingRequest, PreparedRequest};
+use crate::refusal::Refusal;
+use crate::state::capacity::{PickerHeaders, Throttle};
+use crate::state::gateway::Gateway;
+use crate::steps::retry::{Cause, Remedy};
+use auth::{Credential, UpstreamCall};
+use error::AttemptError;
+use failover::Failover;
+use transport::{Blame, SendError, Sending};
+
+/// The max size of a response that must be buffered completely for translation.
+pub(crate) const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
+
+/// <https://learn.microsoft.com/azure/ai-foundry/openai/how-to/spillover-traffic-management>
+static SPILLOVER_HEADER: HeaderName = HeaderName::from_static("x-ms-spillover-from-deployment");
+
+/// The response headers, and the credential that was used.
+struct SendOutcome {
+    response: Response<PermitBody>,
+    credential: Credential,
+}
+
+/// What the requests of one attempt share.
+#[derive(Default)]
+pub(crate) struct Tracking {
+    /// The deadline for the entire call.
+    pub(crate) deadline: Option<Instant>,
+    /// The request ID in the backend's first response.
+    pub(crate) upstream_request_id: OnceLock<Box<str>>,
+    /// The number of extra requests made with other API keys.
+    pub(crate) key_retries: AtomicU32,
+    pub(crate) was_sent: Arc<AtomicBool>,
+    /// The number of the API key that was used last, or 0.
+    pub(crate) key: AtomicU32,
+    /// Whether the response has [`SPILLOVER_HEADER`].
+    pub(crate) has_spilled: AtomicBool,
+    pub(crate) picker_headers: Option<PickerHeaders>,
+    /// Set when the account has reached its rate limit, with all its keys.
+    pub(crate) throttle: OnceLock<Throttle>,
+}
+
+/// A request, and the addresses of its backend that have not been tried.
+pub(crate) struct Addressed<'u> {
+    upstream: &'u Upstream,
+    prepared: PreparedRequest,
+    selection: EndpointSelection<'u>,
+}
+
+/// One attempt at one candidate backend.
+pub(crate) struct Attempt<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) plan: &'a Plan,
+    pub(crate) call: &'a Call,
+    pub(crate) endpoint: ApiEndpoint,
+    pub(crate) failover: &'a Failover<'a>,
+    index: usize,
+    /// The model name that is sent to the backend.
+    pub(crate) model: Cow<'a, str>,
+    pub(crate) request_id: &'a str,
+    pub(crate) tracking: &'a Tracking,
+}
+
+impl<'a> Attempt<'a> {
+    pub(crate) fn new(
+        failover: &'a Failover<'a>,
+        endpoint: ApiEndpoint,
+        request_id: &'a str,
+        tracking: &'a Tracking,
+    ) -> Self {
+        let Routed { gateway, plan, call } = failover.routed;
+        let index = failover.index;
+        let model = plan.rule.candidates[index].model(&call.peek.model);
+        Self { gateway, plan, call, endpoint, failover, index, model, request_id, tracking }
+    }
+
+    /// Orders the backend's addresses for a request.
+    pub(crate) async fn address<'u>(
+        &self,
+        upstream: &'u Upstream,
+        mut prepared: PreparedRequest,
+    ) -> Result<Addressed<'u>, AttemptError> {
+        let PreparedRequest { path, headers, body, .. } = &mut prepared;
+        if let Some(picker_headers) = &self.tracking.picker_headers {
+            picker_headers.write(headers);
+        }
+        let request = UpstreamRequest { model: &self.model, method: &Method::POST, path, headers, body };
+        let selection = EndpointSelection::select(upstream, self.gateway.elapsed_ms(), request).await;
+        let selection = selection.map_err(|error| self.selection_error(error, &prepared.response_context))?;
+        Ok(Addressed { upstream, prepared, selection })
+    }
+
+    /// Sends a request to its next address. If that fails and another is left, the request is put into `unsent`.
+    pub(crate) async fn request<'u>(
+        &self,
+        addressed: Addressed<'u>,
+        unsent: &mut Option<Box<Addressed<'u>>>,
+    ) -> Result<ModelResponse, AttemptError> {
+        let Addressed { upstream, mut prepared, mut selection } = addressed;
+        let endpoint = selection.next().ok_or_else(|| self.unreachable("it has no address"))?;
+        let SendOutcome { response, credential } =
+            match self.send(upstream, &endpoint, prepared.outgoing(selection.remaining())).await {
+                Err(error) if selection.remaining() > 0 => {
+                    *unsent = Some(Box::new(Addressed { upstream, prepared, selection }));
+                    return Err(AttemptError { remedy: Some(Remedy::Address), ..error });
+                }
+                sent => sent?,
+            };
+
+        let call = UpstreamCall { upstream, endpoint: &endpoint, credential };
+        let in_flight = selection.record_response(&endpoint, &response);
+        let (head, PermitBody { body, permit, redactor }) = response.into_parts();
+        let response = UpstreamResponse::new(Response::from_parts(head, body), redactor);
+        if let Some(id) = context::upstream_request_id(response.headers()) {
+            let _only_the_first_is_kept = self.tracking.upstream_request_id.set(id);
+        }
+
+        let status = response.status();
+        if status.is_success() {
+            let has_spilled = response.headers().contains_key(&SPILLOVER_HEADER);
+            self.tracking.has_spilled.store(has_spilled, Ordering::Relaxed);
+            let reply = self
+                .read_response(response, &call, prepared.response_context.with_id(self.request_id))
+                .await?;
+            let key = (!prepared.is_translated).then(|| call.credential.key().map_or(0, KeyGuard::number));
+            let guards = ResponseGuards {
+                _in_flight: in_flight,
+                _permit: permit,
+                key: call.credential.into_key(),
+                breaker: Arc::clone(&endpoint.breaker),
+            };
+            Ok(ModelResponse { guards: Some(guards), key, ..reply })
+        } else if status.is_client_error() || status.is_server_error() {
+            Err(Box::pin(self.read_error(response, &call, &prepared)).await)
+        } else {
+            // A client that followed the redirect would bypass the gateway.
+            let reason = format!("status {status}; redirects are not followed");
+            Err(self.invalid_response(&endpoint.breaker, &reason))
+        }
+    }
+
+    /// Authenticates and sends the request, and waits for the response headers.
+    async fn send(
+        &self,
+        upstream: &Upstream,
+        endpoint: &Endpoint,
+        mut outgoing: OutgoingRequest<'_>,
+    ) -> Result<SendOutcome, AttemptError> {
+        let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its URI is invalid"))?;
+        let credential = self.authenticate(upstream, endpoint, &uri, &mut outgoing).await?;
+        self.tracking.key.store(credential.key().map_or(0, KeyGuard::number), Ordering::Relaxed);
+        let was_sent = &self.tracking.was_sent;
+        let mut request = Request::new(UpstreamBody::with_sent_flag(outgoing.body, was_sent));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = uri;
+        *request.headers_mut() = outgoing.headers;
+        UrlSecrets::mark(&self.candidate().backend, &mut request);
+
+        let timeout = self.headers_timeout().or_else(|| self.read_timeout());
+        let blame = if self.endpoint.only_counts() { Blame::ConnectFailure } else { Blame::AnyFailure };
+        match transport::send(self.gateway, endpoint, request, Sending { timeout, blame }).await {
+            Ok(response) => Ok(SendOutcome { response, credential }),
+            Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(was_sent)),
+            Err(error @ SendError::StaleConnection(_)) => {
+                let refusal = error.into_refusal(self.backend_name());
+                Err(AttemptError::new(refusal, Cause::StaleConnection))
+            }
+            Err(error @ SendError::Connection(_)) => {
+                let refusal = error.into_refusal(self.backend_name());
+                Err(AttemptError::new(refusal, Cause::Transient).started_if_sent(was_sent))
+            }
+        }
+    }
+
+    fn selection_error(&self, error: SelectionError, response_context: &ResponseContext) -> AttemptError {
+        match error {
+            SelectionError::PickerRefused { status, body } => {
+                let body = response_context.error(status, body, self.request_id);
+                let refusal = Refusal::Upstream { status, headers: Box::default(), body };
+                AttemptError::new(refusal, Cause::Backend)
+            }
+            SelectionError::PickerUnavailable => self.unreachable("its endpoint picker is unavailable"),
+            SelectionError::NoEndpoints => self.unreachable("none of its endpoints is ready"),
+        }
+    }
+
+    pub(crate) fn candidate(&self) -> &Candidate {
+        &self.plan.rule.candidates[self.index]
+    }
+
+    /// How long this attempt may wait for the next data from the backend.
+    pub(crate) fn read_timeout(&self) -> Option<Duration> {
+        let rule = &self.plan.rule;
+        let remaining =
+            self.tracking.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let idle = if self.call.peek.stream { rule.stream_idle_timeout } else { None };
+        [remaining, rule.attempt_timeout, idle].into_iter().flatten().min()
+    }
+
+    /// A shorter timeout for response headers, for requests whose headers normally arrive before the output is
+    /// generated. It does not apply to the last candidate, because some backends send no headers until the model has
+    /// finished reasoning.
+    fn headers_timeout(&self) -> Option<Duration> {
+        let endpoint = self.endpoint;
+        let peek = &self.call.peek;
+        let has_fast_headers = peek.stream
+            || endpoint.only_counts()
+            || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);
+        let timeout = self.plan.rule.retry_policy.headers_timeout?;
+        (has_fast_headers && self.failover.has_fallback()).then_some(timeout)
+    }
+
+    fn timed_out(&self, endpoint: &Endpoint) -> AttemptError {
+        self.timed_out_after(&endpoint.breaker, self.read_timeout())
+    }
+
+    fn timed_out_after(&self, breaker: &Breaker, timeout: Option<Duration>) -> AttemptError {
+        self.record_failure(breaker);
+        self.timeout_error(timeout)
+    }
+
+    fn timeout_error(&self, limit: Option<Duration>) -> AttemptError {
+        let is_past_deadline = self.tracking.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        let timeout = if is_past_deadline { self.plan.rule.request_timeout } else { limit };
+        let timeout = timeout.unwrap_or_default();
+        let refusal = Refusal::UpstreamTimeout { backend: self.backend_name(), timeout };
+        AttemptError::new(refusal, if is_past_deadline { Cause::Request } else { Cause::Backend })
+    }
+
+    fn invalid_response(&self, breaker: &Breaker, reason: &str) -> AttemptError {
+        self.record_failure(breaker);
+        let refusal = Refusal::InvalidResponse { backend: self.backend_name(), reason: reason.to_owned() };
+        AttemptError::new(refusal, Cause::Transient)
+    }
+
+    pub(crate) fn unreachable(&self, reason: &'static str) -> AttemptError {
+        AttemptError::new(Refusal::Unreachable { backend: self.backend_name(), reason }, Cause::Transient)
+    }
+
+    pub(crate) fn backend_name(&self) -> String {
+        self.candidate().backend.name.to_string()
+    }
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+pub(crate) async fn with_timeout<T>(timeout: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
+    match timeout {
+        Some(timeout) => tokio::time::timeout(timeout, future).await.ok(),
+        None => Some(future.await),
+    }
+}

@@ -1,0 +1,260 @@
+//! Reads a backend's response: the first bytes of a success response, or the body of an error response.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::response::Parts;
+use http::{HeaderMap, HeaderValue, Response, header};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Body as _, Frame};
+use tollgate_api::dropped;
+use tollgate_api::error::ApiError;
+use tollgate_api::exchange::{self, Mode, ResponseContext};
+use tollgate_runtime::clock;
+use tollgate_upstream::Endpoint;
+use tollgate_upstream::breaker::Breaker;
+use tollgate_upstream::response::{ResponseBodyError, UpstreamResponse};
+use tollgate_upstream::retry::parse_retry_after;
+
+use super::auth::UpstreamCall;
+use super::error::{AttemptError, AttemptProgress};
+use super::{Attempt, MAX_COLLECTED_BYTES, health, with_timeout};
+use crate::billing::Admission;
+use crate::call::headers::hop;
+use crate::call::response::{Content, ModelResponse};
+use crate::call::upstream_request::PreparedRequest;
+use crate::refusal::SHOULD_RETRY;
+use crate::steps::retry::{Cause, Remedy};
+use crate::steps::send::auth::ErrorContent;
+use crate::steps::send::auth::Statuses;
+
+/// JSON responses up to this size are buffered. Text completions are smaller than this.
+const MAX_SHORT_BYTES: usize = 256 * 1024;
+/// The max size of an error body.
+const MAX_ERROR_BYTES: usize = 1024 * 1024;
+/// The timeout for reading an error body.
+const ERROR_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Attempt<'_> {
+    /// Reads the start of a success response. Failover is still possible if this fails.
+    pub(crate) async fn read_response(
+        &self,
+        response: Response<UpstreamResponse>,
+        call: &UpstreamCall<'_>,
+        response_context: ResponseContext,
+    ) -> Result<ModelResponse, AttemptError> {
+        let endpoint = call.endpoint;
+        let (head, mut body) = response.into_parts();
+        if let Some(encoding) = head.headers.get(header::CONTENT_ENCODING) {
+            let reason = format!("unexpected Content-Encoding {encoding:?}");
+            return Err(self.invalid_response(&endpoint.breaker, &reason));
+        }
+        // No API responds with a page. It comes from a proxy, or from a wrong address.
+        if content_type(&head.headers).starts_with("text/html") {
+            return Err(self.invalid_response(&endpoint.breaker, "it is an HTML page"));
+        }
+
+        let response_context = response_context
+            .with_node(self.gateway.member.node.id())
+            .with_clock(|| clock::unix_ms() / 1_000)
+            .with_headers(&head.headers);
+        let mut processor = Box::new(response_context.begin_as(content_type(&head.headers)));
+        if response_context.wants_stream() {
+            let is_streaming = matches!(processor.mode(), Mode::Stream | Mode::Gather);
+            call.upstream.capabilities.record_streaming(is_streaming);
+        }
+
+        let content = match processor.mode() {
+            // An empty body has nothing to parse.
+            Mode::Pass
+                if !body.is_end_stream() && content_type(&head.headers).starts_with("application/json") =>
+            {
+                self.read_short_body(endpoint, &mut processor, body).await?
+            }
+            Mode::Pass | Mode::Gather => Content::Streaming(Vec::new(), body),
+            Mode::Stream => {
+                let mut chunks = Vec::new();
+                let frame = with_timeout(self.read_timeout(), body.frame()).await;
+                let frame = frame.ok_or_else(|| self.timed_out(endpoint).mid_response())?;
+                let is_open = self.feed(&endpoint.breaker, frame, &mut processor, &mut chunks)?;
+                if is_open { Content::Streaming(chunks, body) } else { Content::Complete(chunks) }
+            }
+            Mode::Collect => {
+                let collected =
+                    with_timeout(self.read_timeout(), Limited::new(body, MAX_COLLECTED_BYTES).collect())
+                        .await;
+                let collected = collected.ok_or_else(|| self.timed_out(endpoint).mid_response())?;
+                let invalid = |reason: &str| self.invalid_response(&endpoint.breaker, reason).mid_response();
+                let bytes = collected.map_err(|_| invalid("incomplete or oversized body"))?.to_bytes();
+                let mut chunks = Vec::new();
+                processor.feed(bytes, &mut chunks).map_err(|error| invalid(&error.message))?;
+                processor.finish(&mut chunks).map_err(|error| invalid(&error.message))?;
+                Content::Complete(chunks)
+            }
+        };
+
+        // A stream counts as a success only after it has produced output.
+        if matches!(processor.mode(), Mode::Pass | Mode::Collect) && !processor.stats().failed {
+            self.record_success(&endpoint.breaker);
+        }
+        Ok(self.build_response(head, processor, content))
+    }
+
+    /// Buffers a short response completely, so that its cost can be reported in the response headers.
+    async fn read_short_body(
+        &self,
+        endpoint: &Endpoint,
+        processor: &mut exchange::ResponseProcessor,
+        mut body: UpstreamResponse,
+    ) -> Result<Content, AttemptError> {
+        let mut chunks = Vec::new();
+        let mut length = 0;
+        while length <= MAX_SHORT_BYTES {
+            // A body of known length ends with its last byte, so it is not polled again.
+            let frame = if body.is_end_stream() {
+                None
+            } else {
+                let frame = with_timeout(self.read_timeout(), body.frame()).await;
+                frame.ok_or_else(|| self.timed_out(endpoint).mid_response())?
+            };
+            if let Some(Ok(frame)) = &frame {
+                length += frame.data_ref().map_or(0, Bytes::len);
+            }
+            if !self.feed(&endpoint.breaker, frame, processor, &mut chunks)? {
+                return Ok(Content::Complete(chunks));
+            }
+        }
+        Ok(Content::Streaming(chunks, body))
+    }
+
+    /// Passes the next body frame to the response processor. Returns `false` if the body has ended.
+    pub(crate) fn feed(
+        &self,
+        breaker: &Breaker,
+        frame: Option<Result<Frame<Bytes>, ResponseBodyError>>,
+        processor: &mut exchange::ResponseProcessor,
+        chunks: &mut Vec<Bytes>,
+    ) -> Result<bool, AttemptError> {
+        let is_open = frame.is_some();
+        let result = match frame {
+            Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| processor.feed(data, chunks)),
+            Some(Err(_)) => {
+                return Err(self.invalid_response(breaker, "the body is incomplete").mid_response());
+            }
+            None => processor.finish(chunks),
+        };
+        result.map_err(|error| self.invalid_response(breaker, &error.message).mid_response())?;
+        Ok(is_open)
+    }
+
+    /// Fails if a 200 response reports a failure and the client has received no output, so that the request fails over
+    /// or gets an error status.
+    pub(crate) fn reject_failure(
+        &self,
+        response: ModelResponse,
+        admission: &mut Admission,
+    ) -> Result<ModelResponse, AttemptError> {
+        let stats = response.processor.stats();
+        let (Some(error), Some(guards)) = (&stats.failure, &response.guards) else { return Ok(response) };
+        let is_stream = response.processor.mode() == Mode::Stream;
+        if is_stream && stats.has_output() {
+            return Ok(response);
+        }
+        let failure = self.record_error_event(&guards.breaker, guards.key.as_ref(), error);
+        // An error is not charged, unless the provider generated output or reports its final usage.
+        admission.record_early_usage(stats);
+        let has_usage = (stats.complete || stats.stopped) && stats.usage.is_some_and(|usage| usage.total > 0);
+        Err(if has_usage || stats.has_output() { failure.mid_response() } else { failure })
+    }
+
+    fn build_response(
+        &self,
+        head: Parts,
+        processor: Box<exchange::ResponseProcessor>,
+        content: Content,
+    ) -> ModelResponse {
+        let Parts { status, mut headers, .. } = head;
+        // The content type must match the client's framing, which can differ from the backend's.
+        if let Some(client_type) = processor.content_type()
+            && !content_type(&headers).trim_start().starts_with(client_type)
+        {
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(client_type));
+        }
+        let idle_timeout = self.plan.rule.stream_idle_timeout;
+        let deadline = self.tracking.deadline;
+        if let Some(names) = processor.dropped().header_value() {
+            headers.append(dropped::HEADER, names);
+        }
+        ModelResponse {
+            status,
+            headers,
+            processor,
+            content,
+            deadline,
+            idle_timeout,
+            truncated_by: None,
+            key: None,
+            guards: None,
+        }
+    }
+
+    /// Reads an error response, translates it to the client's dialect and updates the backend's health.
+    pub(crate) async fn read_error(
+        &self,
+        response: Response<UpstreamResponse>,
+        call: &UpstreamCall<'_>,
+        request: &PreparedRequest,
+    ) -> AttemptError {
+        let status = response.status();
+        let retry_after = parse_retry_after(response.headers());
+        let (head, body) = response.into_parts();
+        let collected =
+            with_timeout(Some(ERROR_TIMEOUT), Limited::new(body, MAX_ERROR_BYTES).collect()).await;
+        let is_readable = !head.headers.contains_key(header::CONTENT_ENCODING);
+        let body = match collected {
+            Some(Ok(collected)) if is_readable => collected.to_bytes(),
+            _ => Bytes::new(),
+        };
+        let effective_status = exchange::effective_status(status, &body);
+        let is_account_limit =
+            status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
+        let cause = if is_account_limit {
+            self.record_account_limit(&call.endpoint.breaker, call.credential.key())
+        } else if health::is_own_fault(status, &body) {
+            Cause::Backend
+        } else {
+            self.record_error_status(call, effective_status, retry_after)
+        };
+        let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
+        let cause = if is_too_long { self.retry_on_overflow(cause) } else { cause };
+
+        let rejected_fields = request.added_fields.named_in(status, &body);
+        let remedy = match request.output_cap {
+            Some(cap) if exchange::is_cap_too_large(status, &body) => Some(Remedy::SmallerCap(cap)),
+            _ if rejected_fields.is_any() => Some(Remedy::FewerFields),
+            _ => None,
+        };
+        self.tracking.was_sent.store(false, Ordering::Relaxed); // A retry has not been sent yet.
+
+        let body = request.response_context.error(status, call.credential.redact(body), self.request_id);
+        let mut headers = hop::error_headers(&head.headers);
+        if is_account_limit {
+            headers.append(SHOULD_RETRY, HeaderValue::from_static("false"));
+        }
+        let refusal =
+            self.client_refusal(call, Statuses { status, effective_status }, ErrorContent { headers, body });
+        let error = AttemptError {
+            progress: AttemptProgress::Rejected,
+            rejected_fields,
+            ..AttemptError::new(refusal, cause)
+        };
+        let is_other_api = request.may_fall_back_to_chat && error.is_unknown_path();
+        AttemptError { remedy: if is_other_api { Some(Remedy::ChatApi) } else { remedy }, ..error }
+    }
+}
+
+fn content_type(headers: &HeaderMap) -> &str {
+    let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    content_type.unwrap_or_default()
+}

@@ -1,0 +1,101 @@
+//! Handles a stream between its first bytes and its first output.
+//!
+//! Providers open a stream (`response.created`, `message_start`) and may report an overload in the next event. The
+//! opening events are therefore held back, so that a fallback can restart the stream.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tollgate_api::exchange::ResponseStats;
+
+use super::Attempt;
+use super::error::AttemptError;
+use super::gather::{BodyEvent, poll_next};
+use crate::billing::{Admission, Charged};
+use crate::call::headers;
+use crate::call::response::{Content, ModelResponse};
+use crate::call::timeouts::Timeouts;
+
+/// After this delay the client receives the response headers and, if there is no fallback, the opening events.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// The max size of the held-back events. In the Responses API they repeat the instructions and tools.
+const MAX_BUFFERED_BYTES: usize = 4 * 1024 * 1024;
+
+/// The event that ends one wait for the stream.
+enum Wake {
+    Upstream(BodyEvent),
+    GraceEnded,
+    TimedOut,
+}
+
+impl Attempt<'_> {
+    /// Reads until the stream has output, ends or fails.
+    pub(crate) async fn await_output(
+        &self,
+        mut response: ModelResponse,
+        admission: &mut Admission,
+    ) -> Result<ModelResponse, AttemptError> {
+        let ModelResponse { content, processor, headers, guards, deadline, idle_timeout, .. } = &mut response;
+        let (Content::Streaming(buffered, body), Some(guards)) = (&mut *content, guards) else {
+            return Ok(response);
+        };
+        let breaker = &guards.breaker;
+        let now = Instant::now();
+        let mut timeout = Timeouts::new(*deadline, *idle_timeout, now);
+        let mut grace = Timeouts::new(Some(now + GRACE_PERIOD), None, now);
+        let mut buffered_bytes: usize = buffered.iter().map(Bytes::len).sum();
+        // A background response outlives its stream, so the client needs its ID immediately.
+        while is_opening(processor.stats())
+            && buffered_bytes <= MAX_BUFFERED_BYTES
+            && !self.call.peek.background
+        {
+            let stats = processor.stats();
+            admission.record_early_usage(stats);
+            let wake = poll_fn(|cx| {
+                if timeout.poll_expired(cx).is_ready() {
+                    Poll::Ready(Wake::TimedOut)
+                } else if let Poll::Ready(next) = poll_next(cx, body, admission, stats) {
+                    Poll::Ready(Wake::Upstream(next))
+                } else {
+                    grace.poll_expired(cx).map(|()| Wake::GraceEnded)
+                }
+            });
+            match wake.await {
+                Wake::TimedOut => return Err(self.timed_out_after(breaker, *idle_timeout).mid_response()),
+                Wake::Upstream(BodyEvent::BudgetExhausted) => break,
+                Wake::Upstream(BodyEvent::Frame(frame)) => {
+                    timeout.record_activity(Instant::now());
+                    let before = buffered.len();
+                    if !self.feed(breaker, frame, processor, buffered)? {
+                        *content = Content::Complete(std::mem::take(buffered));
+                        break;
+                    }
+                    buffered_bytes += buffered[before..].iter().map(Bytes::len).sum::<usize>();
+                }
+                Wake::GraceEnded => {
+                    let has_fallback = self.failover.has_fallback() || self.failover.has_context_fallback();
+                    if !has_fallback || !self.call.peek.stream {
+                        break;
+                    }
+                    let mut headers = headers::response_headers(headers, processor.mode());
+                    if let Some(report) = admission.budget_report() {
+                        report.write(self.endpoint.dialect(), Charged::No, &mut headers);
+                    }
+                    let _an_earlier_attempt_may_have_set_them =
+                        self.failover.client.early_headers.set(headers);
+                    grace = Timeouts::new(None, None, now);
+                }
+            }
+        }
+        if !processor.stats().failed || processor.stats().has_output() {
+            self.record_success(breaker);
+        }
+        Ok(response)
+    }
+}
+
+const fn is_opening(stats: &ResponseStats) -> bool {
+    !(stats.has_output() || stats.stopped || stats.complete || stats.failed)
+}

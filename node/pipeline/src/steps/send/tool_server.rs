@@ -1,0 +1,131 @@
+//! Sends HTTP requests to the servers of an MCPRoute.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, Response};
+use serde::{Deserialize, Serialize};
+use tollgate_api::edit::Segments;
+use tollgate_crds::{McpRoute, ResourceName};
+use tollgate_runtime::clock;
+use tollgate_upstream::aws::UnsignedRequest;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::redact::UrlSecrets;
+
+use super::transport::{self, Blame, SendError, Sending};
+use crate::call::response::PermitBody;
+use crate::state::gateway::Gateway;
+
+/// The max number of stale connections that one request tries.
+const MAX_ATTEMPTS: usize = 5;
+
+/// The servers that an authorized MCP message may reach.
+#[derive(Clone)]
+pub struct ToolServers(pub(crate) Arc<McpRoute>);
+
+/// The namespace and name of a server's backend. It is serializable, because the node whose driver authorized a message
+/// may pass it to the node that holds the connection.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct ToolServer(String, String);
+
+/// A request to a server.
+pub struct ToolRequest<'a> {
+    /// The replica that is preferred.
+    pub address: &'a str,
+    pub method: &'a Method,
+    /// Includes the query.
+    pub path: &'a str,
+    pub headers: &'a HeaderMap,
+    pub body: &'a Bytes,
+    /// For the response headers.
+    pub timeout: Duration,
+}
+
+/// Why a server gave no response.
+pub enum ToolError {
+    NoEndpoint,
+    NotSent(&'static str),
+    /// The connection ended before the response.
+    Interrupted(&'static str),
+    Timeout(Duration),
+}
+
+impl ToolServers {
+    /// The server with this index in the route.
+    pub fn get(&self, index: usize) -> ToolServer {
+        let name = &self.0.rules[index].candidates[0].backend.name;
+        ToolServer(name.namespace.clone(), name.name.clone())
+    }
+
+    pub const fn route(&self) -> &Arc<McpRoute> {
+        &self.0
+    }
+}
+
+impl ToolServer {
+    /// Waits for the response headers. Also returns the address that was used.
+    pub async fn send(
+        &self,
+        gateway: &Gateway,
+        request: ToolRequest<'_>,
+    ) -> Result<(Response<PermitBody>, String), ToolError> {
+        let config = gateway.config.latest();
+        let upstream = config.upstreams.get(&self.name()).ok_or(ToolError::NoEndpoint)?;
+        let endpoint = upstream.sticky_endpoint(Some(request.address), gateway.elapsed_ms());
+        let endpoint = endpoint.ok_or(ToolError::NoEndpoint)?;
+        let uri = endpoint.uri(request.path).map_err(|_| ToolError::NotSent("its URI is invalid"))?;
+        for _ in 0..MAX_ATTEMPTS {
+            let mut headers = request.headers.clone();
+            let body = Segments::from(request.body.clone());
+            if let Some(signer) = &upstream.auth.signer {
+                let unsigned =
+                    UnsignedRequest { method: request.method, uri: &uri, body: &body, at: clock::now() };
+                if let Err(error) = Box::pin(signer.sign(&unsigned, None, &mut headers)).await {
+                    tracing::warn!(backend = %self.name(), %error, "cannot sign the request");
+                    return Err(ToolError::NotSent("AWS request signing failed"));
+                }
+            }
+            let mut outgoing = Request::new(UpstreamBody::from(body));
+            *outgoing.method_mut() = request.method.clone();
+            *outgoing.uri_mut() = uri.clone();
+            *outgoing.headers_mut() = headers;
+            if let Some(secrets) = UrlSecrets::find(uri.path(), uri.query().unwrap_or_default()) {
+                outgoing.extensions_mut().insert(secrets);
+            }
+
+            let sending = Sending { timeout: Some(request.timeout), blame: Blame::AnyFailure };
+            match transport::send(gateway, endpoint, outgoing, sending).await {
+                Ok(response) => {
+                    endpoint.breaker.record_success();
+                    return Ok((response, endpoint.address().to_owned()));
+                }
+                Err(SendError::StaleConnection(_)) => {}
+                Err(SendError::Timeout(timeout)) => return Err(ToolError::Timeout(timeout)),
+                Err(SendError::Connection(error)) => {
+                    let reason = transport::describe(&self.name().to_string(), &error);
+                    return Err(if error.is_connect() {
+                        ToolError::NotSent(reason)
+                    } else {
+                        ToolError::Interrupted(reason)
+                    });
+                }
+            }
+        }
+        Err(ToolError::NotSent("too many closed connections"))
+    }
+
+    /// Whether a new session could use another replica than the one at `address`.
+    pub fn has_other_replica(&self, gateway: &Gateway, address: &str) -> bool {
+        let config = gateway.config.latest();
+        let Some(upstream) = config.upstreams.get(&self.name()) else { return false };
+        // Endpoints are chosen in turn, so one of two choices differs from `address` if any does.
+        let next = || upstream.sticky_endpoint(None, gateway.elapsed_ms());
+        !address.is_empty() && [next(), next()].into_iter().flatten().any(|other| other.address() != address)
+    }
+
+    fn name(&self) -> ResourceName {
+        let Self(namespace, name) = self;
+        ResourceName::new(namespace.as_str(), name.as_str())
+    }
+}

@@ -1,0 +1,130 @@
+//! Opens a WebSocket connection to a provider account. It is not pooled, and always uses HTTP/1.1.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, StatusCode, Uri, header};
+use tokio_tungstenite::tungstenite::Error;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+use tollgate_api::error::ApiError;
+use tollgate_crds::Backend;
+use tollgate_upstream::connect::{Connector, Stream, TransportConfig};
+use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::redact::Redactor;
+use tollgate_upstream::retry::parse_retry_after;
+use tower_service::Service as _;
+
+use super::account::AccountClient;
+use super::auth::{self, Credential};
+use super::health::DEFAULT_PAUSE;
+use super::{milliseconds, with_timeout};
+use crate::call::headers::hop;
+use crate::call::kind::REALTIME;
+use crate::refusal::Refusal;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
+const READ_BUFFER_BYTES: usize = 16 * 1024;
+
+/// An open connection to a provider.
+pub(crate) struct ProviderSocket {
+    pub(crate) stream: WebSocketStream<Box<dyn Stream>>,
+    pub(crate) redactor: Redactor,
+    /// Counts the connection toward the load of its key.
+    _key: Option<KeyGuard>,
+}
+
+impl AccountClient {
+    /// Connects to `path`, which includes the query. `timeout` is the rule's.
+    pub(crate) async fn open_websocket(
+        &self,
+        path: &str,
+        timeout: Option<Duration>,
+    ) -> Result<ProviderSocket, Refusal> {
+        let backend = &self.candidate().backend;
+        let timeout = timeout.map_or(HANDSHAKE_TIMEOUT, |timeout| timeout.min(HANDSHAKE_TIMEOUT));
+        let (upstream, _, mut head) = self.begin(Method::GET, path)?;
+        head.headers_mut().remove(header::CONTENT_TYPE);
+        let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
+
+        let (Parts { uri, headers, .. }, ()) = head.into_parts();
+        let request = uri.to_string().replacen("http", "ws", 1).into_client_request();
+        let mut request = request.map_err(|_| self.unreachable("its URI is invalid"))?;
+        let mut redactor = Redactor::new(&headers, None);
+        request.headers_mut().extend(headers);
+
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BUFFER_BYTES)
+            .max_message_size(Some(MAX_MESSAGE_BYTES));
+        let handshake =
+            async { client_async_with_config(request, connect(backend, uri).await?, Some(config)).await };
+        // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
+        let refusal = match with_timeout(Some(timeout), handshake).await {
+            Some(Ok((stream, _))) => {
+                return Ok(ProviderSocket { stream, redactor, _key: credential.into_key() });
+            }
+            Some(Err(Error::Http(mut response))) => {
+                redactor.begin(&mut response);
+                let response =
+                    response.map(|body| body.map(|body| redactor.mask_message(&body).unwrap_or(body)));
+                self.refused_handshake(response, &credential)
+            }
+            Some(Err(error)) => {
+                tracing::debug!(backend = %backend.name, %error, "WebSocket handshake failed");
+                self.unreachable("the connection failed")
+            }
+            None => Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout },
+        };
+        Err(refusal)
+    }
+
+    fn refused_handshake(
+        &self,
+        response: http::Response<Option<Vec<u8>>>,
+        credential: &Credential,
+    ) -> Refusal {
+        let status = response.status();
+        if let Some(key) = credential.key() {
+            pause(key, &response, self.gateway.elapsed_ms());
+        }
+        if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
+            Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() }
+        } else if status.is_client_error() || status.is_server_error() {
+            let headers = Box::new(hop::error_headers(response.headers()));
+            // Only the part of the body that arrived with the headers is known.
+            let body =
+                response.into_body().filter(|body| serde_json::from_slice::<serde_json::Value>(body).is_ok());
+            let fallback = r#"{"error":{"message":"the backend refused the WebSocket handshake"}}"#;
+            let body = credential.redact(body.unwrap_or_else(|| fallback.into()).into());
+            Refusal::Upstream { status, headers, body }
+        } else {
+            self.invalid(&format!("status {status} instead of a WebSocket handshake"))
+        }
+    }
+}
+
+/// Avoids a key that the backend has refused, for the Realtime API. A lack of credit concerns all APIs.
+fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64) {
+    let status = response.status();
+    let body = response.body().as_deref().unwrap_or_default();
+    if status.is_client_error() && ApiError::from_response(status, body).is_account_limit() {
+        key.record_account_limit(now_ms);
+    } else if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::PAYMENT_REQUIRED) {
+        auth::pause_for_api(key, REALTIME, now_ms);
+    } else if status == StatusCode::TOO_MANY_REQUESTS {
+        let pause = parse_retry_after(response.headers()).unwrap_or(DEFAULT_PAUSE);
+        key.record_rate_limit(REALTIME, now_ms, milliseconds(pause));
+    }
+}
+
+async fn connect(backend: &Backend, uri: Uri) -> std::io::Result<Box<dyn Stream>> {
+    let transport = match &backend.endpoints[..] {
+        [only] => TransportConfig::for_endpoint(backend, only),
+        _ => TransportConfig::for_any_host(backend),
+    };
+    let mut connector = Connector::new(&transport.http1_only()).map_err(std::io::Error::other)?;
+    Ok(connector.call(uri).await?.into_inner())
+}

@@ -1,0 +1,80 @@
+//! Translate: builds the upstream request for one candidate backend: the body in the backend's dialect, the path, the
+//! headers and the credential. This runs for each attempt, because backends may use different dialects.
+
+use bytes::Bytes;
+use http::HeaderValue;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange;
+use tollgate_crds::{Candidate, Rule};
+use tollgate_upstream::credentials;
+
+use crate::call::client::FORWARDED_FOR;
+use crate::call::headers::{beta_flags, complete_headers, filter_betas, forwarded_headers, no_credential};
+use crate::call::upstream_request::{PreparedRequest, RequestOptions, target};
+use crate::call::{Call, MODEL_HEADER};
+use crate::refusal::Refusal;
+
+/// The client's side of a translation.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientRequest<'a> {
+    pub(crate) call: &'a Call,
+    pub(crate) endpoint: Endpoint,
+    /// The client's body, or one part of a batch that was split.
+    pub(crate) body: &'a Bytes,
+}
+
+/// Builds the upstream request for `candidate`.
+pub(crate) fn prepare(
+    ClientRequest { call, endpoint, body }: ClientRequest<'_>,
+    rule: &Rule,
+    candidate: &Candidate,
+    options: RequestOptions,
+) -> Result<PreparedRequest, Refusal> {
+    let backend = &candidate.backend;
+    let model = candidate.model(&call.peek.model);
+    let target = target(candidate, &model, options);
+    let client = filter_betas(&call.headers, &backend.beta_filters);
+    let is_removed = |flag: &&str| !backend.beta_filters.iter().all(|filter| filter.allows(flag));
+    let body = if backend.beta_filters.is_empty() {
+        body.clone()
+    } else {
+        exchange::without_betas(body, beta_flags(&call.headers).filter(is_removed))
+    };
+
+    let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
+    let mut memory = if is_decoded { Some(call.memory_to_parse(&body)?) } else { None };
+    let upstream =
+        exchange::prepare(endpoint, &client, &body, &call.peek, &target).map_err(Refusal::Untranslatable)?;
+    if let Some(memory) = &mut memory {
+        memory.shrink_to(upstream.body.len());
+    }
+    if rule.refuses_unknown_fields {
+        upstream.response_context.dropped().refuse_unknown().map_err(Refusal::Untranslatable)?;
+    }
+
+    let mut headers =
+        forwarded_headers(&client, rule, candidate, upstream.translated.then(|| endpoint.dialect()));
+    if candidate.model_override.is_some()
+        && let Ok(value) = HeaderValue::from_str(target.model)
+    {
+        headers.insert(MODEL_HEADER, value);
+    }
+    if call.headers.contains_key(FORWARDED_FOR)
+        && let Some(chain) = call.remote.forwarded_for(&call.headers)
+    {
+        headers.append(FORWARDED_FOR, chain);
+    }
+    complete_headers(&mut headers, upstream.headers, candidate, &call.headers)?;
+    credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;
+    Ok(PreparedRequest {
+        path: upstream.path,
+        headers,
+        body: upstream.body,
+        response_context: upstream.response_context,
+        may_fall_back_to_chat: upstream.may_fall_back_to_chat,
+        added_fields: upstream.added,
+        output_cap: upstream.output_cap,
+        is_translated: upstream.translated,
+        _memory: memory,
+    })
+}
