@@ -33,10 +33,14 @@ const IMPURE: [&str; 12] = [
 const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tests"];
 /// Source directories whose top-level modules must not import each other in a cycle.
 const ACYCLIC: &[&str] = &[
+    "api/src",
+    "node/admin/src",
+    "node/admin/types/src",
     "node/cluster/src",
     "node/finance/src",
     "node/ledger/src",
     "node/logs/src",
+    "node/mcp/src",
     "node/pipeline/src",
     "node/protocols/src",
     "node/src",
@@ -71,7 +75,7 @@ fn sources() -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let mut directories: Vec<PathBuf> = CRATES.iter().map(|name| root().join(name)).collect();
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(&directory).expect("a folder of the workspace") {
+        for entry in fs::read_dir(&directory).expect("a directory of the workspace") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 directories.push(path);
@@ -175,6 +179,27 @@ fn ratelimit_and_api_know_nothing_of_each_other() {
     for (one, other) in [("ratelimit", "tollgate-api"), ("api", "tollgate-ratelimit")] {
         let manifest = fs::read_to_string(root().join(one).join("Cargo.toml")).expect("a manifest");
         assert!(!manifest.contains(other), "{one} must not depend on {other}");
+    }
+}
+
+/// An edit in a dialect or in the ledger should rebuild only the crates that use it.
+#[test]
+fn crates_do_not_depend_on_what_they_do_not_need() {
+    #[rustfmt::skip]
+    let forbidden = [
+        ("tollgate-crds",      "tollgate-api"),
+        ("tollgate-telemetry", "tollgate-ledger"),
+        ("tollgate-telemetry", "tollgate-cluster"),
+        ("tollgate-config",    "tollgate-ledger"),
+    ];
+    for (package, dependency) in forbidden {
+        let mut tree = std::process::Command::new(env!("CARGO"));
+        tree.args(["tree", "--frozen", "--edges", "normal", "--prefix", "none", "--package", package]);
+        let output = tree.current_dir(root()).output().expect("cargo runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let packages = String::from_utf8_lossy(&output.stdout);
+        let is_used = packages.lines().any(|line| line.split(' ').next() == Some(dependency));
+        assert!(!is_used, "{package} must not depend on {dependency}");
     }
 }
 
