@@ -75,16 +75,21 @@ impl FromStr for BackupKey {
 pub fn encrypt(replica: &Replica, secret: &ClusterSecret, key: &BackupKey) -> Result<Vec<u8>, String> {
     let state = replica.with_state(State::clone);
     // Read the index after the copy, so that it is not too low.
-    let index = replica.position().0.map_or(0, |position| position.index);
+    let (last_applied, _members) = replica.position();
+    let index = last_applied.map_or(0, |position| position.index);
     let cluster = ClusterId::from_bytes(state.cluster_id()).ok_or("there is no cluster yet")?;
     Backup { state, index, cluster, secret: secret.clone() }.encrypt(key)
 }
 
 /// The key of the IDs of stored objects. A cluster derives it from its secret, unless it has inherited one.
 pub(crate) fn object_key(state: &State, cluster: ClusterId, secret: &ClusterSecret) -> [u8; 32] {
-    let inherited =
-        state.object_key().and_then(|key| secret.decrypt(cluster, Purpose::Resources, &key.0).ok());
-    inherited.and_then(|key| key.try_into().ok()).unwrap_or_else(|| secret.key(cluster, Purpose::Objects))
+    if let Some(Ciphertext(encrypted)) = state.object_key()
+        && let Ok(decrypted) = secret.decrypt(cluster, Purpose::Resources, encrypted)
+        && let Ok(inherited) = <[u8; 32]>::try_from(decrypted)
+    {
+        return inherited;
+    }
+    secret.key(cluster, Purpose::Objects)
 }
 
 impl Backup {
@@ -123,7 +128,8 @@ impl Backup {
         Ok(bytes)
     }
 
-    /// A resource's ciphertext is bound to its key, as in the configuration store.
+    /// Re-encrypts the resources and the object key for another cluster and secret. A resource's ciphertext is bound to
+    /// its key, as in the configuration store.
     fn reencrypt(&mut self, cluster: ClusterId, secret: ClusterSecret) -> Result<(), String> {
         self.state.reencrypt(|key, Ciphertext(old)| {
             let name = key.to_string();
@@ -131,11 +137,8 @@ impl Backup {
                 .secret
                 .decrypt_named(self.cluster, Purpose::Resources, (old.as_slice(), name.as_str()))
                 .map_err(|error| format!("{name}: {error}"))?;
-            Ok(Ciphertext(secret.encrypt_named(
-                cluster,
-                Purpose::Resources,
-                (plain.as_slice(), name.as_str()),
-            )))
+            let new = secret.encrypt_named(cluster, Purpose::Resources, (plain.as_slice(), name.as_str()));
+            Ok(Ciphertext(new))
         })?;
         let object_key = object_key(&self.state, self.cluster, &self.secret);
         self.state.set_object_key(Ciphertext(secret.encrypt(cluster, Purpose::Resources, &object_key)));

@@ -29,8 +29,7 @@ impl RestoreDirectory {
     /// Locks a directory that is empty, or that holds only an unfinished restore.
     pub fn begin(path: &Path) -> Result<Self, String> {
         let is_unfinished = fs::metadata(path.join(RESTORED)).is_ok_and(|file| file.len() == 0);
-        let mut names = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        if !is_unfinished && names.any(|name| IGNORED.iter().all(|ignored| name != *ignored)) {
+        if !is_unfinished && has_contents(path) {
             return Err(format!("{} is not empty: restore into a new or empty directory", path.display()));
         }
         let directory = Directory::open(path).map_err(|error| error.to_string())?;
@@ -57,6 +56,13 @@ impl RestoreDirectory {
     }
 }
 
+/// Whether the directory has an entry that is not in `IGNORED`. A directory that cannot be read has none.
+fn has_contents(path: &Path) -> bool {
+    let Ok(entries) = fs::read_dir(path) else { return false };
+    let mut names = entries.flatten().map(|entry| entry.file_name());
+    names.any(|name| IGNORED.iter().all(|ignored| name != *ignored))
+}
+
 /// If the directory was just restored, creates its Raft log and first snapshot. Can be repeated after a crash.
 pub(crate) fn prepare_first_start(directory: &Directory, member: &Member) -> Result<(), String> {
     let data = directory.path();
@@ -73,11 +79,13 @@ pub(crate) fn prepare_first_start(directory: &Directory, member: &Member) -> Res
             data.display()
         ));
     }
+
     let Restored { mut state, position } =
         State::read(BufReader::new(file), rand::random()).map_err(|error| failed(&error))?;
     let index = <[u8; 8]>::try_from(position).map_err(|_| failed(&"invalid log index"))?;
     state.register_first(member.clone()).map_err(|error| error.to_string())?;
     seed::create(data, state, u64::from_le_bytes(index), member).map_err(|error| error.to_string())?;
+
     // The removal must be durable before Raft writes to the log.
     fs::remove_file(&path).and_then(|()| File::open(data)?.sync_all()).map_err(|error| failed(&error))?;
     tracing::info!("starting a new cluster from the restored state");

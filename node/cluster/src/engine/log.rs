@@ -35,7 +35,8 @@ impl Log {
         let job = |state: &mut State| {
             state.tail.append(&entries);
             if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-                state.range = Some((state.range.map_or(first.index, |(first, _)| first), last.index));
+                let lowest = state.range.map_or(first.index, |(lowest, _)| lowest);
+                state.range = Some((lowest, last.index));
             }
             (Operation::Append(entries), Some(done))
         };
@@ -46,10 +47,10 @@ impl Log {
     pub async fn truncate_after(&self, last: Option<u64>) -> io::Result<()> {
         let job = |state: &mut State| {
             state.tail.truncate_after(last);
-            state.range = state.range.and_then(|(first, end)| {
-                let end = end.min(last?);
-                (first <= end).then_some((first, end))
-            });
+            state.range = match (state.range, last) {
+                (Some((lowest, highest)), Some(last)) if lowest <= last => Some((lowest, highest.min(last))),
+                _ => None,
+            };
             (Operation::TruncateAfter(last), None)
         };
         self.enqueue(0, job).await
@@ -59,8 +60,10 @@ impl Log {
     pub async fn purge(&self, last: u64) -> io::Result<()> {
         let job = |state: &mut State| {
             state.tail.purge(last);
-            state.range = state.range.filter(|(_, end)| *end > last);
-            state.range = state.range.map(|(first, end)| (first.max(last + 1), end));
+            state.range = match state.range {
+                Some((lowest, highest)) if highest > last => Some((lowest.max(last + 1), highest)),
+                Some(_) | None => None,
+            };
             (Operation::Purge(last), None)
         };
         self.enqueue(0, job).await
@@ -104,6 +107,8 @@ impl Log {
             if first >= tail_start {
                 return Ok(newer);
             }
+
+            // The older entries are not cached, so the writer reads them from the engine.
             let (reply, older) = oneshot::channel();
             state.jobs.push(Job {
                 operation: Operation::Read { first, end: tail_start, reply },
@@ -156,6 +161,7 @@ impl Log {
         if let Ok(permit) = self.queue.capacity.acquire_many(units).await {
             permit.forget();
         }
+
         let mut state = self.queue.lock_if_open()?;
         let (operation, done) = job(&mut state);
         let awaited = done.is_some();

@@ -124,6 +124,7 @@ impl Contents {
         }
     }
 
+    /// The last index, stored or purged.
     fn last(&self) -> Option<u64> {
         self.entries.last_key_value().map(|(index, _)| *index).max(self.purged)
     }
@@ -162,7 +163,10 @@ impl MemoryEngine {
 impl LogEngine for MemoryEngine {
     fn append(&mut self, entries: &[Record]) -> io::Result<()> {
         for record in entries {
-            check_follows(self.current.last(), record).inspect_err(|_| self.failed = true)?;
+            if let Err(error) = check_follows(self.current.last(), record) {
+                self.failed = true;
+                return Err(error);
+            }
             self.record_change(&Change::Append(record.clone()))?;
         }
         Ok(())
@@ -196,8 +200,9 @@ impl LogEngine for MemoryEngine {
 
     fn range(&self) -> io::Result<Option<(u64, u64)>> {
         drop(self.lock_if_usable()?);
-        let ends = self.current.entries.first_key_value().zip(self.current.entries.last_key_value());
-        Ok(ends.map(|((first, _), (last, _))| (*first, *last)))
+        let first = self.current.entries.keys().next().copied();
+        let last = self.current.entries.keys().next_back().copied();
+        Ok(first.zip(last))
     }
 
     fn sync(&mut self) -> io::Result<()> {

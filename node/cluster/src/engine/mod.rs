@@ -74,7 +74,10 @@ impl Slot {
 
 /// Fails unless `record` follows `last`, the last stored or purged index.
 fn check_follows(last: Option<u64>, record: &Record) -> io::Result<()> {
-    let Some(last) = last.filter(|last| last.checked_add(1) != Some(record.index)) else { return Ok(()) };
+    let Some(last) = last else { return Ok(()) };
+    if last.checked_add(1) == Some(record.index) {
+        return Ok(());
+    }
     let message = format!("expected the entry after {last}, got entry {}", record.index);
     Err(io::Error::new(io::ErrorKind::InvalidInput, message))
 }

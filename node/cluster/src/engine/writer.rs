@@ -36,10 +36,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the engine does its housekeeping under load.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a slow batch, the next one waits for more jobs for 1/N of that time. A job that just misses a sync waits for
-/// two, and wallets on equally slow disks send their next batch just after the sync that follows their response.
+/// After a batch, the writer lingers: it waits for more jobs for the batch's duration divided by this number. A job
+/// that just misses a sync waits for two syncs. That would be common, because a wallet on an equally slow disk sends
+/// its next batch just after its own sync of the previous response.
 const LINGER_DIVISOR: u32 = 10;
-/// The minimum is the resolution of timers.
+/// The limits of the linger time. A shorter wait is skipped, because it is below the resolution of timers.
 const LINGER_RANGE: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);
 
 /// Called when a job has become durable or has failed.
@@ -107,28 +108,30 @@ impl Writer {
         self.run_housekeeping();
     }
 
+    /// Runs batches as jobs arrive, and flushes when the log becomes idle. Returns once the log is closed.
     async fn serve(mut self) {
         let mut last_housekeeping = Instant::now();
         let mut is_flushed = true;
         let mut linger = Duration::ZERO;
         loop {
             let timed_out = tokio::time::timeout(IDLE_TIMEOUT, self.queue.wakeup.notified()).await.is_err();
-            let (closed, idle) = {
+            let (closed, has_jobs) = {
                 let state = self.queue.state();
-                (state.closed, state.jobs.is_empty())
+                (state.closed, !state.jobs.is_empty())
             };
+
             if timed_out || closed {
-                if !(is_flushed && idle) {
+                if has_jobs || !is_flushed {
                     self.flush_idle();
                 }
                 is_flushed = true;
             } else {
-                if linger >= *LINGER_RANGE.start() && !idle {
+                if linger >= *LINGER_RANGE.start() && has_jobs {
                     tokio::time::sleep(linger.min(*LINGER_RANGE.end())).await;
                 }
                 let started = Instant::now();
                 self.run_batch();
-                if !idle && !self.unsynced {
+                if has_jobs && !self.unsynced {
                     linger = started.elapsed() / LINGER_DIVISOR;
                 }
                 is_flushed = false;
@@ -145,7 +148,11 @@ impl Writer {
     }
 
     fn execute(&mut self, operation: Operation) -> io::Result<()> {
-        self.unsynced |= !matches!(operation, Operation::Read { .. } | Operation::Sync);
+        let is_write = !matches!(operation, Operation::Read { .. } | Operation::Sync);
+        if is_write {
+            self.unsynced = true;
+        }
+
         match operation {
             Operation::Append(entries) => self.engine.append(&entries),
             Operation::TruncateAfter(last) => self.engine.truncate_after(last),
@@ -208,7 +215,8 @@ impl Drop for WriterThread {
     fn drop(&mut self) {
         self.queue.state().closed = true;
         self.queue.wakeup.notify_one();
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+        let Some(thread) = self.thread.take() else { return };
+        if thread.join().is_err() {
             tracing::error!("the log writer thread panicked");
         }
     }

@@ -12,6 +12,7 @@ use super::decode_hex;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId([u8; 16]);
 
+/// The bits that are always set in the first byte. They make the first hex digit one of `c` to `f`.
 const LETTER_BITS: u8 = 0xc0;
 
 impl ClusterId {
@@ -24,7 +25,8 @@ impl ClusterId {
 
     /// Returns `None` if the bytes are not a valid ID.
     pub fn from_bytes(bytes: [u8; 16]) -> Option<Self> {
-        (bytes[0] & LETTER_BITS == LETTER_BITS).then_some(Self(bytes))
+        let has_letter_bits = bytes[0] & LETTER_BITS == LETTER_BITS;
+        has_letter_bits.then_some(Self(bytes))
     }
 
     /// The ID as bytes.

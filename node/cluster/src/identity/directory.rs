@@ -24,9 +24,9 @@ impl Directory {
         let io_error = |action| move |source| DirectoryError::io(action, path, source);
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error("create"))?;
         let file = path.join(LOCK);
-        let options =
+        let opened =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&file);
-        let mut lock = options.map_err(io_error("lock"))?;
+        let mut lock = opened.map_err(io_error("lock"))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {

@@ -36,5 +36,8 @@ pub(crate) use self::name::{join_server_name, requested_cluster};
 fn decode_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     hex::decode_to_slice(text, &mut bytes).ok()?;
-    (!text.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(bytes)
+    if text.bytes().any(|digit| digit.is_ascii_uppercase()) {
+        return None;
+    }
+    Some(bytes)
 }

@@ -41,7 +41,8 @@ pub(crate) fn join_server_name(cluster: ClusterId) -> ServerName<'static> {
 
 /// Extracts the cluster ID from a node name or a join server name.
 pub(crate) fn requested_cluster(name: &str) -> Option<ClusterId> {
-    name.split_once('.')?.1.parse().ok()
+    let (_first_label, cluster) = name.split_once('.')?;
+    cluster.parse().ok()
 }
 
 fn dns_name(name: String) -> ServerName<'static> {

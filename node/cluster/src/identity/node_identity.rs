@@ -202,9 +202,9 @@ impl NodeIdentity {
     /// one.
     pub fn token(&self) -> Result<Option<JoinToken>, DirectoryError> {
         let Some(text) = self.directory.read(TOKEN)? else { return Ok(None) };
-        let token = String::from_utf8(text).map_err(|_| "expected one line of ASCII".to_owned());
-        let token = token.and_then(|text| text.parse());
-        token.map(Some).map_err(|reason| self.directory.corrupt(TOKEN, reason))
+        let corrupt = |reason: String| self.directory.corrupt(TOKEN, reason);
+        let text = String::from_utf8(text).map_err(|_| corrupt("expected one line of ASCII".to_owned()))?;
+        text.parse().map(Some).map_err(corrupt)
     }
 
     /// Generates a token, which takes effect once its hash is in the replicated state. Then store it with `save_token`.

@@ -47,7 +47,8 @@ impl ClusterSecret {
 
     /// Derives the key for a purpose, using HKDF-SHA256 (RFC 5869) with the cluster ID as salt.
     pub fn key(&self, cluster: ClusterId, purpose: Purpose) -> [u8; 32] {
-        expand_key(&hkdf::Salt::new(hkdf::HKDF_SHA256, &cluster.bytes()).extract(&self.0), purpose)
+        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, &cluster.bytes());
+        expand_key(&salt.extract(&self.0), purpose)
     }
 
     /// Encrypts with a random nonce, so equal inputs give different outputs.
@@ -93,12 +94,12 @@ impl ClusterSecret {
             rest.split_first_chunk().ok_or(DecryptError::TooShort { bytes: encrypted.len() })?;
         let mut body = body.to_vec();
         let aad = associated_data(purpose, name);
-        let plain = self
+        let plain_bytes = self
             .cipher(cluster, purpose)
             .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&aad[..]), &mut body)
             .map_err(|_| DecryptError::AuthenticationFailed { purpose })?
             .len();
-        body.truncate(plain);
+        body.truncate(plain_bytes);
         Ok(body)
     }
 

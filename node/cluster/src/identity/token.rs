@@ -76,8 +76,12 @@ impl JoinToken {
                 .map_err(|error| format!("join token {}: {error}", path.display()))?;
             return text.parse().map(Some).map_err(|error| format!("{}: {error}", path.display()));
         }
-        let token = variable.filter(|text| !text.trim().is_empty()).map(str::parse).transpose();
-        token.map_err(|error: String| format!("{ENV_VAR}: {error}"))
+
+        let text = variable.unwrap_or_default();
+        if text.trim().is_empty() {
+            return Ok(None);
+        }
+        text.parse().map(Some).map_err(|error| format!("{ENV_VAR}: {error}"))
     }
 
     /// The hash for the cluster to store.

@@ -46,7 +46,9 @@ impl Disk {
         fs::create_dir_all(&path)?;
         let disk = Self { path };
         disk.sync()?;
-        if let Some(parent) = disk.path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        if let Some(parent) = disk.path.parent()
+            && !parent.as_os_str().is_empty()
+        {
             fs::File::open(parent)?.sync_all()?;
         }
         Ok(disk)
@@ -55,8 +57,14 @@ impl Disk {
 
 impl Directory for Disk {
     fn names(&self) -> io::Result<Vec<String>> {
-        let names = fs::read_dir(&self.path)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
-        names.filter_map(Result::transpose).collect()
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.path)? {
+            // A name that is not UTF-8 cannot be a snapshot's.
+            if let Ok(name) = entry?.file_name().into_string() {
+                names.push(name);
+            }
+        }
+        Ok(names)
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {

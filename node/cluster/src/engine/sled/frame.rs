@@ -85,14 +85,18 @@ fn slot_tag(slot: Slot) -> u8 {
 
 /// Encodes an entry. Returns its parts in order, and its chain. Fails if the body exceeds `MAX_BODY_BYTES`.
 pub(super) fn encode_entry(record: &Record, previous_chain: u32) -> Result<(Vec<Vec<u8>>, u32), Corruption> {
-    let length = u32::try_from(record.body.len()).ok().filter(|_| record.body.len() <= MAX_BODY_BYTES);
-    let Some(length) = length else {
-        let actual = record.body.len();
-        return Err(format!("entry {}: expected at most {MAX_BODY_BYTES} bytes, got {actual}", record.index));
+    let actual = record.body.len();
+    let length = match u32::try_from(actual) {
+        Ok(length) if actual <= MAX_BODY_BYTES => length,
+        _ => {
+            let index = record.index;
+            return Err(format!("entry {index}: expected at most {MAX_BODY_BYTES} bytes, got {actual}"));
+        }
     };
+
     let chain = chain(record, previous_chain);
     let (in_first_part, rest) = record.body.split_at(record.body.len().min(PART_BYTES - HEADER_BYTES));
-    let header = [previous_chain, chain, length].map(u32::to_le_bytes);
+    let header = [previous_chain.to_le_bytes(), chain.to_le_bytes(), length.to_le_bytes()];
     let mut values = vec![[header.as_flattened(), in_first_part].concat()];
     values.extend(rest.chunks(PART_BYTES).map(<[u8]>::to_vec));
     Ok((values, chain))
@@ -139,7 +143,7 @@ impl EntryAssembler {
 
     /// Adds the next part.
     pub(super) fn add(&mut self, index: u64, part: u16, value: &[u8]) -> Result<(), Corruption> {
-        if (index, part) != (self.index, self.next_part) {
+        if index != self.index || part != self.next_part {
             let expected = self.index;
             let next = self.next_part;
             return Err(format!("expected part {next} of entry {expected}, got part {part} of {index}"));

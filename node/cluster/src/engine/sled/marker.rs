@@ -55,7 +55,9 @@ pub(super) fn load(path: &Path, owner: Owner) -> Result<Option<LogProgress>, Ope
         Err(source) => return Err(OpenError::Io { path: path.to_owned(), source }),
     };
     let format = text.lines().next().and_then(|line| parse_number(line, "tollgate-log", 10));
-    if let Some(found) = format.filter(|found| *found > u128::from(FORMAT)) {
+    if let Some(found) = format
+        && found > u128::from(FORMAT)
+    {
         return Err(OpenError::Newer { path: path.to_owned(), found, supported: FORMAT });
     }
     let (found, progress) =
@@ -90,8 +92,8 @@ fn render(owner: Owner, progress: LogProgress) -> String {
 
 fn parse(text: &str) -> Result<(Owner, LogProgress), String> {
     let (body, sum) = text.split_at(text.rfind("sum ").unwrap_or(text.len()));
-    if parse_number(sum.trim_end(), "sum", 16) != Some(u128::from(crc32fast::hash(body.as_bytes()))) {
-        let expected = crc32fast::hash(body.as_bytes());
+    let expected = crc32fast::hash(body.as_bytes());
+    if parse_number(sum.trim_end(), "sum", 16) != Some(u128::from(expected)) {
         return Err(format!("expected a last line \"sum {expected:08x}\", got {sum:?}"));
     }
     let lines: Vec<&str> = body.lines().collect();
@@ -113,5 +115,8 @@ fn parse(text: &str) -> Result<(Owner, LogProgress), String> {
 /// Parses a line of the form `name number`.
 fn parse_number(line: &str, name: &str, radix: u32) -> Option<u128> {
     let (found, digits) = line.split_once(' ')?;
-    (found == name).then(|| u128::from_str_radix(digits, radix).ok())?
+    if found != name {
+        return None;
+    }
+    u128::from_str_radix(digits, radix).ok()
 }

@@ -60,7 +60,7 @@ pub struct SledEngine {
     summary: StoreSummary,
     /// The progress recorded in the marker.
     marked: LogProgress,
-    /// Writes a higher progress to the marker, and returns it.
+    /// The background thread that is writing a higher progress to the marker. It returns that progress.
     marking: Option<JoinHandle<io::Result<LogProgress>>>,
     unsynced: bool,
     failure: Option<(io::ErrorKind, String)>,
@@ -69,6 +69,7 @@ pub struct SledEngine {
 /// A summary of the store's contents, including unsynced changes.
 #[derive(Clone, Copy, Debug, Default)]
 struct StoreSummary {
+    /// The first and last index of the stored entries.
     range: Option<(u64, u64)>,
     /// The chain of the last entry, or of the anchor. The next entry links to it.
     chain: u32,
@@ -80,6 +81,13 @@ impl StoreSummary {
     fn progress(&self) -> LogProgress {
         let purged = self.anchor.map(|anchor| anchor.index);
         LogProgress { index: self.range.map(|(_, last)| last).max(purged), votes: self.votes }
+    }
+
+    /// Records a new last entry and its chain.
+    fn push(&mut self, index: u64, chain: u32) {
+        let first = self.range.map_or(index, |(first, _)| first);
+        self.range = Some((first, index));
+        self.chain = chain;
     }
 
     /// Marks the log as empty, so that the next entry links to the anchor.
@@ -164,7 +172,8 @@ impl LogEngine for SledEngine {
 
     fn start_housekeeping(&mut self) -> io::Result<()> {
         self.guarded(|engine| {
-            if engine.unsynced || engine.marking.as_ref().is_some_and(|marking| !marking.is_finished()) {
+            let is_marking = engine.marking.as_ref().is_some_and(|marking| !marking.is_finished());
+            if engine.unsynced || is_marking {
                 return Ok(());
             }
             engine.finish_marking()?;
@@ -204,8 +213,7 @@ impl SledEngine {
             for (part, value) in (0..).zip(values) {
                 batch.insert(&frame::entry_key(record.index, part), value);
             }
-            summary.range = Some((summary.range.map_or(record.index, |(first, _)| first), record.index));
-            summary.chain = chain;
+            summary.push(record.index, chain);
         }
         self.db.apply_batch(batch).map_err(from_sled_error)?;
         self.summary = summary;
@@ -213,20 +221,29 @@ impl SledEngine {
         Ok(())
     }
 
+    /// Removes all entries after `last`, or all entries if it is `None`.
     fn remove_suffix(&mut self, last: Option<u64>) -> io::Result<()> {
-        let Some((first, mut end)) = self.summary.range.filter(|(_, end)| last < Some(*end)) else {
+        let Some((first, mut end)) = self.summary.range else { return Ok(()) };
+        if last.is_some_and(|last| last >= end) {
             return Ok(());
-        };
+        }
+
+        // The last entry that stays, if any does.
         let kept = last.filter(|last| *last >= first);
-        let anchored = self.summary.anchor.map(|anchor| anchor.index);
+        let purged = self.summary.anchor.map(|anchor| anchor.index);
+        // The last index after the removal, stored or purged. `None` is less than any index.
+        let new_last = kept.max(purged);
+
         // Lower the marker first. Otherwise a crash between the two steps would look like data loss.
         self.finish_marking()?;
-        if self.marked.index > kept.max(anchored) {
-            self.update_marker(LogProgress { index: kept.max(anchored), ..self.marked })?;
+        if self.marked.index > new_last {
+            self.update_marker(LogProgress { index: new_last, ..self.marked })?;
         }
         if self.lost_up_to().is_none() {
-            self.tip.set_durably(self.tip.index().min(kept.max(anchored).unwrap_or(0)))?;
+            let new_tip = self.tip.index().min(new_last.unwrap_or(0));
+            self.tip.set_durably(new_tip)?;
         }
+
         let lowest = kept.map_or(first, |kept| kept + 1);
         // Remove from the end, so that a crash between two batches leaves no gap.
         loop {
@@ -247,10 +264,13 @@ impl SledEngine {
         Ok(())
     }
 
+    /// Removes all entries up to and including `last`. Each batch moves the anchor to the last entry that it removes.
     fn remove_prefix(&mut self, last: u64) -> io::Result<()> {
         let Some((mut first, end)) = self.summary.range else {
-            return if self.summary.progress().index < Some(last) { self.anchor_at(last) } else { Ok(()) };
+            let is_already_purged = self.summary.progress().index.is_some_and(|purged| purged >= last);
+            return if is_already_purged { Ok(()) } else { self.anchor_at(last) };
         };
+
         while first <= last.min(end) {
             let upto = last.min(end).min(first + (REMOVE_BATCH_SIZE - 1));
             let anchor = Anchor { index: upto, chain: self.chain_of(upto)? };
@@ -276,6 +296,7 @@ impl SledEngine {
         Ok(())
     }
 
+    /// Removes a range of entries, and stores `anchor` in the same atomic batch.
     fn remove(&mut self, range: RangeInclusive<u64>, anchor: Option<Anchor>) -> io::Result<()> {
         let mut batch = Batch::default();
         let keys = frame::entry_key(*range.start(), 0)..=frame::entry_key(*range.end(), u16::MAX);
@@ -297,6 +318,7 @@ impl SledEngine {
         EntryAssembler::begin(index, &header).map(|parts| parts.chain()).map_err(corruption_error)
     }
 
+    /// Waits for the background write of the marker, if one was started.
     fn finish_marking(&mut self) -> io::Result<()> {
         if let Some(marking) = self.marking.take() {
             self.marked = marking.join().map_err(|_| io::Error::other("writing the marker panicked"))??;

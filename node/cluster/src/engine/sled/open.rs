@@ -50,10 +50,12 @@ impl SledEngine {
     pub fn open(directory: &Path, owner: Owner) -> Result<Self, OpenError> {
         let expected = marker::load(&directory.join(MARKER), owner)?;
         let lost = |found| OpenError::Lost { path: directory.to_owned(), expected, found };
+        let Some(marked) = expected else { return Err(lost(None)) };
         // Check that the file exists, because sled would create a new one.
-        let Some(marked) = expected.filter(|_| directory.join(STORE).join(STORE_FILE).exists()) else {
+        if !directory.join(STORE).join(STORE_FILE).exists() {
             return Err(lost(None));
-        };
+        }
+
         let mut engine = open_engine(directory, owner)?;
         let found = engine.summary.progress();
         if !found.covers(marked) {
@@ -73,9 +75,7 @@ impl SledEngine {
             Err(OpenError::Lost { expected: Some(expected), found: Some(found), path })
                 if found.index.is_some() && found.votes >= expected.votes =>
             {
-                Tip::open(&directory.join(TIP))
-                    .and_then(|mut tip| tip.set_durably(tip.index().max(expected.index.unwrap_or(0))))
-                    .and_then(|()| marker::store(&directory.join(MARKER), owner, found))
+                record_loss(directory, owner, expected, found)
                     .map_err(|source| OpenError::Io { path, source })?;
                 Self::open(directory, owner)
             }
@@ -92,15 +92,24 @@ impl SledEngine {
         for file in fs::read_dir(&store)? {
             File::open(file?.path())?.sync_all()?;
         }
-        for directory in
-            [Some(store.as_path()), Some(directory.as_path()), directory.parent()].into_iter().flatten()
-        {
-            File::open(directory)?.sync_all()?;
+        File::open(&store)?.sync_all()?;
+        File::open(&directory)?.sync_all()?;
+        if let Some(parent) = directory.parent() {
+            File::open(parent)?.sync_all()?;
         }
+
         marker::store(&self.marker, self.owner, LogProgress::default())?;
         self.unsynced = false;
         Ok(())
     }
+}
+
+/// Saves the expected index in the tip, then lowers the marker to what was found, so that the log can be opened.
+fn record_loss(directory: &Path, owner: Owner, expected: LogProgress, found: LogProgress) -> io::Result<()> {
+    let mut tip = Tip::open(&directory.join(TIP))?;
+    let lost_up_to = tip.index().max(expected.index.unwrap_or(0));
+    tip.set_durably(lost_up_to)?;
+    marker::store(&directory.join(MARKER), owner, found)
 }
 
 /// Returns a slot's vote count and value.
@@ -186,9 +195,12 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
     let anchor = db.get(frame::ANCHOR).map_err(from_sled_error)?;
     let anchor = anchor.map(|bytes| frame::parse_anchor(&bytes).map_err(corruption_error)).transpose()?;
     let mut summary = StoreSummary { anchor, ..StoreSummary::default() };
-    for key_slot in Slot::ALL {
-        let count = read_slot(db, key_slot)?.map_or(0, |(count, _)| count);
-        summary.votes += if key_slot == Slot::Vote { count } else { 0 };
+    // Every slot is read in order to verify its checksum.
+    for slot in Slot::ALL {
+        let votes = read_slot(db, slot)?.map_or(0, |(votes, _)| votes);
+        if slot == Slot::Vote {
+            summary.votes = votes;
+        }
     }
     summary.set_empty();
     for entry in scan(db, 0..=u64::MAX) {
@@ -204,8 +216,7 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
                 "broken checksum chain after {previous}: expected {expected:08x}, entry {index} links to {actual:08x}"
             )));
         }
-        summary.range = Some((summary.range.map_or(index, |(first, _)| first), index));
-        summary.chain = entry.chain;
+        summary.push(index, entry.chain);
     }
     Ok(summary)
 }

@@ -17,26 +17,34 @@ pub(super) fn scan(
 }
 
 fn next_entry(values: &mut Iter) -> io::Result<Option<VerifiedEntry>> {
-    let Some((index, part, value)) = next_part(values)? else { return Ok(None) };
+    let Some(StoredPart { index, part, value }) = next_part(values)? else { return Ok(None) };
     if part != 0 {
         return Err(corruption_error(format!("expected part 0 of entry {index}, got part {part}")));
     }
     let mut entry = EntryAssembler::begin(index, &value).map_err(corruption_error)?;
     while !entry.is_complete() {
         // If the values end first, `finish` reports that the entry is incomplete.
-        let Some((index, part, value)) = next_part(values)? else { break };
+        let Some(StoredPart { index, part, value }) = next_part(values)? else { break };
         entry.add(index, part, &value).map_err(corruption_error)?;
     }
     entry.finish().map(Some).map_err(corruption_error)
 }
 
-/// Returns the next value, with its entry index and part number.
-fn next_part(values: &mut Iter) -> io::Result<Option<(u64, u16, IVec)>> {
+/// One part of an entry, as sled stores it.
+struct StoredPart {
+    /// The entry's log index.
+    index: u64,
+    /// The part's number within the entry, starting at 0.
+    part: u16,
+    value: IVec,
+}
+
+fn next_part(values: &mut Iter) -> io::Result<Option<StoredPart>> {
     let Some((key, value)) = values.next().transpose().map_err(from_sled_error)? else { return Ok(None) };
     let Key::Entry { index, part } = Key::parse(&key).map_err(corruption_error)? else {
         return Err(corruption_error(format!("expected an entry key, got {:02x?}", key.to_vec())));
     };
-    Ok(Some((index, part, value)))
+    Ok(Some(StoredPart { index, part, value }))
 }
 
 pub(super) fn corruption_error(detail: Corruption) -> io::Error {

@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+/// The open tip file and the index in it. The file holds the index and its CRC-32, both big-endian.
 pub(super) struct Tip {
     file: File,
     index: u64,
@@ -41,6 +42,8 @@ impl Tip {
     fn write(&mut self, index: u64) -> io::Result<()> {
         self.index = index;
         let bytes = index.to_be_bytes();
-        self.file.write_all_at(&[&bytes[..], &crc32fast::hash(&bytes).to_be_bytes()].concat(), 0)
+        let sum = crc32fast::hash(&bytes).to_be_bytes();
+        let content = [&bytes[..], &sum].concat();
+        self.file.write_all_at(&content, 0)
     }
 }
