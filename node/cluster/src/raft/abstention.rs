@@ -28,8 +28,9 @@ impl Abstention {
         let missing = self.0.load(Ordering::Relaxed).saturating_sub(last);
         if missing == 0 {
             self.clear(); // A later truncation by a leader is not data loss.
+            return None;
         }
-        (missing > 0).then_some(missing)
+        Some(missing)
     }
 
     /// Stops abstaining, even if entries are still missing.

@@ -56,7 +56,9 @@ pub struct Written {
 /// Registers the handlers for requests that other nodes forward.
 pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
     handlers.unary_with(Method::Write, raft.clone(), |raft, _caller, message| async move {
-        Ok(pack(&write(&raft, unpack(&message)?).await?))
+        let proposal = unpack(&message)?;
+        let written = write(&raft, proposal).await?;
+        Ok(pack(&written))
     });
     handlers.unary_with(Method::ReadIndex, raft.clone(), |raft, _caller, message| async move {
         let () = unpack(&message)?;
@@ -79,12 +81,18 @@ impl Forward {
     pub(crate) fn known_leader(&self) -> Option<Leader> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let own = metrics.current_leader.and_then(|node| {
-            Some(Leader { node, member: metrics.membership_config.membership().get_node(&node)?.clone() })
+        let raft_leader = metrics.current_leader.and_then(|node| {
+            let member = metrics.membership_config.membership().get_node(&node)?;
+            Some(Leader { node, member: member.clone() })
         });
+
         let gossiped = lock(&self.gossiped_leader);
-        let newer = gossiped.as_ref().filter(|(term, _)| own.is_none() || *term > metrics.current_term);
-        newer.map(|(_, leader)| leader.clone()).or(own)
+        match &*gossiped {
+            Some((term, leader)) if raft_leader.is_none() || *term > metrics.current_term => {
+                Some(leader.clone())
+            }
+            Some(_) | None => raft_leader,
+        }
     }
 
     /// Whether this is a regional group whose Raft has stopped on this node.
@@ -218,16 +226,21 @@ impl Forward {
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership();
         let others: Vec<_> = members.nodes().filter(|(node, _)| **node != self.peers.local_id()).collect();
-        let chosen = round.checked_rem(others.len()).map(|index| others[index]);
-        chosen.map_or(LeaderLocation::Unknown, |(node, member)| self.locate(*node, member.clone()))
+        if others.is_empty() {
+            return LeaderLocation::Unknown;
+        }
+        let (node, member) = others[round % others.len()];
+        self.locate(*node, member.clone())
     }
 
     fn leader(&self) -> LeaderLocation {
         if self.raft.metrics().borrow_watched().running_state.is_err() {
             return LeaderLocation::Unknown; // A stopped Raft may still report itself as the leader. Ask other nodes.
         }
-        self.known_leader()
-            .map_or(LeaderLocation::Unknown, |Leader { node, member }| self.locate(node, member))
+        match self.known_leader() {
+            Some(Leader { node, member }) => self.locate(node, member),
+            None => LeaderLocation::Unknown,
+        }
     }
 
     fn locate(&self, node: u64, member: Member) -> LeaderLocation {
@@ -238,6 +251,7 @@ impl Forward {
     }
 }
 
+/// Where the next attempt of a call to the leader goes.
 enum LeaderLocation {
     Local,
     Remote(Target),

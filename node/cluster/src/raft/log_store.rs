@@ -55,13 +55,16 @@ impl<C: RaftTypeConfig> LogStore<C> {
     }
 
     async fn state(&self) -> io::Result<LogState<C>> {
-        let last_purged_log_id = self.read_slot(Slot::Purged)?;
+        let last_purged_log_id = self.read_slot::<LogIdOf<C>>(Slot::Purged)?;
         let last = match self.log.range()? {
             Some((_, last)) => self.log.entries(last, last.saturating_add(1)).await?.pop(),
             None => None,
         };
-        let last = last.map(|record| decode_entry::<C>(&record)).transpose()?.map(|entry| entry.log_id());
-        Ok(LogState { last_log_id: last.or_else(|| last_purged_log_id.clone()), last_purged_log_id })
+        let last_log_id = match last {
+            Some(record) => Some(decode_entry::<C>(&record)?.log_id()),
+            None => last_purged_log_id.clone(),
+        };
+        Ok(LogState { last_purged_log_id, last_log_id })
     }
 
     fn read_slot<T: DeserializeOwned>(&self, slot: Slot) -> io::Result<Option<T>> {
@@ -92,12 +95,16 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for LogStore<C> {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<C::Entry>, io::Error> {
         let records = self.log.entries(start, end).await?;
         let mut remaining = MAX_BATCH_BYTES;
-        let fitting = records.iter().enumerate().take_while(|(position, record)| {
-            let fits = *position == 0 || record.body.len() <= remaining;
+        let mut entries = Vec::new();
+        for record in &records {
+            // The first entry is always returned, even if it exceeds the limit.
+            if !entries.is_empty() && record.body.len() > remaining {
+                break;
+            }
             remaining = remaining.saturating_sub(record.body.len());
-            fits
-        });
-        fitting.map(|(_, record)| decode_entry::<C>(record)).collect()
+            entries.push(decode_entry::<C>(record)?);
+        }
+        Ok(entries)
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<C>>, io::Error> {

@@ -38,18 +38,20 @@ pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Optio
     let metrics = raft.metrics().borrow_watched().clone();
     let matched = metrics.replication.as_ref()?;
     let acked_at = metrics.heartbeat.as_ref()?;
-    let last = &metrics.membership_config;
-    let committed = last.log_id() == metrics.committed_membership_config.log_id();
+
+    let latest = &metrics.membership_config;
+    let committed = latest.log_id() == metrics.committed_membership_config.log_id();
     let location = |member: &Member| Location { region: member.region.clone(), zone: member.zone.clone() };
     let membership = Membership {
-        revision: last.log_id().map(revision).unwrap_or_default(),
+        revision: latest.log_id().map(revision).unwrap_or_default(),
         phase: if committed { Phase::Committed } else { Phase::Proposed },
-        voters: last.get_joint_config().clone(),
-        nodes: last.nodes().map(|(node, member)| (*node, location(member))).collect(),
+        voters: latest.get_joint_config().clone(),
+        nodes: latest.nodes().map(|(node, member)| (*node, location(member))).collect(),
     };
     let followers = matched.iter().map(|(node, matched)| {
         let last_response = acked_at.get(node).and_then(Option::as_ref).map(|at| at.elapsed());
-        (*node, Follower { matched: matched.as_ref().map_or(0, |position| position.index), last_response })
+        let matched = matched.as_ref().map_or(0, |position| position.index);
+        (*node, Follower { matched, last_response })
     });
     let last = metrics.last_log_index.unwrap_or(0);
     Some((membership, Replication { leader: metrics.id, last, followers: followers.collect() }))

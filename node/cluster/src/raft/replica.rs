@@ -69,7 +69,9 @@ impl Replica {
     /// Returns a copy of the state with further entries applied to it.
     pub(crate) fn state_after(&self, entries: Vec<LogEntry>) -> io::Result<State> {
         let copy = Self::new(self.copy());
-        entries.into_iter().try_for_each(|entry| copy.apply(entry).map(drop))?;
+        for entry in entries {
+            copy.apply(entry)?;
+        }
         Ok(copy.with_state(State::clone))
     }
 

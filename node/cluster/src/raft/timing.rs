@@ -47,7 +47,8 @@ pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
                 let wait = voter.election_delay(since_election, round_trip(), jitter);
                 if wait.is_zero() {
                     // Pre-vote keeps a rejoining node from disrupting a healthy cluster.
-                    _ = raft.trigger().elect(voter.voters > 1).await;
+                    let use_pre_vote = voter.voters > 1;
+                    _ = raft.trigger().elect(use_pre_vote).await;
                     election_at = Some(C::now());
                     jitter = random_jitter();
                 } else {
@@ -73,6 +74,7 @@ struct Voter {
     silence: Duration,
     /// The number of voters whose slots come before this node's.
     rank: u32,
+    /// The number of voters, including this node.
     voters: u32,
 }
 
@@ -89,12 +91,20 @@ impl Role {
         }
         let vote = state.vote_ref();
         let silent_leader = vote.is_committed().then(|| vote.leader_id().voted_for);
-        let others = || effective.voter_ids().filter(|voter| *voter != local_id);
-        let before = others().filter(|voter| *voter < local_id && Some(*voter) != silent_leader);
+
+        // The slots are in the order of node ids. The leader that went silent does not count for the rank.
+        let mut rank = 0;
+        let mut voters = 1;
+        for other in effective.voter_ids().filter(|voter| *voter != local_id) {
+            voters += 1;
+            if other < local_id && Some(other) != silent_leader {
+                rank += 1;
+            }
+        }
         Self::Voter(Voter {
             silence: state.vote_last_modified().map_or(Duration::MAX, |at| at.elapsed()),
-            rank: before.map(|_| 1).sum(),
-            voters: 1 + others().map(|_| 1).sum::<u32>(),
+            rank,
+            voters,
         })
     }
 }
@@ -108,11 +118,17 @@ impl Voter {
         }
         // A slot covers a pre-vote and a vote.
         let slot = 2 * round_trip + VOTE_PERSIST_TIME;
+        // The first attempt starts between 5% and 25% into this node's slot.
+        let offset_in_slot = slot * (25 + jitter) / 500;
         // Other voters may have received the last heartbeat one round trip later, and the vote request takes half a
         // round trip to reach them.
-        let first = LEASE + round_trip / 2 + slot * self.rank + slot * (25 + jitter) / 500;
+        let first = LEASE + round_trip / 2 + slot * self.rank + offset_in_slot;
+        // A retry waits until every voter has had its slot.
         let retry = slot * self.voters + slot * jitter / 100;
-        first.saturating_sub(self.silence).max(retry.saturating_sub(since_election.unwrap_or(Duration::MAX)))
+
+        let until_first = first.saturating_sub(self.silence);
+        let until_retry = since_election.map_or(Duration::ZERO, |since| retry.saturating_sub(since));
+        until_first.max(until_retry)
     }
 }
 

@@ -48,11 +48,18 @@ pub struct Peers {
 
 #[derive(Default)]
 struct Channels {
-    /// By node and lane: the channel, and the address that it connects to.
-    open: BTreeMap<(u64, Lane), (String, Link)>,
+    /// The open channels, by node and lane.
+    open: BTreeMap<(u64, Lane), OpenLink>,
+    /// See `Peers::set_addresses`.
     addresses: BTreeMap<u64, String>,
     /// See `Peers::set_nearby`.
     nearby: Vec<u64>,
+}
+
+/// A link and the address that it connects to.
+struct OpenLink {
+    address: String,
+    link: Link,
 }
 
 /// A channel, and the progress of its successive connections.
@@ -65,7 +72,8 @@ struct Link {
 impl Peers {
     /// Creates a client. Each new connection uses the credentials that `keys` holds at that time.
     pub fn new(keys: Keys) -> Self {
-        let members = Self {
+        // Peer relays reach their intermediate member with a client that has its own channels and no peer relays.
+        let direct = Self {
             keys,
             channels: Arc::default(),
             peer_relays: None,
@@ -76,8 +84,8 @@ impl Peers {
         };
         Self {
             channels: Arc::default(),
-            peer_relays: Some(Arc::new(PeerRelays::new(members.clone()))),
-            ..members
+            peer_relays: Some(Arc::new(PeerRelays::new(direct.clone()))),
+            ..direct
         }
     }
 
@@ -224,21 +232,25 @@ impl Peers {
             .max_encoding_message_size(method.max_request_bytes())
     }
 
+    /// Returns the link to `target`. Opens a new one if there is none, or if the node's address has changed.
     fn link(&self, target: &Target) -> Link {
         let mut channels = lock(&self.channels);
         let address = channels.addresses.get(&target.node).unwrap_or(&target.address).clone();
-        match channels.open.get(&(target.node, target.lane)) {
-            Some((known, link)) if *known == address => link.clone(),
-            _ => {
-                let progress = Progress::default();
-                if target.lane == Lane::Log {
-                    progress.include_in(&self.replication);
-                }
-                let link = Link { channel: self.open(target, address.clone(), progress.clone()), progress };
-                channels.open.insert((target.node, target.lane), (address, link.clone()));
-                link
-            }
+        let key = (target.node, target.lane);
+        if let Some(open) = channels.open.get(&key)
+            && open.address == address
+        {
+            return open.link.clone();
         }
+
+        let progress = Progress::default();
+        if target.lane == Lane::Log {
+            progress.include_in(&self.replication);
+        }
+        let channel = self.open(target, address.clone(), progress.clone());
+        let link = Link { channel, progress };
+        channels.open.insert(key, OpenLink { address, link: link.clone() });
+        link
     }
 
     /// Creates a channel that connects on the first call.

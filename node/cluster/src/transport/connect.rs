@@ -41,19 +41,23 @@ const BACKOFF_INTERVAL: Duration = Duration::from_secs(30);
 /// The nodes that gossip does not see.
 pub(super) type MissingNodes = Arc<Mutex<BTreeSet<u64>>>;
 
-/// The times of the first and the latest attempt since the last successful connection.
+/// The connection attempts since the last successful one.
 #[derive(Debug, Default)]
-pub(super) struct Attempts(Option<(Instant, Instant)>);
+pub(super) struct Attempts {
+    first_at: Option<Instant>,
+    last_at: Option<Instant>,
+}
 
 impl Attempts {
     /// Returns whether an attempt is allowed now, and records it if so.
     fn try_start(&mut self, now: Instant, is_missing: impl FnOnce() -> bool) -> bool {
-        let (first, last) = self.0.get_or_insert((now, now));
-        let has_failed_for_long = *last - *first >= BACK_OFF_AFTER;
-        if has_failed_for_long && now - *last < BACKOFF_INTERVAL && is_missing() {
+        let first_at = *self.first_at.get_or_insert(now);
+        let last_at = self.last_at.unwrap_or(now);
+        let has_failed_for_long = last_at - first_at >= BACK_OFF_AFTER;
+        if has_failed_for_long && now - last_at < BACKOFF_INTERVAL && is_missing() {
             return false;
         }
-        *last = now;
+        self.last_at = Some(now);
         true
     }
 }
@@ -103,7 +107,8 @@ impl Service<Uri> for Connector {
             let is_missing = || lock(&connector.missing).contains(&connector.node);
             if !attempts().try_start(Instant::now(), is_missing) {
                 let error = io::Error::other("the node has been unreachable for a while; backing off");
-                return Err(unreachable(&connector.tls_params().0, &connector.address, &error));
+                let (name, _config) = connector.tls_params();
+                return Err(unreachable(&name, &connector.address, &error));
             }
             let connected = connector.connect_node().await;
             if connected.is_ok() {
@@ -143,13 +148,13 @@ impl Connector {
         let (name, config) = self.tls_params();
         let stream =
             connect_tcp(&self.address).await.map_err(|error| unreachable(&name, &self.address, &error))?;
-        tls_handshake(Either::Left(stream), (&self.address, name), config).await
+        tls_handshake(Either::Left(stream), &self.address, name, config).await
     }
 
     async fn connect_by_peer_relay(&self) -> Option<TlsStream<PeerStream>> {
         let stream = self.peer_relays.as_ref()?.open((self.node, self.lane), &self.address).await?;
         let (name, config) = self.tls_params();
-        let result = tls_handshake(Either::Right(stream), (&self.address, name), config).await;
+        let result = tls_handshake(Either::Right(stream), &self.address, name, config).await;
         result.inspect_err(|error| tracing::debug!("cannot connect through another member: {error}")).ok()
     }
 
@@ -160,6 +165,7 @@ impl Connector {
         (name.server_name(), Arc::clone(&tls.client))
     }
 
+    /// Logs the outcome of a connection attempt if it differs from the previous outcome.
     fn log_change(&self, error: Option<&DialError>) {
         let current = error.map(|error| error.reason.clone());
         let previous = std::mem::replace(&mut *lock(&self.last_error), current.clone());
@@ -181,12 +187,13 @@ pub(super) async fn connect(
     config: Arc<ClientConfig>,
 ) -> Result<TlsStream<TcpStream>, DialError> {
     let stream = connect_tcp(address).await.map_err(|error| unreachable(&name, address, &error))?;
-    tls_handshake(stream, (address, name), config).await
+    tls_handshake(stream, address, name, config).await
 }
 
 async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
-    (address, name): (&str, ServerName<'static>),
+    address: &str,
+    name: ServerName<'static>,
     config: Arc<ClientConfig>,
 ) -> Result<TlsStream<S>, DialError> {
     let result = TlsConnector::from(config).connect(name.clone(), stream).await;

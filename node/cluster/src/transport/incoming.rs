@@ -98,6 +98,7 @@ async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
     let _stopped = stop.wait_for(|stop| *stop).await;
 }
 
+/// Performs the TLS handshake of each new connection, and passes the connection to its service.
 struct ConnectionAcceptor {
     keys: Keys,
     queues: ServiceQueues,
@@ -130,7 +131,9 @@ impl ConnectionAcceptor {
         let hello = start.client_hello();
         let tls = self.keys.current();
         let requested = hello.server_name().and_then(requested_cluster);
-        if let Some(requested) = requested.filter(|requested| *requested != tls.name.cluster) {
+        if let Some(requested) = requested
+            && requested != tls.name.cluster
+        {
             let local_name = tls.name;
             tracing::warn!(%address, "a client requested cluster {requested}, but this is {local_name}");
         }
@@ -143,8 +146,10 @@ impl ConnectionAcceptor {
         } else {
             (Arc::clone(&tls.peers), &self.queues.peers, permit)
         };
+
         let stream = start.into_stream(config).await?;
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let (_socket, session) = stream.get_ref();
+        let certificate = session.peer_certificates().and_then(|chain| chain.first());
         let name = certificate.map(NodeName::from_certificate).transpose().map_err(io::Error::other)?;
         let stopped = Box::pin(wait_for_stop(self.stop.clone()));
         let peer = PeerInfo { address, name, progress: Progress::default() };

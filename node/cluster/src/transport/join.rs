@@ -77,12 +77,12 @@ pub async fn join(
         tracing::warn!(address, "join attempt failed: {error}");
         tried.push((address.clone(), error));
     }
-    Err(match tried.pop() {
-        Some((address, reason)) if wrong_clusters == tried.len() + 1 => {
-            JoinError::WrongCluster { address, reason: reason.to_string() }
-        }
-        last => JoinError::Unavailable { tried: tried.into_iter().chain(last).collect() },
-    })
+
+    let all_wrong_clusters = wrong_clusters == tried.len();
+    if all_wrong_clusters && let Some((address, reason)) = tried.pop() {
+        return Err(JoinError::WrongCluster { address, reason: reason.to_string() });
+    }
+    Err(JoinError::Unavailable { tried })
 }
 
 /// Resolves the names to all their addresses, in order. Excludes this node's own address, because one name may cover
@@ -91,13 +91,17 @@ async fn resolve_all(names: &[String], own: &str) -> Vec<String> {
     let mut resolved = Vec::new();
     let mut seen = BTreeSet::new();
     for name in names {
-        let found = match lookup_host(name).await {
+        let found: Vec<String> = match lookup_host(name).await {
             Ok(found) => found.map(|address| address.to_string()).collect(),
             // Keep the name, so that the connection attempt reports the lookup error.
             Err(_) => vec![name.clone()],
         };
-        resolved
-            .extend(found.into_iter().filter(|candidate| candidate != own && seen.insert(candidate.clone())));
+        for address in found {
+            if address != own && !seen.contains(&address) {
+                seen.insert(address.clone());
+                resolved.push(address);
+            }
+        }
     }
     resolved
 }

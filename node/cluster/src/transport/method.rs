@@ -53,6 +53,13 @@ const MIB: usize = 1 << 20;
 /// Allowance for the framing around the largest payload.
 const FRAMING_BYTES: usize = 64 * KIB;
 
+/// A method's gRPC path and its limits.
+struct MethodSpec {
+    path: &'static str,
+    max_request_bytes: usize,
+    deadline_s: u64,
+}
+
 impl Method {
     pub(crate) const ALL: [Self; 15] = [
         Self::Append,
@@ -79,20 +86,17 @@ impl Method {
 
     /// Returns the gRPC path, which is also the method's name in logs and metrics.
     pub fn path(self) -> &'static str {
-        let (path, _, _) = self.spec();
-        path
+        self.spec().path
     }
 
     /// Maximum size of a request message.
     pub(crate) fn max_request_bytes(self) -> usize {
-        let (_, max_bytes, _) = self.spec();
-        max_bytes
+        self.spec().max_request_bytes
     }
 
     /// The server-side timeout for one response. The caller's own timeout is often shorter.
     pub(crate) fn deadline(self) -> Duration {
-        let (_, _, deadline_s) = self.spec();
-        Duration::from_secs(deadline_s)
+        Duration::from_secs(self.spec().deadline_s)
     }
 
     /// Whether the response waits until log entries are replicated.
@@ -106,9 +110,8 @@ impl Method {
         matches!(self, Self::Snapshot | Self::Fetch).then_some(Duration::from_secs(30))
     }
 
-    /// The path, the maximum request size in bytes and the deadline in seconds.
-    fn spec(self) -> (&'static str, usize, u64) {
-        match self {
+    fn spec(self) -> MethodSpec {
+        let (path, max_request_bytes, deadline_s) = match self {
             // At least one entry always fits, because no entry is larger than a command.
             Self::Append => ("/tollgate.Raft/Append", 32 * MIB, 30),
             Self::AppendOnce => ("/tollgate.Raft/AppendOnce", 32 * MIB, 10),
@@ -125,7 +128,8 @@ impl Method {
             Self::Offer => ("/tollgate.Raft/Offer", 2 * MIB, 10),
             Self::Fetch => ("/tollgate.Raft/Fetch", 2 * MIB, 30),
             Self::Relay => ("/tollgate.Node/Relay", 64 * MIB, 30),
-        }
+        };
+        MethodSpec { path, max_request_bytes, deadline_s }
     }
 }
 

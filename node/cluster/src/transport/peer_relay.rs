@@ -48,6 +48,7 @@ pub(super) const MAX_CHUNK_BYTES: usize = 64 << 10;
 pub(super) struct PeerRelays {
     /// The client for intermediate members. It uses direct connections only.
     members: Peers,
+    /// By target node: when the last attempt to open a peer relay failed.
     failed_at: Mutex<BTreeMap<u64, Instant>>,
 }
 
@@ -73,13 +74,15 @@ impl PeerRelays {
             .map(|(member, address)| self.open_through(Target { node: member, address, lane }, node).boxed())
             .collect();
         let found = if attempts.is_empty() { None } else { select_ok(attempts).await.ok() };
-        let Some(((through, responses, local_end, remote_end), _others)) = found else {
+        let Some((tunnel, _other_attempts)) = found else {
             lock(&self.failed_at).insert(node, Instant::now());
             return None;
         };
+
+        let OpenTunnel { through, responses, local_end, incoming } = tunnel;
         lock(&self.failed_at).remove(&node);
         tracing::info!(node, through, "no direct connection: connected through another member");
-        tokio::spawn(forward_responses(responses, remote_end, address.to_owned()));
+        tokio::spawn(forward_responses(responses, incoming, address.to_owned()));
         Some(local_end)
     }
 
@@ -91,12 +94,21 @@ impl PeerRelays {
         let messages = stream::once(ready(pack(&node))).chain(outgoing);
         let responses =
             self.members.stream(&member, Method::PeerRelay, messages, 2 * CONNECT_TIMEOUT).await?;
-        Ok((member.node, responses, local_end, incoming))
+        Ok(OpenTunnel { through: member.node, responses, local_end, incoming })
     }
 }
 
-/// The intermediate member's id, its responses, the local end of the tunnel, and the writer that feeds that end.
-type OpenTunnel = (u64, ResponseStream, DuplexStream, WriteHalf<DuplexStream>);
+/// A tunnel that an intermediate member has accepted.
+struct OpenTunnel {
+    /// The intermediate member's id.
+    through: u64,
+    /// The bytes that the member forwards from the target.
+    responses: ResponseStream,
+    /// The end of the tunnel that this node uses as its connection.
+    local_end: DuplexStream,
+    /// The writer whose bytes arrive at `local_end`.
+    incoming: WriteHalf<DuplexStream>,
+}
 
 /// Copies responses into the tunnel until either side closes it or a direct connection is possible again.
 async fn forward_responses(mut responses: ResponseStream, mut to: WriteHalf<DuplexStream>, address: String) {
@@ -148,8 +160,11 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
 
 /// Connects to the node whose id is in the first message.
 async fn connect_to_target(peers: &Peers, messages: &mut Messages) -> Result<TcpStream, Refusal> {
-    let first = timeout(CONNECT_TIMEOUT, messages.next()).await.ok().flatten();
-    let node: u64 = unpack(&first.ok_or_else(|| Refusal::malformed("the detour request names no node"))??)?;
+    let Ok(Some(first)) = timeout(CONNECT_TIMEOUT, messages.next()).await else {
+        return Err(Refusal::malformed("the detour request names no node"));
+    };
+    let node: u64 = unpack(&first?)?;
+
     let address = peers.addresses().remove(&node);
     let address = address.ok_or_else(|| Refusal::failed(format!("the address of node {node} is unknown")))?;
     match timeout(CONNECT_TIMEOUT, connect_tcp(&address)).await {

@@ -82,14 +82,17 @@ impl PeerService {
         }
     }
 
+    /// Finds the method's handler in the group that the call is addressed to.
     fn handler(&self, request: &http::Request<Body>, method: Method) -> Result<Option<Handler>, Refusal> {
         let Some(group) = request.headers().get(GROUP_HEADER) else {
             return Ok(self.handlers.get(method).cloned());
         };
-        let group = group.to_str().ok().and_then(|text| text.parse().ok());
+        let group: Option<u32> = group.to_str().ok().and_then(|text| text.parse().ok());
         let groups = lock(self.handlers.groups());
-        let unknown_group = || Refusal::busy("this node does not run that regional group");
-        Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(unknown_group)?.get(method).cloned())
+        let Some(handlers) = group.and_then(|group| groups.get(&group)) else {
+            return Err(Refusal::busy("this node does not run that regional group"));
+        };
+        Ok(handlers.get(method).cloned())
     }
 
     /// Checks the call header against the caller's certificate and this node's identity. Returns the method and the
@@ -121,6 +124,7 @@ fn no_such_call(path: &str) -> Refusal {
     Refusal::NoSuchCall { path: path.to_owned() }
 }
 
+/// Adapts a unary handler to tonic, and applies the method's deadline.
 struct Unary {
     handler: UnaryHandler,
     caller: Caller,
@@ -147,6 +151,7 @@ impl UnaryService<Bytes> for Unary {
     }
 }
 
+/// Adapts a streaming handler to tonic, and applies the method's idle timeout.
 struct Bidirectional {
     handler: StreamingHandler,
     caller: Caller,

@@ -58,7 +58,8 @@ impl RoundTripTimes {
 /// Pings each target once and records the round-trip times.
 pub(crate) async fn measure(peers: &Peers, targets: &[Target]) {
     let pings = targets.iter().map(|target| async { (target.node, ping(peers, target).await) });
-    peers.round_trips().record(&join_all(pings).await.into_iter().collect());
+    let round = join_all(pings).await.into_iter().collect();
+    peers.round_trips().record(&round);
 }
 
 /// Returns the round-trip time to a node, or `None` if it does not respond.
@@ -66,7 +67,10 @@ pub(crate) async fn ping(peers: &Peers, target: &Target) -> Option<Duration> {
     let started = Instant::now();
     let response = peers.call(target, Method::Ping, Bytes::new(), PING_TIMEOUT).await;
     // Older versions do not support `Ping`, but their refusal takes just as long.
-    matches!(response, Ok(_) | Err(CallError::Refused(Refusal::NoSuchCall { .. }))).then(|| started.elapsed())
+    match response {
+        Ok(_) | Err(CallError::Refused(Refusal::NoSuchCall { .. })) => Some(started.elapsed()),
+        Err(_) => None,
+    }
 }
 
 /// Registers the handler for pings.

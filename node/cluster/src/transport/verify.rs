@@ -141,6 +141,9 @@ impl fmt::Display for UnexpectedPeer {
             Ok(name) => write!(f, "the peer claims to be node {} of this cluster", name.node)?,
             Err(unreadable) => f.write_str(unreadable)?,
         }
-        cause.iter().try_for_each(|cause| write!(f, " ({cause})"))
+        if let Some(cause) = cause {
+            write!(f, " ({cause})")?;
+        }
+        Ok(())
     }
 }

@@ -98,8 +98,8 @@ where
     });
 }
 
-/// A wallet repeats its batch until it has the response. While either may still be in transit, a copy would only delay
-/// the next batch.
+/// Drops repeated batches while the connection is busy with a large message. A wallet repeats its batch until it has
+/// the response. While the batch or the response may still be in transit, a copy would only delay the next batch.
 fn without_early_copies(
     requests: impl Stream<Item = WalletMessage>,
     connection: Progress,
@@ -107,7 +107,8 @@ fn without_early_copies(
     let mut previous = None;
     requests.filter(move |request| {
         let id = (request.batch.session, request.batch.sequence);
-        let is_copy = previous.replace(id) == Some(id);
+        let is_copy = previous == Some(id);
+        previous = Some(id);
         let is_busy = connection.last_at().is_some_and(|at| at.elapsed() < BUSY_TIME);
         future::ready(!(is_copy && is_busy))
     })

@@ -33,6 +33,8 @@ pub(super) enum Message {
 const HEADER_TAG: u8 = b'H';
 const CHUNK_TAG: u8 = b'P';
 const END_TAG: u8 = b'E';
+/// The length of what precedes a chunk's payload: tag and checksum.
+const CHUNK_PREFIX_BYTES: usize = 1 + 4;
 /// The length of the trailer: tag, snapshot length and checksum.
 const END_BYTES: usize = 1 + 8 + 4;
 
@@ -62,7 +64,7 @@ pub(super) fn decode(message: &Bytes) -> Result<Message, Refusal> {
                 let text = format!("a snapshot chunk has checksum {found:08x}, expected {expected:08x}");
                 return Err(Refusal::malformed(text));
             }
-            Ok(Message::Chunk(message.slice(5..)))
+            Ok(Message::Chunk(message.slice(CHUNK_PREFIX_BYTES..)))
         }
         Some(&END_TAG) if message.len() == END_BYTES => {
             let mut fields = &message[1..];
@@ -100,7 +102,7 @@ impl ChunkVerifier {
     /// Verifies the received chunks against the header's length and the trailer's length and checksum.
     pub(super) fn finish(self, bytes: u64, checksum: u32) -> Result<(), Refusal> {
         let found = self.checksum.finalize();
-        if (self.bytes, self.bytes, found) == (self.expected, bytes, checksum) {
+        if self.bytes == self.expected && self.bytes == bytes && found == checksum {
             return Ok(());
         }
         Err(Refusal::malformed(format!(

@@ -38,6 +38,7 @@ struct FetchRequest {
 /// The state of a download, which is preserved across reconnects.
 struct Download {
     request: FetchRequest,
+    /// The file being written and the verifier of its chunks, once the header has arrived.
     partial: Option<(SnapshotWriter, ChunkVerifier)>,
     last_chunk_at: Instant,
 }
@@ -72,6 +73,7 @@ pub(super) async fn download(
 }
 
 impl Download {
+    /// Opens a stream to `source` and receives the missing chunks.
     async fn resume(
         &mut self,
         peers: &Peers,
@@ -83,25 +85,30 @@ impl Download {
         let connection = peers.progress(source);
         while let Ok(Some(message)) = progress::timeout(&[&connection], CHUNK_TIMEOUT, messages.next()).await
         {
-            self.partial = Some(match (chunks::decode(&message?)?, self.partial.take()) {
+            let message = chunks::decode(&message?)?;
+            let partial = match (message, self.partial.take()) {
+                // A resumed stream repeats the header.
                 (Message::Header(_), Some(partial)) if self.request.parts > 0 => partial,
                 (Message::Header(header), _) => {
                     self.request.of.meta = header.meta;
                     let snapshots = snapshots.clone();
-                    (blocking(move || snapshots.begin()).await?, ChunkVerifier::new(header.bytes))
+                    let writer = blocking(move || snapshots.begin()).await?;
+                    (writer, ChunkVerifier::new(header.bytes))
                 }
                 (Message::Chunk(bytes), Some((writer, mut verifier))) => {
                     verifier.add(&bytes)?;
                     self.request.parts += 1;
                     self.last_chunk_at = Instant::now();
-                    (blocking(move || write(writer, &bytes)).await?, verifier)
+                    let writer = blocking(move || write(writer, &bytes)).await?;
+                    (writer, verifier)
                 }
                 (Message::End { bytes, checksum }, Some((writer, verifier))) => {
                     verifier.finish(bytes, checksum)?;
                     return Ok(blocking(move || writer.finish()).await?);
                 }
                 (_, None) => return Err(Refusal::malformed("expected the snapshot header first").into()),
-            });
+            };
+            self.partial = Some(partial);
         }
         Err(CallError::broken("the snapshot stream ended early"))
     }
@@ -126,6 +133,7 @@ async fn snapshot_at_least(
     HandlerContext { raft, .. }: &HandlerContext,
     wanted: &SnapshotMetadata,
 ) -> Result<SnapshotMetadata, Refusal> {
+    // Log ids are optional, and `None` is less than any id.
     if raft.metrics().borrow_watched().last_applied < wanted.last_log_id {
         return Err(Refusal::failed("this node has not applied the requested entries yet"));
     }

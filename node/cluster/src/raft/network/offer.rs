@@ -76,9 +76,12 @@ pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
 fn vote_if_done(raft: &Raft<Types, StateMachine>, offer: &Offer) -> Option<VoteOf<Types>> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
-    (metrics.vote > offer.vote || metrics.last_applied >= offer.meta.last_log_id).then_some(metrics.vote)
+    let knows_newer_leader = metrics.vote > offer.vote;
+    let has_caught_up = metrics.last_applied >= offer.meta.last_log_id;
+    if knows_newer_leader || has_caught_up { Some(metrics.vote) } else { None }
 }
 
+/// The follower's side of offers. It runs at most one transfer at a time.
 struct OfferReceiver {
     context: HandlerContext,
     transfer: Mutex<Option<Transfer>>,
@@ -94,17 +97,17 @@ impl OfferReceiver {
     /// Starts a transfer unless one is running, and records the leader's vote.
     fn ensure_transfer(self: &Arc<Self>, offer: &Offer) {
         let mut transfer = lock(&self.transfer);
-        let running = transfer.take().map(|previous| previous.task).filter(|task| !task.is_finished());
-        let task =
-            running.unwrap_or_else(|| tokio::spawn(Arc::clone(self).download_and_install(offer.clone())));
+        let task = match transfer.take() {
+            Some(previous) if !previous.task.is_finished() => previous.task,
+            Some(_) | None => tokio::spawn(Arc::clone(self).download_and_install(offer.clone())),
+        };
         *transfer = Some(Transfer { vote: offer.vote, task });
     }
 
     async fn download_and_install(self: Arc<Self>, offer: Offer) {
         let HandlerContext { raft, snapshots, peers, region, .. } = &self.context;
-        if offer.meta.last_membership.nodes().any(|(_, member)| member.region != *region)
-            && peers.nearby().is_empty()
-        {
+        let spans_regions = offer.meta.last_membership.nodes().any(|(_, member)| member.region != *region);
+        if spans_regions && peers.nearby().is_empty() {
             tokio::time::sleep(GOSSIP_WAIT).await;
         }
         for source in sources(&offer, (peers.local_id(), region), &peers.nearby()) {
@@ -135,7 +138,8 @@ fn sources(offer: &Offer, (local_id, region): (u64, &str), nearby: &[u64]) -> Ve
     let known = members.nodes().filter(|(_, member)| member.region == region).map(|(node, _)| *node);
     let in_region: BTreeSet<u64> = known.chain(nearby.iter().copied()).collect();
     let is_leader_remote = !in_region.contains(&leader);
-    let first = in_region
+    // If the leader is in this region, it is the only source.
+    let local_sources = in_region
         .into_iter()
         .filter(|node| is_leader_remote && *node != local_id)
         .sample(&mut rand::rng(), MAX_LOCAL_SOURCES);
@@ -144,7 +148,7 @@ fn sources(offer: &Offer, (local_id, region): (u64, &str), nearby: &[u64]) -> Ve
         let address = members.get_node(&node).map(|member| member.address.clone()).unwrap_or_default();
         Target { node, address, lane: Lane::Snapshot }
     };
-    first.into_iter().chain([leader]).map(target).collect()
+    local_sources.into_iter().chain([leader]).map(target).collect()
 }
 
 #[cfg(test)]

@@ -66,8 +66,10 @@ fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
         });
         let responses = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
         // `StreamAppendError` has no conflict hint, which older releases could not decode.
-        let responses = responses
-            .map(|response| Ok(pack(&response.map_err(Refusal::failed)?.map_err(StreamAppendError::from))));
+        let responses = responses.map(|response| {
+            let result = response.map_err(Refusal::failed)?;
+            Ok(pack(&result.map_err(StreamAppendError::from)))
+        });
         Ok(Box::pin(responses) as Messages)
     });
 }

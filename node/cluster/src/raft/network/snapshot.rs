@@ -21,6 +21,7 @@ use crate::transport::envelope::unpack;
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Method, Refusal, progress};
 
+/// Where a stream of chunks leaves its read error for the sender to find.
 pub(super) type SharedError = Arc<Mutex<Option<io::Error>>>;
 
 /// Sends a snapshot and waits until it is installed.
@@ -52,22 +53,31 @@ pub(super) async fn send(
     unpack(&response).map_err(|error| NetworkError::from_string(error).into())
 }
 
+/// The state of `chunk_stream` between two chunks.
+struct ChunkReader {
+    file: SnapshotFile,
+    total_bytes: u64,
+    checksum: crc32fast::Hasher,
+    read_error: SharedError,
+}
+
 /// Streams the chunks and the trailer. On a read error, stores it in `read_error` and ends without a trailer.
 pub(super) fn chunk_stream(
     file: SnapshotFile,
     read_error: SharedError,
 ) -> impl Stream<Item = Bytes> + Send + 'static {
-    let totals = (0, crc32fast::Hasher::new());
-    stream::unfold(Some((file, totals, read_error)), |open| async move {
-        let (file, (total, mut checksum), read_error) = open?;
+    let reader = ChunkReader { file, total_bytes: 0, checksum: crc32fast::Hasher::new(), read_error };
+    stream::unfold(Some(reader), |reader| async move {
+        let ChunkReader { file, mut total_bytes, mut checksum, read_error } = reader?;
         match read_chunk(file).await {
             Ok((_file, chunk)) if chunk.is_empty() => {
-                Some((chunks::encode_end(total, checksum.finalize()), None))
+                Some((chunks::encode_end(total_bytes, checksum.finalize()), None))
             }
             Ok((file, chunk)) => {
                 checksum.update(&chunk);
-                let totals = (total + chunk.len() as u64, checksum);
-                Some((chunks::encode_chunk(&chunk), Some((file, totals, read_error))))
+                total_bytes += chunk.len() as u64;
+                let reader = ChunkReader { file, total_bytes, checksum, read_error };
+                Some((chunks::encode_chunk(&chunk), Some(reader)))
             }
             Err(error) => {
                 *lock(&read_error) = Some(error);
@@ -124,7 +134,8 @@ pub(super) async fn receive(
 
 async fn next_message(messages: &mut Messages) -> Result<Message, Refusal> {
     let truncated = || Refusal::malformed("the snapshot stream ended early");
-    chunks::decode(&messages.next().await.ok_or_else(truncated)??)
+    let message = messages.next().await.ok_or_else(truncated)??;
+    chunks::decode(&message)
 }
 
 pub(super) fn write(mut writer: SnapshotWriter, bytes: &[u8]) -> io::Result<SnapshotWriter> {
