@@ -204,6 +204,7 @@ impl PeerSession {
         }
     }
 
+    /// Whether a counter is new: above the highest one, or within the replay window and not received yet.
     fn is_fresh(&self, counter: u64) -> bool {
         match self.highest.checked_sub(counter) {
             None => true,

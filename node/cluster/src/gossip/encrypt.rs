@@ -107,7 +107,10 @@ impl Keyring {
 
     /// Returns the accepted key with this ID.
     pub(super) fn find(&self, id: u64) -> Option<&Key> {
-        [Some(&self.send), self.also.as_ref()].into_iter().flatten().find(|key| key.id == id)
+        if self.send.id == id {
+            return Some(&self.send);
+        }
+        self.also.as_ref().filter(|key| key.id == id)
     }
 }
 
@@ -166,12 +169,16 @@ impl Header {
     /// Returns `None` if the format version is unknown.
     pub(super) fn parse(bytes: &[u8; HEADER_LEN]) -> Option<Self> {
         let (version, rest) = bytes.split_first()?;
+        if *version != VERSION {
+            return None;
+        }
+
         let (key_id, rest) = rest.split_first_chunk()?;
         let (sender, rest) = rest.split_first_chunk()?;
         let (session, rest) = rest.split_first_chunk()?;
         let (counter, rest) = rest.split_first_chunk()?;
         let time_ms = rest.first_chunk()?;
-        (*version == VERSION).then_some(Self {
+        Some(Self {
             key_id: u64::from_be_bytes(*key_id),
             sender: u64::from_be_bytes(*sender),
             session: *session,

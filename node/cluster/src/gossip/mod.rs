@@ -203,7 +203,8 @@ impl Gossip {
         let now_ms = unix_ms();
         self.local_status.send_if_modified(|status| {
             status.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
-            status.unhealthy.insert(backend.to_owned(), until_ms) != Some(until_ms)
+            let previous = status.unhealthy.insert(backend.to_owned(), until_ms);
+            previous != Some(until_ms)
         });
     }
 
@@ -214,13 +215,18 @@ impl Gossip {
 
     /// Immediately announces whether this node accepts requests.
     pub fn announce_serving_state(&self, state: ServingState) {
-        self.local_status.send_if_modified(|status| mem::replace(&mut status.serving_state, state) != state);
+        self.local_status.send_if_modified(|status| {
+            let previous = mem::replace(&mut status.serving_state, state);
+            previous != state
+        });
     }
 
     /// Immediately announces this node's regional groups, each with the term in which it leads the group, or 0.
     pub fn announce_groups(&self, groups: &BTreeMap<u32, u64>) {
-        self.local_status
-            .send_if_modified(|status| mem::replace(&mut status.groups, groups.clone()) != *groups);
+        self.local_status.send_if_modified(|status| {
+            let previous = mem::replace(&mut status.groups, groups.clone());
+            previous != *groups
+        });
     }
 
     /// Gossips once with each of these addresses.

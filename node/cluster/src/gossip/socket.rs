@@ -55,7 +55,8 @@ pub(super) struct SocketStats {
 
 impl SocketStats {
     pub(super) fn dropped(&self) -> Vec<(DropReason, u64)> {
-        DropReason::ALL.map(|reason| (reason, self.dropped[reason as usize].load(Ordering::Relaxed))).to_vec()
+        let count = |reason: DropReason| self.dropped[reason as usize].load(Ordering::Relaxed);
+        DropReason::ALL.into_iter().map(|reason| (reason, count(reason))).collect()
     }
 
     fn count_unsent(&self) {
@@ -104,6 +105,7 @@ struct EncryptedSocket {
     buffer: Box<[u8]>,
     /// The sender and datagram length of the message that the codec is decoding.
     in_codec: Option<(SocketAddr, usize)>,
+    /// The number of consecutive receive errors.
     errors: u32,
 }
 

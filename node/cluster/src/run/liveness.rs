@@ -18,7 +18,7 @@ const GRACE_INTERVAL: Duration = Duration::from_secs(3);
 /// The incarnation of each node, as it was at least `GRACE_INTERVAL` ago.
 pub(super) type PastIncarnations = Arc<Mutex<BTreeMap<u64, u64>>>;
 
-/// Runs for as long as the node does.
+/// Keeps `past` up to date for as long as the node runs.
 pub(super) async fn track_incarnations(replica: Replica, past: PastIncarnations) {
     loop {
         let current = replica
@@ -38,8 +38,10 @@ impl Node {
         let view = self.gossip.peers();
         let view = view.borrow();
         let past = lock(&self.past_incarnations);
-        let is_live =
-            |(id, incarnation): &(u64, u64)| view.contains_key(id) || past.get(id) != Some(incarnation);
+        let is_live = |(id, incarnation): &(u64, u64)| {
+            let has_just_started = past.get(id) != Some(incarnation);
+            view.contains_key(id) || has_just_started
+        };
         members.into_iter().filter(is_live).map(|(id, _)| id).collect()
     }
 }

@@ -58,6 +58,7 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
 use crate::regional::{self, Groups};
 use crate::state::Proposal;
+use crate::state::ciphertext::Ciphertext;
 use crate::state::cluster::{Change, Setting};
 use crate::state::nodes::NodeStart;
 use crate::sync::lock;
@@ -99,6 +100,7 @@ impl Node {
         let gossip = Arc::new(start_gossip(&settings, &started)?);
         let Started { identity, member, keys, global, peer_query, group_handlers, server } = started;
         let Consensus { peers, raft, forward, replica, events, .. } = &global;
+
         let groups = Groups::new(regional::Setup {
             data: settings.data.clone(),
             identity: Arc::clone(&identity),
@@ -118,6 +120,7 @@ impl Node {
             forward: forward.clone(),
             peer_query: peer_query.clone(),
         };
+
         let past_incarnations = Arc::default();
         let mut tasks = vec![
             tokio::spawn(upgrade.run()),
@@ -167,8 +170,8 @@ impl Node {
 
     /// Sets the rules of regional quota for the whole cluster, in the background.
     pub fn set_region_rules(&self, rules: Rules) {
-        lock(&self.tasks)
-            .push(tokio::spawn(regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules)));
+        let set_rules = regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules);
+        lock(&self.tasks).push(tokio::spawn(set_rules));
     }
 
     /// Waits until the applied state would survive a crash, even if the node then cannot reach a leader.
@@ -327,7 +330,7 @@ fn start_gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartE
     let name = lock(&started.identity).name();
     // The seeds also include the members' last known addresses.
     let mut seeds = settings.join.clone();
-    let known = started.global.replica.position().1;
+    let (_last_applied, known) = started.global.replica.position();
     seeds.extend(known.membership().nodes().map(|(_, member)| member.address.clone()));
     seeds.retain(|seed| *seed != started.member.address);
     let advertise = settings.listener.advertise.as_deref().map(resolve).transpose()?;
@@ -367,15 +370,16 @@ fn keyring(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Keyring {
         state.cluster().map(|cluster| cluster.secrets.gossip_keys.clone()).unwrap_or_default()
     });
     let mut keys: Vec<Key> = Vec::new();
-    for stored in &encrypted {
-        match secret.decrypt(name.cluster, Purpose::GossipKeys, &stored.0) {
+    for Ciphertext(stored) in &encrypted {
+        match secret.decrypt(name.cluster, Purpose::GossipKeys, stored) {
             Ok(bytes) => keys.extend(derive_key(&bytes, name.cluster)),
             Err(reason) => tracing::error!("cannot decrypt a stored gossip key: {reason}"),
         }
     }
-    let first = secret.key(name.cluster, Purpose::GossipKeys);
+
+    let initial = secret.key(name.cluster, Purpose::GossipKeys);
     let send =
-        keys.pop().or_else(|| derive_key(&first, name.cluster)).expect("32 bytes are enough for a key");
+        keys.pop().or_else(|| derive_key(&initial, name.cluster)).expect("32 bytes are enough for a key");
     Keyring { send, also: keys.pop() }
 }
 
@@ -385,6 +389,7 @@ fn derive_key(secret: &[u8], cluster: ClusterId) -> Option<Key> {
         .ok()
 }
 
+/// After each change to the cluster settings, switches to the current gossip keys and removes a replaced join token.
 async fn track_key_rotation(
     replica: Replica,
     identity: Arc<Mutex<NodeIdentity>>,
@@ -408,6 +413,7 @@ async fn track_key_rotation(
     }
 }
 
+/// Passes the index of the last applied entry to gossip, once per round.
 async fn publish_applied_index(raft: Raft<Types, StateMachine>, gossip: Arc<Gossip>) {
     let mut ticker = tokio::time::interval(gossip::Config::INTERVAL);
     loop {
@@ -422,7 +428,10 @@ async fn register_start(forward: Forward, node_start: NodeStart) {
     loop {
         let proposal = Proposal::RecordStart(Box::new(node_start.clone()));
         match forward.write_idempotent(proposal, WRITE_TIMEOUT).await {
-            Ok(written) => return tracing::debug!("registered this node's start: {:?}", written.applied),
+            Ok(written) => {
+                tracing::debug!("registered this node's start: {:?}", written.applied);
+                return;
+            }
             Err(error) => tracing::info!("cannot register this node's start yet: {error}"),
         }
         sleep(RETRY_DELAY).await;

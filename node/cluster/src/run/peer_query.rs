@@ -76,6 +76,7 @@ impl PeerQuery {
                 None => Err(Refusal::busy("this node is starting")),
             }
         });
+
         let handler = Arc::clone(&self.relay_handler);
         handlers.streaming_with(Method::Relay, handler, |handler, _caller, mut messages| async move {
             let request = messages.next().await.ok_or_else(|| Refusal::failed("expected a request"))??;
@@ -96,11 +97,12 @@ impl PeerQuery {
         request: Bytes,
         within: Duration,
     ) -> Result<BoxStream<'static, Result<Bytes, CallError>>, CallError> {
-        let address = self.replica.with_state(|state| {
-            state.nodes().all().find(|(id, _)| *id == node).map(|(_, known)| known.member.address.clone())
-        });
-        let reason = || format!("node {node} is not a member");
-        let address = address.ok_or_else(|| CallError::Unreachable { reason: reason() })?;
+        let address = self
+            .replica
+            .with_state(|state| state.nodes().node(node).map(|known| known.member.address.clone()));
+        let Some(address) = address else {
+            return Err(CallError::Unreachable { reason: format!("node {node} is not a member") });
+        };
         let target = Target { node, address, lane: Lane::Relay(rand::random_range(0..RELAY_CONNECTIONS)) };
         self.peers.stream(&target, Method::Relay, stream::iter([request]), within).await
     }
@@ -122,9 +124,8 @@ impl PeerQuery {
         query: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
-        self.peers
-            .call(&Target { node, address, lane: Lane::Control }, Method::QueryPeer, query, within)
-            .await
+        let target = Target { node, address, lane: Lane::Control };
+        self.peers.call(&target, Method::QueryPeer, query, within).await
     }
 
     /// Queries one node for a large response. Uses the snapshot lane, so that urgent calls are not delayed.
@@ -134,9 +135,8 @@ impl PeerQuery {
         query: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
-        self.peers
-            .call(&Target { node, address, lane: Lane::Snapshot }, Method::QueryPeer, query, within)
-            .await
+        let target = Target { node, address, lane: Lane::Snapshot };
+        self.peers.call(&target, Method::QueryPeer, query, within).await
     }
 
     /// Queries all other nodes, with a timeout of `within` for each.

@@ -28,7 +28,7 @@ impl State {
         self.object_key.as_ref()
     }
 
-    /// Hands the key of the IDs of stored objects on to the next cluster.
+    /// Stores the encrypted key of the IDs of stored objects, so that the next cluster inherits it.
     pub(crate) fn set_object_key(&mut self, encrypted: Ciphertext) {
         self.object_key = Some(encrypted);
     }

@@ -116,25 +116,8 @@ impl State {
             return Err(Refused::NotBootstrapped);
         }
         let (applied, part) = match proposal {
-            Proposal::Quota { commands, .. }
-                if !self.supports_regions()
-                    && commands.iter().any(|command| matches!(command, Command::Region(_))) =>
-            {
-                return Err(Refused::invalid("format", "a data format with regional groups", "an older one"));
-            }
-            Proposal::Quota { commands, .. }
-                if !self.supports_jobs()
-                    && commands.iter().any(|command| matches!(command, Command::Job(_))) =>
-            {
-                return Err(Refused::invalid("format", "a data format with jobs", "an older one"));
-            }
-            Proposal::Quota { commands, .. }
-                if !self.supports_overrides()
-                    && commands.iter().any(|command| matches!(command, Command::Define(_))) =>
-            {
-                return Err(Refused::invalid("format", "a data format with overrides", "an older one"));
-            }
             Proposal::Quota { at, commands } => {
+                self.check_commands_supported(commands)?;
                 let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, *at, commands)?;
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
             }
@@ -167,22 +150,41 @@ impl State {
         Ok(Effect::new(applied, Some(part)))
     }
 
+    /// Fails if a command needs a newer data format than the cluster's.
+    fn check_commands_supported(&self, commands: &[Command]) -> Result<(), Refused> {
+        let needs = |format| Err(Refused::invalid("format", format, "an older one"));
+        if !self.supports_regions() && commands.iter().any(|command| matches!(command, Command::Region(_))) {
+            return needs("a data format with regional groups");
+        }
+        if !self.supports_jobs() && commands.iter().any(|command| matches!(command, Command::Job(_))) {
+            return needs("a data format with jobs");
+        }
+        if !self.supports_overrides() && commands.iter().any(|command| matches!(command, Command::Define(_)))
+        {
+            return needs("a data format with overrides");
+        }
+        Ok(())
+    }
+
     /// Passes the node regions and the effects of the data format to the quota state, which does not persist them.
     fn configure_quota_state(&mut self) {
-        self.quota.set_node_regions(
-            self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone())).collect(),
-        );
+        let regions = self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone()));
+        self.quota.set_node_regions(regions.collect());
         if self.keeps_history() {
             self.quota.archive_rows();
         }
-        let keeps_spend =
-            self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::RESIZING_FORMAT);
+        let keeps_spend = self.has_format(quota::RESIZING_FORMAT);
         self.quota.set_resizing(if keeps_spend { Resizing::KeepsSpend } else { Resizing::KeepsContent });
         self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
     }
 
+    /// Whether the cluster exists and uses the data format `format` or a newer one.
+    fn has_format(&self, format: u32) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= format)
+    }
+
     fn has_large_limits(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::LARGE_LIMITS_FORMAT)
+        self.has_format(quota::LARGE_LIMITS_FORMAT)
     }
 
     /// The limits of the resource store in the cluster's data format.
@@ -192,27 +194,27 @@ impl State {
 
     /// Whether the cluster's data format has [`History`] and ledger rows with all columns.
     pub fn keeps_history(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= history::SINCE_FORMAT)
+        self.has_format(history::SINCE_FORMAT)
     }
 
     /// Whether the cluster's data format has regional groups and reserves.
     pub fn supports_regions(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::REGIONS_FORMAT)
+        self.has_format(quota::REGIONS_FORMAT)
     }
 
     /// Whether the cluster's data format has jobs, such as batches.
     pub fn supports_jobs(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::JOBS_FORMAT)
+        self.has_format(quota::JOBS_FORMAT)
     }
 
     /// Whether the cluster's data format has overrides of budgets.
     pub fn supports_overrides(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::OVERRIDES_FORMAT)
+        self.has_format(quota::OVERRIDES_FORMAT)
     }
 
-    /// Whether the cluster's data format has budgets per session, and those of Capacities.
+    /// Whether the cluster's data format has budgets per session and the budgets of Capacity resources.
     pub fn supports_sessions(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::SESSIONS_FORMAT)
+        self.has_format(quota::SESSIONS_FORMAT)
     }
 
     /// Whether the cluster's data format has a kind of history record.
@@ -225,7 +227,7 @@ impl State {
         &self.history
     }
 
-    /// Idempotent, because the proposal is retried if its response is lost.
+    /// Creates the cluster. This is idempotent, because the proposal is retried if its response is lost.
     fn bootstrap(&mut self, index: u64, bootstrap: &Bootstrap) -> Result<Applied, Refused> {
         match &self.cluster {
             Some(known) if known.id == bootstrap.cluster => return Ok(Applied::Bootstrapped),

@@ -141,8 +141,8 @@ impl Nodes {
         check(member)?;
         self.check_registered(*id)?;
         let node = self.known.get_mut(id).ok_or(Refused::UnknownNode { node: *id })?;
-        let same = *incarnation == node.incarnation && *member == node.member;
-        if *incarnation <= node.incarnation && !same {
+        let is_repeat = *incarnation == node.incarnation && *member == node.member;
+        if *incarnation <= node.incarnation && !is_repeat {
             let newest = node.incarnation;
             let got = *incarnation;
             return Err(Refused::OldIncarnation { node: *id, newest, got });

@@ -116,7 +116,7 @@ impl Resources {
             .is_some_and(|(key, _)| key.group == group && key.kind == kind)
     }
 
-    /// The resources that were written since `earlier`, and with `None` those that were deleted.
+    /// The resources that have changed since `earlier`. A deleted resource has the value `None`.
     pub fn changes_since<'a>(
         &'a self,
         earlier: &'a Self,
@@ -167,10 +167,12 @@ impl Resources {
             expects.check(key, existing.map_or(0, |resource| resource.revision))?;
             if let Some(manifest) = manifest {
                 check_size(&format!("{key}"), manifest.as_bytes().len(), MAX_MANIFEST_BYTES)?;
-                count += usize::from(existing.is_none());
+                if existing.is_none() {
+                    count += 1;
+                }
                 bytes += manifest.size();
-            } else {
-                count -= usize::from(existing.is_some());
+            } else if existing.is_some() {
+                count -= 1;
             }
             bytes -= existing.map_or(0, |resource| resource.manifest.size());
         }

@@ -54,7 +54,7 @@ const JOURNAL: &str = "journal";
 const INLINE_BUDGETS: usize = 8;
 /// Time between two checks whether draining has finished.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Timeouts follow the latency of batches up to this. A node that is slower is reported as not ready.
+/// The highest batch latency that timeouts adapt to. A node that is slower is reported as not ready.
 const MAX_LATENCY: Duration = Duration::from_secs(2);
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
 const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
@@ -161,12 +161,15 @@ impl NodeWallet {
             .zip(amounts)
             .map(|(local_bucket, amount)| Part { local_bucket, amount: *amount });
         let parts: SmallVec<[Part<'_>; INLINE_BUDGETS]> = parts.collect();
-        match shared.reserve(&parts, u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX)).await {
+        let max_wait_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
+
+        match shared.reserve(&parts, max_wait_ms).await {
             Ok(granted) => {
                 let failed = |JournalFailed| JOURNAL_FAILED;
                 let (reservation, write) =
                     Reservation::new(shared, local_buckets, granted, intent).map_err(failed)?;
-                write.grouped().await.map(|()| reservation).map_err(failed)
+                write.grouped().await.map_err(failed)?;
+                Ok(reservation)
             }
             Err(refused) => {
                 shared.counters.refused.fetch_add(1, Ordering::Relaxed);
