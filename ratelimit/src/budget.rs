@@ -95,9 +95,12 @@ impl Budget {
 
     /// For a budget per session, the time after which an unused bucket is closed.
     pub fn idle_ms(&self) -> Option<u64> {
-        self.per
-            .iter()
-            .find_map(|one| if let Dimension::Session { idle_ms } = one { Some(*idle_ms) } else { None })
+        for dimension in &self.per {
+            if let Dimension::Session { idle_ms } = dimension {
+                return Some(*idle_ms);
+            }
+        }
+        None
     }
 
     /// Whether users see the budget and its buckets.

@@ -78,5 +78,9 @@ pub fn plant(fault: Option<PlantedFault>) {
 /// Whether `fault` is planted.
 #[inline]
 pub(crate) fn planted(fault: PlantedFault) -> bool {
-    cfg!(feature = "planted-faults") && PLANTED.get().or_else(|| EVERYWHERE.get().copied()) == Some(fault)
+    if !cfg!(feature = "planted-faults") {
+        return false;
+    }
+    let planted = PLANTED.get().or_else(|| EVERYWHERE.get().copied());
+    planted == Some(fault)
 }

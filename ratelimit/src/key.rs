@@ -56,19 +56,22 @@ impl Key {
     /// Whether the key matches `filter`, which is the whole key, one of its values, or named values such as
     /// `user=alice,model=gpt-5`.
     pub fn matches_filter(&self, per: &[Dimension], filter: &str) -> bool {
+        if *self.0 == *filter {
+            return true;
+        }
+        if per.is_empty() {
+            return false;
+        }
+
         let values: Vec<&str> = self.0.split('/').collect();
-        let escaped = |value: &str| {
-            let mut text = String::new();
-            escape(value, &mut text).map(|()| text).ok()
+        let matches_named_value = |part: &str| {
+            let Some((name, wanted)) = part.split_once('=') else { return false };
+            let mut named_values = per.iter().zip(&values);
+            named_values
+                .any(|(dimension, value)| dimension.to_string() == name && is_escaped_form(value, wanted))
         };
-        let equals = |known: &str, value: &str| escaped(value).is_some_and(|value| value == known);
-        let is_named = |part: &str| {
-            let Some((dimension, value)) = part.split_once('=') else { return false };
-            per.iter().zip(&values).any(|(one, known)| one.to_string() == dimension && equals(known, value))
-        };
-        *self.0 == *filter
-            || !per.is_empty()
-                && (values.iter().any(|known| equals(known, filter)) || filter.split(',').all(is_named))
+        let matches_one_value = values.iter().any(|value| is_escaped_form(value, filter));
+        matches_one_value || filter.split(',').all(matches_named_value)
     }
 
     /// A human-readable form such as `user=alice, label:tier=gold`, or `everybody` for a budget without `per`.
@@ -77,9 +80,10 @@ impl Key {
             return "everybody".to_owned();
         }
         // A slash is unambiguous in this form, and users write `default/alice`.
-        let named = per.iter().zip(self.0.split('/'));
-        let named: Vec<_> =
-            named.map(|(one, value)| format!("{one}={}", value.replace("%2F", "/"))).collect();
+        let mut named = Vec::new();
+        for (dimension, value) in per.iter().zip(self.0.split('/')) {
+            named.push(format!("{dimension}={}", value.replace("%2F", "/")));
+        }
         named.join(", ")
     }
 }
@@ -90,6 +94,13 @@ impl Borrow<str> for Key {
     }
 }
 
+/// Whether `escaped` is how `value` is written in a key.
+fn is_escaped_form(escaped: &str, value: &str) -> bool {
+    let mut text = String::new();
+    escape(value, &mut text).is_ok() && text == escaped
+}
+
+/// Appends `value` to `into`, with `/`, `%` and control characters percent-encoded.
 fn escape(value: &str, into: &mut String) -> Result<(), KeyTooLong> {
     if value.len() > MAX_KEY_BYTES {
         return Err(KeyTooLong);

@@ -78,7 +78,7 @@ impl ModalityRates {
 
     /// Whether audio or image input has its own price.
     pub fn has_input(&self) -> bool {
-        self.audio.input.or(self.images.input).is_some()
+        self.audio.input.is_some() || self.images.input.is_some()
     }
 
     pub(crate) fn max_input_price(&self) -> PerMillion {
@@ -91,7 +91,9 @@ impl ModalityRates {
     }
 
     pub(crate) fn max_output_price(&self) -> PerMillion {
-        self.audio.output.max(self.images.output).unwrap_or(0)
+        let audio = self.audio.output.unwrap_or(0);
+        let images = self.images.output.unwrap_or(0);
+        audio.max(images)
     }
 
     /// Applies `change` to each price.

@@ -48,28 +48,33 @@ pub fn format_dollars(nano_usd: Amount) -> String {
     let mut whole = itoa::Buffer::new();
     let mut fraction = itoa::Buffer::new();
     // The added 1 keeps the fraction's leading zeros.
-    let (cents, rest) = fraction.format(NANO_USD + nano_usd % NANO_USD)[1..].split_at(2);
+    let nine_digits = &fraction.format(NANO_USD + nano_usd % NANO_USD)[1..];
+    let (cents, rest) = nine_digits.split_at(2);
     [whole.format(nano_usd / NANO_USD), ".", cents, rest.trim_end_matches('0')].concat()
 }
 
 fn parse(written: &str) -> Result<Amount, MoneyErrorKind> {
     let number = written.trim().strip_suffix("USD").ok_or(MoneyErrorKind::Currency)?;
     let number = number.strip_suffix(' ').ok_or(MoneyErrorKind::Currency)?.trim_end();
-    let (whole, fraction) =
-        number.split_once('.').map_or((number, None), |(whole, part)| (whole, Some(part)));
-    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole) || !fraction.is_none_or(digits) {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_digits(whole) || !is_digits(fraction) {
         return Err(MoneyErrorKind::Number);
     }
+
     // Trailing zeros are not significant.
-    let fraction = fraction.unwrap_or_default().trim_end_matches('0');
+    let fraction = fraction.trim_end_matches('0');
     if fraction.len() > DIGITS {
         return Err(MoneyErrorKind::TooPrecise);
     }
+
     let whole: Amount = whole.parse().map_err(|_| MoneyErrorKind::TooLarge)?;
     let nano: Amount = format!("{fraction:0<DIGITS$}").parse().expect("nine digits fit in a u64");
     let sum = whole.checked_mul(NANO_USD).and_then(|whole| whole.checked_add(nano));
-    sum.filter(|sum| *sum <= MAX_AMOUNT).ok_or(MoneyErrorKind::TooLarge)
+    match sum {
+        Some(sum) if sum <= MAX_AMOUNT => Ok(sum),
+        _ => Err(MoneyErrorKind::TooLarge),
+    }
 }
 
 #[cfg(test)]

@@ -100,25 +100,26 @@ impl Prices {
     pub fn cost(&self, usage: &Usage, extra: &ExtraUsage) -> Amount {
         let tokens = self.rates_for(usage.input).millionths(usage, extra);
         let millionths = tokens.saturating_add(self.searches.millionths(extra.searches));
+
         let whole = millionths / MILLION;
         let part = millionths % MILLION;
         let half = MILLION / 2;
-        let up = part > half || (part == half && whole % 2 == 1);
-        self.with_request(whole + u128::from(up))
+        let rounds_up = part > half || (part == half && whole % 2 == 1);
+        self.with_request(whole + u128::from(rounds_up))
     }
 
     /// The amount to reserve before sending a request. It is at least the `cost` of any usage within `bounds`, for any
     /// mix of token kinds.
     pub fn max_cost(&self, bounds: &UsageBounds) -> Amount {
-        let UsageBounds { input: input_tokens, output: output_tokens, searches, has_media } = *bounds;
-        let tiers =
-            self.tiers.iter().filter(|tier| tier.over_input_tokens < input_tokens).map(|tier| &tier.rates);
-        let costs = std::iter::once(&self.rates).chain(tiers).map(|rates| {
-            let output = u128::from(output_tokens) * u128::from(rates.max_output_price());
-            output.saturating_add(u128::from(input_tokens) * u128::from(rates.max_input_price(has_media)))
-        });
-        let searches = self.searches.millionths(searches);
-        self.with_request(costs.max().unwrap_or_default().saturating_add(searches).div_ceil(MILLION))
+        // The input may turn out shorter than its bound, so any tier up to that length may apply.
+        let mut tokens = self.rates.max_millionths(bounds);
+        for tier in &self.tiers {
+            if tier.over_input_tokens < bounds.input {
+                tokens = tokens.max(tier.rates.max_millionths(bounds));
+            }
+        }
+        let millionths = tokens.saturating_add(self.searches.millionths(bounds.searches));
+        self.with_request(millionths.div_ceil(MILLION))
     }
 
     /// Multiplies all token prices by `factor`. Request and search prices do not change.
@@ -160,11 +161,13 @@ impl Prices {
             .try_for_each(Rates::check)
     }
 
+    /// The rates for a request with this many input tokens.
     fn rates_for(&self, input_tokens: u64) -> &Rates {
         let tier = self.tiers.iter().rev().find(|tier| tier.over_input_tokens < input_tokens);
         tier.map_or(&self.rates, |tier| &tier.rates)
     }
 
+    /// Adds the fee per request, and caps the sum at `MAX_AMOUNT`.
     fn with_request(&self, tokens_nano_usd: u128) -> Amount {
         let cost = tokens_nano_usd.saturating_add(u128::from(self.request));
         Amount::try_from(cost).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
@@ -201,7 +204,7 @@ impl Rates {
             cached_input: cached,
             output: usage.output - reasoning,
         };
-        let others = self.modalities.millionths(&extra.modalities, &mut text);
+        let media = self.modalities.millionths(&extra.modalities, &mut text);
         let parts = [
             (text.input, self.input),
             (text.cached_input, self.cached_input.unwrap_or(self.input)),
@@ -210,11 +213,21 @@ impl Rates {
             (text.output, self.output),
             (reasoning, self.reasoning.unwrap_or(self.output)),
         ];
-        parts.iter().fold(others, |sum: u128, (tokens, price)| {
-            sum.saturating_add(u128::from(*tokens) * u128::from(*price))
-        })
+        let mut sum = media;
+        for (tokens, price) in parts {
+            sum = sum.saturating_add(u128::from(tokens) * u128::from(price));
+        }
+        sum
     }
 
+    /// The highest cost of the tokens within `bounds`, in millionths of a nano-dollar.
+    fn max_millionths(&self, bounds: &UsageBounds) -> u128 {
+        let output = u128::from(bounds.output) * u128::from(self.max_output_price());
+        let input = u128::from(bounds.input) * u128::from(self.max_input_price(bounds.has_media));
+        output.saturating_add(input)
+    }
+
+    /// The price of input that is cached for a few minutes.
     fn minutes_cache_input(&self) -> PerMillion {
         self.cache_creation_input.unwrap_or(self.input)
     }
@@ -238,17 +251,15 @@ impl Rates {
             ("hourCacheInput", self.hour_cache_input),
             ("reasoning", self.reasoning),
         ];
-        let mut fields = fields.into_iter().chain(self.modalities.named());
-        match fields.find(|(_, price)| price.is_some_and(|price| price > MAX_PRICE)) {
-            Some((field, price)) => {
-                let price = price.unwrap_or_default();
-                Err(InvalidField::new(
-                    field,
-                    format!("at most {MAX_PRICE} nano-dollars per million, not {price}"),
-                ))
+        for (field, price) in fields.into_iter().chain(self.modalities.named()) {
+            if let Some(price) = price
+                && price > MAX_PRICE
+            {
+                let expected = format!("at most {MAX_PRICE} nano-dollars per million, not {price}");
+                return Err(InvalidField::new(field, expected));
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 }
 

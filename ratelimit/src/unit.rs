@@ -70,7 +70,8 @@ impl Unit {
             Self::ReasoningTokens => usage.reasoning,
             Self::Cost => measured.cost_nano_usd,
             Self::Expression(source) => {
-                return measured.expressions.iter().find(|(one, _)| one == source).map(|(_, amount)| *amount);
+                let (_, amount) = measured.expressions.iter().find(|(evaluated, _)| evaluated == source)?;
+                *amount
             }
         })
     }

@@ -62,15 +62,21 @@ impl Writer {
     pub fn append(&mut self, record: &Record<'_>, out: &mut Vec<u8>) -> Result<(), TooLong> {
         let has_rows = matches!(record, Record::Sent { .. } | Record::Checkpoint { .. });
         let max = if has_rows { MAX_FRAME_BYTES } else { MAX_RECORD_BYTES };
+
+        // The header is filled in once the length of the body is known.
         let start = out.len();
         out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
         bytes::append(record, out);
         let (header, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
         let bytes = body.len();
-        let Some(length) = u32::try_from(bytes).ok().filter(|_| bytes <= max).map(u32::to_le_bytes) else {
-            out.truncate(start);
-            return Err(TooLong { bytes, max });
+        let length = match u32::try_from(bytes) {
+            Ok(length) if bytes <= max => length.to_le_bytes(),
+            _ => {
+                out.truncate(start);
+                return Err(TooLong { bytes, max });
+            }
         };
+
         self.chain = checksum(self.chain, &[&length, body]);
         header[..4].copy_from_slice(&length);
         header[4..].copy_from_slice(&self.chain.to_le_bytes());
@@ -81,12 +87,13 @@ impl Writer {
     pub fn append_frames(&mut self, mut frames: &[u8], out: &mut Vec<u8>) {
         while let Some((header, rest)) = frames.split_first_chunk::<FRAME_HEADER_BYTES>() {
             let length = [header[0], header[1], header[2], header[3]];
-            let body;
-            (body, frames) = rest.split_at(u32::from_le_bytes(length) as usize);
+            let (body, later_frames) = rest.split_at(u32::from_le_bytes(length) as usize);
+            frames = later_frames;
+
             self.chain = checksum(self.chain, &[&length, body]);
-            for part in [&length, &self.chain.to_le_bytes(), body] {
-                out.extend_from_slice(part);
-            }
+            out.extend_from_slice(&length);
+            out.extend_from_slice(&self.chain.to_le_bytes());
+            out.extend_from_slice(body);
         }
     }
 

@@ -97,7 +97,7 @@ pub enum JournalError {
 /// Replays the journal of an earlier session. `boot` is the current boot ID. If the journal was written during another
 /// boot, unflushed records may be missing without any sign of damage.
 pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
-    let (file, mut chain) = header(input)?;
+    let Header { file, mut chain } = header(input)?;
     let mut state = JournalState::default();
     let mut at_byte = HEADER_BYTES;
     let truncation = loop {
@@ -113,10 +113,12 @@ pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
             Err(error) => break Some(Truncation { at_byte, reason: error }),
         }
     };
+
     if fault::planted(fault::PlantedFault::JournalForgotten) {
         state.open.clear();
         state.unleased.clear();
     }
+
     let complete = match state.phase {
         Phase::Empty | Phase::Restoring(_) => return Err(JournalError::NotStarted { cut: truncation }),
         Phase::Clean => true,
@@ -137,7 +139,16 @@ impl Replayed {
     }
 }
 
-fn header(input: &[u8]) -> Result<(u64, u32), JournalError> {
+/// An intact file header.
+struct Header {
+    /// The file number.
+    file: u64,
+    /// The header's checksum, from which that of the first frame continues.
+    chain: u32,
+}
+
+/// Decodes the header at the start of `input`. See `frame.rs` for the layout.
+fn header(input: &[u8]) -> Result<Header, JournalError> {
     let Some(header) = input.first_chunk::<HEADER_BYTES>() else {
         return Err(JournalError::TooShort { bytes: input.len() });
     };
@@ -153,13 +164,15 @@ fn header(input: &[u8]) -> Result<(u64, u32), JournalError> {
         return Err(JournalError::Header);
     }
     let file = header[10..18].try_into().map(u64::from_le_bytes).expect("the slice has eight bytes");
-    Ok((file, chain))
+    Ok(Header { file, chain })
 }
 
 /// An intact frame.
 struct Frame {
     record: Record<'static>,
+    /// The frame's checksum, from which the next one continues.
     chain: u32,
+    /// The frame's size, including its header.
     bytes: usize,
 }
 
@@ -168,6 +181,7 @@ fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, FrameError> {
     if input.iter().take(FRAME_HEADER_BYTES).all(|byte| *byte == 0) {
         return if input.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(FrameError::NotEmpty) };
     }
+
     let torn = |expected| FrameError::Torn { expected, got: input.len() };
     let Some((prefix, rest)) = input.split_first_chunk::<FRAME_HEADER_BYTES>() else {
         return Err(torn(FRAME_HEADER_BYTES));
@@ -176,6 +190,7 @@ fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, FrameError> {
     if length > MAX_FRAME_BYTES {
         return Err(FrameError::TooLong { bytes: length });
     }
+
     let bytes = FRAME_HEADER_BYTES + length;
     let body = rest.get(..length).ok_or_else(|| torn(bytes))?;
     let chain = checksum(chain, &[&prefix[..4], body]);

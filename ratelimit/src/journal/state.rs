@@ -2,7 +2,6 @@
 //! maintain it, and a checkpoint is then a copy of it.
 
 use std::collections::BTreeSet;
-use std::mem;
 use std::sync::Arc;
 
 use super::record::{CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Part, Record};
@@ -140,7 +139,9 @@ impl JournalState {
                 self.remove(hold)?;
             }
             Record::Leased { bucket, lease } => self.lease(bucket.into_owned(), lease),
-            Record::Ended { lease } => _ = self.spent.remove(&FundingSource::Lease(lease)),
+            Record::Ended { lease } => {
+                self.spent.remove(&FundingSource::Lease(lease));
+            }
             Record::Sent { sequence, rows } => self.send(sequence, &rows)?,
             Record::Reported { sequence } => self.report(sequence)?,
             Record::Checkpoint { chunks_left, entries } => {
@@ -180,21 +181,23 @@ impl JournalState {
 
     /// The state as checkpoint entries.
     pub fn entries(&self) -> Vec<CheckpointEntry> {
-        let first = [
-            CheckpointEntry::Opened(self.opened),
-            CheckpointEntry::Batches { sent: self.sent, reported: self.reported },
-        ];
-        let spent = sorted(&self.spent).into_iter();
-        let spent = spent
-            .map(|(source, spent)| CheckpointEntry::Spent(Part { source: source.clone(), spent: *spent }));
-        let holds = sorted(&self.open).into_iter();
-        let holds = holds.map(|(hold, open)| CheckpointEntry::Hold { hold: *hold, open: open.clone() });
-        let rows = sorted(&self.rows).into_iter();
-        let rows = rows.map(|(key, row)| CheckpointEntry::Row { key: (**key).clone(), row: *row });
-        let in_flight = sorted(&self.in_flight).into_iter();
-        let in_flight =
-            in_flight.map(|(key, row)| CheckpointEntry::InFlight { key: (**key).clone(), row: *row });
-        first.into_iter().chain(spent).chain(holds).chain(rows).chain(in_flight).collect()
+        let count = 2 + self.spent.len() + self.open.len() + self.rows.len() + self.in_flight.len();
+        let mut entries = Vec::with_capacity(count);
+        entries.push(CheckpointEntry::Opened(self.opened));
+        entries.push(CheckpointEntry::Batches { sent: self.sent, reported: self.reported });
+        for (source, spent) in sorted(&self.spent) {
+            entries.push(CheckpointEntry::Spent(Part { source: source.clone(), spent: *spent }));
+        }
+        for (hold, open) in sorted(&self.open) {
+            entries.push(CheckpointEntry::Hold { hold: *hold, open: open.clone() });
+        }
+        for (key, row) in sorted(&self.rows) {
+            entries.push(CheckpointEntry::Row { key: RowKey::clone(key), row: *row });
+        }
+        for (key, row) in sorted(&self.in_flight) {
+            entries.push(CheckpointEntry::InFlight { key: RowKey::clone(key), row: *row });
+        }
+        entries
     }
 
     /// Checks that this kind of record is allowed in the current phase.
@@ -251,12 +254,11 @@ impl JournalState {
             self.spend(Part { source: to.clone(), spent });
         }
         self.unleased.retain(|hold| {
-            self.open.get_mut(hold).is_some_and(|open| {
-                for part in open.parts.iter_mut().filter(|part| part.source == from) {
-                    part.source = to.clone();
-                }
-                is_unleased(open)
-            })
+            let Some(open) = self.open.get_mut(hold) else { return false };
+            for part in open.parts.iter_mut().filter(|part| part.source == from) {
+                part.source = to.clone();
+            }
+            is_unleased(open)
         });
     }
 
@@ -274,24 +276,32 @@ impl JournalState {
         if rows.len() > MAX_BATCH_ROWS {
             return Err(RecordOrderError::TooManyRows { sequence });
         }
+
         let mut batch = RowsByKey::default();
         for (key, row) in rows {
-            let known = self.rows.get_key_value(key).map(|(known, _)| Arc::clone(known));
-            batch.entry(known.unwrap_or_else(|| Arc::new(key.clone()))).or_default().merge(row);
+            let shared_key = match self.rows.get_key_value(key) {
+                Some((known, _)) => Arc::clone(known),
+                None => Arc::new(key.clone()),
+            };
+            batch.entry(shared_key).or_default().merge(row);
         }
+
         // A repeated number means that the previous batch was refused as too large. Its rows go into other batches.
         let is_retry = sequence < next;
-        let mut left = if is_retry { self.unsent() } else { mem::take(&mut self.rows) };
-        let taken = subtract(&mut left, &batch);
-        if taken.is_some() || !is_retry {
-            self.rows = left;
+        let not_settled = RecordOrderError::NotSettled { sequence };
+        if is_retry {
+            let mut unsent = self.unsent();
+            subtract(&mut unsent, &batch).ok_or(not_settled)?;
+            self.rows = unsent;
+        } else {
+            subtract(&mut self.rows, &batch).ok_or(not_settled)?;
         }
-        taken.ok_or(RecordOrderError::NotSettled { sequence })?;
         self.sent = sequence;
         self.in_flight = batch;
         Ok(())
     }
 
+    /// Records that the quota state has acknowledged the batches up to `sequence`.
     fn report(&mut self, sequence: u64) -> Result<(), RecordOrderError> {
         if sequence > self.sent {
             return Err(RecordOrderError::Sequence { expected: self.sent, got: sequence });
@@ -319,12 +329,17 @@ impl JournalState {
             }
             CheckpointEntry::Spent(part) => self.spend(part),
             CheckpointEntry::Hold { hold, open } => self.insert(hold, open),
-            CheckpointEntry::Row { key, row } => _ = self.rows.insert(Arc::new(key), row),
-            CheckpointEntry::InFlight { key, row } => _ = self.in_flight.insert(Arc::new(key), row),
+            CheckpointEntry::Row { key, row } => {
+                self.rows.insert(Arc::new(key), row);
+            }
+            CheckpointEntry::InFlight { key, row } => {
+                self.in_flight.insert(Arc::new(key), row);
+            }
         }
     }
 }
 
+/// Whether a part of the reservation still awaits its first lease.
 fn is_unleased(open: &OpenReservation) -> bool {
     open.parts.iter().any(|part| matches!(part.source, FundingSource::Bucket(_)))
 }

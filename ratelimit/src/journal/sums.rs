@@ -10,7 +10,8 @@ use hashbrown::HashMap;
 use super::record::{FundingSource, OpenReservation, Spent};
 use crate::quota_state::rows::{Row, RowKey, Rows};
 
-/// Hash maps, because every request looks up its row and its sources. Use `sorted` where order matters.
+/// Rows by key. This and the following types are hash maps, because every request looks up its row and its sources.
+/// Use `sorted` where order matters.
 pub(super) type RowsByKey = HashMap<Arc<RowKey>, Row, FixedState>;
 /// Spend by funding source.
 pub(super) type SpentBySource = HashMap<FundingSource, Spent, FixedState>;
@@ -42,17 +43,21 @@ pub(super) fn subtract(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
         |hour: &u32| rows.contains_key(&overflow_key(*hour)) || batch.contains_key(&overflow_key(*hour));
     let summed: BTreeSet<u32> = hours.into_iter().filter(is_summed).collect();
 
+    // The amounts to subtract. For a summed hour, that is one total.
     let mut taken = RowsByKey::default();
     for (key, row) in batch {
         let key = if summed.contains(&key.hour) { overflow_key(key.hour) } else { Arc::clone(key) };
         taken.entry(key).or_default().merge(row);
     }
+
+    // All differences are computed before `rows` changes, because any of them can fail.
     let mut left = Vec::with_capacity(taken.len());
     for (key, row) in taken {
         let before =
             if summed.contains(&key.hour) { hour_total(rows, key.hour) } else { row_for_key(rows, &key) };
         left.push((key, before.minus(&row)?));
     }
+
     rows.retain(|key, _| !summed.contains(&key.hour));
     for (key, row) in left {
         if row.is_empty() {
@@ -70,10 +75,15 @@ fn row_for_key(rows: &RowsByKey, key: &RowKey) -> Row {
 
 fn hour_total(rows: &RowsByKey, hour: u32) -> Row {
     let mut sum = Row::default();
-    rows.iter().filter(|(key, _)| key.hour == hour).for_each(|(_, row)| sum.merge(row));
+    for (key, row) in rows {
+        if key.hour == hour {
+            sum.merge(row);
+        }
+    }
     sum
 }
 
+/// The key of the row that holds an hour's total.
 fn overflow_key(hour: u32) -> Arc<RowKey> {
     let name = || Rows::OTHER.to_owned();
     Arc::new(RowKey { consumer: name(), model: name(), backend: name(), hour })

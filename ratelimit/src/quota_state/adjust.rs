@@ -12,6 +12,13 @@ use crate::key::MAX_KEY_BYTES;
 use crate::time::Timestamp;
 use crate::unit::MAX_AMOUNT;
 
+/// The bucket that a valid change refers to.
+struct AdjustedBucket {
+    window_start: Timestamp,
+    /// The sum of its adjustments so far. `None` if the bucket must be opened.
+    adjusted: Option<i64>,
+}
+
 impl QuotaState {
     /// Applies an adjustment atomically. An ID that was already applied is ignored.
     pub(super) fn adjust(
@@ -25,10 +32,11 @@ impl QuotaState {
         if let Err(rejected) = self.validate_adjustment(entry) {
             return Outcome::Rejected(rejected);
         }
+
         for change in &entry.buckets {
             // Validated above: the bucket exists or can be opened.
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
-            self.add_debt(slot, 0);
+            self.add_debt(slot, 0); // Brings the debt up to date before the free amount changes.
             self.buckets[slot].adjusted += change.amount;
             if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
                 self.excess.remove(&slot); // A reset forgives all spend.
@@ -44,6 +52,7 @@ impl QuotaState {
         for (key, change) in &entry.rows {
             self.rows.change(key, change);
         }
+
         self.adjustments.push_back(AppliedAdjustment { at: self.now, entry: entry.clone() });
         while self.adjustments.len() > MAX_ADJUSTMENTS {
             self.adjustments.pop_front();
@@ -73,16 +82,19 @@ impl QuotaState {
         self.validate_bucket_changes(&entry.buckets)
     }
 
+    /// Checks that the buckets to be opened fit, and that no bucket's adjustments exceed `MAX_AMOUNT` in total.
     fn validate_bucket_changes(&self, changes: &[BucketAdjustment]) -> Result<(), Rejected> {
         let mut sums: BTreeMap<_, i128> = BTreeMap::new();
-        let mut capacity = MAX_BUCKETS.saturating_sub(self.buckets.len());
+        let mut vacant_slots = MAX_BUCKETS.saturating_sub(self.buckets.len());
         for change in changes {
-            let (start, adjusted) = self.validate_bucket_change(change)?;
-            let sum = match sums.entry((&change.bucket, start)) {
+            let AdjustedBucket { window_start, adjusted } = self.validate_bucket_change(change)?;
+            let sum = match sums.entry((&change.bucket, window_start)) {
                 Vacant(vacant) => {
                     if adjusted.is_none() {
-                        capacity =
-                            capacity.checked_sub(1).ok_or_else(|| Rejected::full("buckets", MAX_BUCKETS))?;
+                        if vacant_slots == 0 {
+                            return Err(Rejected::full("buckets", MAX_BUCKETS));
+                        }
+                        vacant_slots -= 1;
                     }
                     vacant.insert(i128::from(adjusted.unwrap_or(0)))
                 }
@@ -96,23 +108,23 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Returns the start of the bucket's window and its adjustments so far, or `None` for a bucket that must be opened.
-    fn validate_bucket_change(
-        &self,
-        change: &BucketAdjustment,
-    ) -> Result<(Timestamp, Option<i64>), Rejected> {
+    /// Checks that the change refers to a bucket that is open or can be opened.
+    fn validate_bucket_change(&self, change: &BucketAdjustment) -> Result<AdjustedBucket, Rejected> {
         if change.bucket.key.0.len() > MAX_KEY_BYTES {
             return Err(Rejected::invalid("buckets.bucket.key", format!("at most {MAX_KEY_BYTES} bytes")));
         }
         let current = self.current_window(&change.bucket)?.start;
         let start = change.window.unwrap_or(current);
         match self.find(&change.bucket, start) {
-            Some(slot) => Ok((start, Some(self.buckets[slot].adjusted))),
-            None if start == current => Ok((start, None)),
+            Some(slot) => {
+                Ok(AdjustedBucket { window_start: start, adjusted: Some(self.buckets[slot].adjusted) })
+            }
+            None if start == current => Ok(AdjustedBucket { window_start: start, adjusted: None }),
             None => Err(Rejected::invalid("buckets.window", "the start of a current or open window")),
         }
     }
 
+    /// The slot of the bucket that a change refers to. Opens the bucket if necessary.
     fn adjusted_bucket(&mut self, change: &BucketAdjustment) -> Result<u32, Rejected> {
         let current = self.current_window(&change.bucket)?.start;
         match self.find(&change.bucket, change.window.unwrap_or(current)) {

@@ -14,6 +14,7 @@ use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
 
 impl QuotaState {
+    /// Applies a batch if it is the next one of its session.
     pub(super) fn apply_batch(
         &mut self,
         batch: &Batch,
@@ -35,6 +36,7 @@ impl QuotaState {
             self.sessions.remove(&batch.session);
             return response(BatchVerdict::NoSession, Vec::new());
         }
+
         let expected = session.last_sequence + 1;
         if batch.sequence != expected && !fault::planted(PlantedFault::SequenceUnchecked) {
             return match &session.last_response {
@@ -56,6 +58,7 @@ impl QuotaState {
         };
         let response =
             BatchResponse { session: batch.session, sequence: batch.sequence, at: self.now, verdict, items };
+
         let now = self.now;
         if let Some(session) = self.sessions.get_mut(&batch.session) {
             session.last_sequence = batch.sequence;
@@ -236,17 +239,21 @@ impl QuotaState {
 /// Checks the item for a new lease. It cannot have settled or returned anything, but it can report overrun that the
 /// node spent before it had a lease.
 fn check_new(item: &Item) -> Result<(), Rejected> {
-    match item.settled.max(item.returned) {
-        0 => check_overrun(0, item.overrun),
-        got => Err(Rejected::Impossible { field: Field::SettledAndReturned, bound: 0, got }),
+    let got = item.settled.max(item.returned);
+    if got > 0 {
+        return Err(Rejected::Impossible { field: Field::SettledAndReturned, bound: 0, got });
     }
+    check_overrun(0, item.overrun)
 }
 
+/// Checks that a reported overrun total has not decreased and is at most `MAX_AMOUNT`.
 fn check_overrun(before: Amount, got: Amount) -> Result<(), Rejected> {
     let field = Field::Overrun;
-    match got {
-        got if got < before => Err(Rejected::Impossible { field, bound: before, got }),
-        got if got > MAX_AMOUNT => Err(Rejected::Impossible { field, bound: MAX_AMOUNT, got }),
-        _ => Ok(()),
+    if got < before {
+        return Err(Rejected::Impossible { field, bound: before, got });
     }
+    if got > MAX_AMOUNT {
+        return Err(Rejected::Impossible { field, bound: MAX_AMOUNT, got });
+    }
+    Ok(())
 }

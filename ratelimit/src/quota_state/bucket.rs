@@ -7,8 +7,12 @@ use crate::budget::{BucketName, Budget, BudgetId, Key};
 use crate::overrides::BucketLimit;
 use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::window::{Window, rolling};
+use crate::window::Window;
+use crate::window::rolling::{self, BucketPart};
 
+/// The amounts of one budget for one key in one window. Its methods take a `rule`: the budget, with this bucket's
+/// override applied.
+///
 /// Invariant: `spent + outstanding + free = allowed`, where `allowed` is the limit plus adjustments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bucket {
@@ -37,6 +41,15 @@ pub(crate) struct Bucket {
 pub(crate) struct Minted {
     pub(crate) total: Amount,
     pub(crate) state: rolling::Minted,
+}
+
+/// The parts of a rolling bucket that others refill.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RefilledElsewhere {
+    /// The part of the rate that disconnected groups refill.
+    pub(crate) ceded_rate: Amount,
+    /// The part of the capacity that holders refill.
+    pub(crate) delegated_capacity: Amount,
 }
 
 impl Bucket {
@@ -106,21 +119,27 @@ impl Bucket {
     pub(crate) fn resize(&mut self, rule: &Budget, old_capacity: Amount) {
         let unspent = Amount::try_from(self.free(rule) + i128::from(self.outstanding)).unwrap_or(0);
         let Some(minted) = &mut self.minted else { return };
-        minted.total = match base_capacity(rule).checked_sub(old_capacity) {
-            Some(more) => minted.total.saturating_add(more),
-            None => minted.total.saturating_sub((old_capacity - base_capacity(rule)).min(unspent)),
-        };
+        let new_capacity = base_capacity(rule);
+        if new_capacity >= old_capacity {
+            minted.total = minted.total.saturating_add(new_capacity - old_capacity);
+        } else {
+            let removed = (old_capacity - new_capacity).min(unspent);
+            minted.total = minted.total.saturating_sub(removed);
+        }
     }
 
-    /// Refills a rolling bucket for the time since its last refill. Disconnected groups refill `ceded` of its rate, and
-    /// holders refill `delegated` of its capacity.
-    pub(crate) fn mint(&mut self, rule: &Budget, (ceded, delegated): (Amount, Amount), now: Timestamp) {
+    /// Refills a rolling bucket for the time since its last refill, except for the parts that others refill.
+    pub(crate) fn mint(&mut self, rule: &Budget, elsewhere: RefilledElsewhere, now: Timestamp) {
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
+
         let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
         let headroom = Amount::try_from(headroom).unwrap_or(0);
-        let own = (rule.limit.saturating_sub(ceded), rolling.burst.saturating_sub(delegated));
+        let own = BucketPart {
+            limit: rule.limit.saturating_sub(elsewhere.ceded_rate),
+            capacity: rolling.burst.saturating_sub(elsewhere.delegated_capacity),
+        };
         let fresh = rolling.mint_for(own, &mut minted.state, now, headroom);
         minted.total = minted.total.saturating_add(fresh);
     }

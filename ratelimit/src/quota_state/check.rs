@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::QuotaState;
 use super::bucket::Bucket;
 use super::index::BucketLookup;
-use crate::budget::Enforcement;
+use crate::budget::{BudgetId, Enforcement};
 use crate::unit::Amount;
 
 /// A violated invariant. This is a bug in the quota state, never the fault of an operator or a node.
@@ -28,6 +28,7 @@ impl QuotaState {
             let counted = open.get(id).copied().unwrap_or_default();
             expect_equal("open buckets per budget", counted as usize, entry.open_buckets as usize)?;
         }
+
         let mut indebted = self.overruns.keys().chain(self.excess.keys());
         if let Some(slot) = indebted.find(|slot| self.buckets.get(**slot).is_none()) {
             return Err(Violation(format!("debt recorded for missing bucket {slot}")));
@@ -44,9 +45,9 @@ impl QuotaState {
     /// Checks that each lease is indexed under its session, and that the session exists.
     fn check_session_leases(&self) -> Result<(), Violation> {
         for (slot, lease) in self.leases.iter() {
-            let slots = self.session_leases.get(&lease.session);
-            if !self.sessions.contains_key(&lease.session) || slots.is_none_or(|slots| !slots.contains(&slot))
-            {
+            let is_indexed =
+                self.session_leases.get(&lease.session).is_some_and(|slots| slots.contains(&slot));
+            if !self.sessions.contains_key(&lease.session) || !is_indexed {
                 return Err(Violation(format!("lease {slot} is missing from its session: {lease:?}")));
             }
         }
@@ -63,6 +64,7 @@ impl QuotaState {
         if self.index.find(lookup, &self.buckets) != Some(slot) {
             return Err(Violation(format!("bucket {slot} is missing from the index")));
         }
+
         let mut outstanding = 0;
         let mut count = 0_usize;
         let mut denied = 0;
@@ -83,6 +85,7 @@ impl QuotaState {
                 return Err(Violation(format!("the lease list of bucket {slot} has a cycle")));
             }
         }
+
         expect_equal("leases of a bucket", count, bucket.leases as usize)?;
         expect_equal("denied leases of a bucket", denied, bucket.denied as usize)?;
         if outstanding != bucket.outstanding {
@@ -115,12 +118,20 @@ impl QuotaState {
     }
 
     /// Total spend of a budget over all buckets and windows, including forfeits.
-    pub fn total_spent(&self, budget: crate::budget::BudgetId) -> Amount {
-        let open = self.buckets.iter().filter(|(_, bucket)| bucket.budget == budget);
-        let open = open.map(|(_, bucket)| bucket.spent);
-        let entry = self.budgets.get(&budget);
-        let closed = entry.into_iter().flat_map(|entry| entry.closed.values().chain([&entry.earlier]));
-        open.chain(closed.map(|closed| closed.spent)).fold(0, Amount::saturating_add)
+    pub fn total_spent(&self, budget: BudgetId) -> Amount {
+        let mut total: Amount = 0;
+        for (_, bucket) in self.buckets.iter() {
+            if bucket.budget == budget {
+                total = total.saturating_add(bucket.spent);
+            }
+        }
+        if let Some(entry) = self.budgets.get(&budget) {
+            for closed in entry.closed.values() {
+                total = total.saturating_add(closed.spent);
+            }
+            total = total.saturating_add(entry.earlier.spent);
+        }
+        total
     }
 }
 

@@ -18,10 +18,12 @@ impl QuotaState {
         let bucket_slot = lease.bucket;
         let amount = amount.min(MAX_AMOUNT.saturating_sub(self.buckets[bucket_slot].spent));
         lease.overrun += amount;
+
         let Some(entry) = self.budgets.get_mut(&self.buckets[bucket_slot].budget) else { return };
         entry.overran = true;
         let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
-        self.add_debt(bucket_slot, if is_shadow { 0 } else { amount });
+        let owed = if is_shadow { 0 } else { amount };
+        self.add_debt(bucket_slot, owed);
         self.buckets[bucket_slot].spent += amount;
         self.spend_reserved(slot, amount);
     }
@@ -29,13 +31,13 @@ impl QuotaState {
     /// Marks as covered the part of a lease's overrun that the bucket can pay for.
     pub(super) fn cover_overrun(&mut self, slot: u32) {
         let lease = &self.leases[slot];
-        let open = lease.overrun - lease.covered;
-        if open == 0 {
+        let uncovered = lease.overrun - lease.covered;
+        if uncovered == 0 {
             return;
         }
-        let lacking = (-self.free_for(lease.bucket, lease.session)).max(0);
-        let still_open = Amount::try_from(lacking).unwrap_or(open).min(open);
-        self.leases[slot].covered += open - still_open;
+        let deficit = (-self.free_for(lease.bucket, lease.session)).max(0);
+        let still_uncovered = Amount::try_from(deficit).unwrap_or(uncovered).min(uncovered);
+        self.leases[slot].covered += uncovered - still_uncovered;
     }
 
     /// A bucket's debt: its recorded overrun, but no more than its deficit.
@@ -46,7 +48,9 @@ impl QuotaState {
         if entry.deleted || bucket.minted.is_some() {
             return 0; // A rolling bucket repays by refilling, and stays open until then.
         }
-        Amount::try_from(-bucket.free(entry.rule(&bucket.key))).map_or(0, |lacking| lacking.min(*owed))
+        let free = bucket.free(entry.rule(&bucket.key));
+        let deficit = Amount::try_from(-free).unwrap_or(0);
+        deficit.min(*owed)
     }
 
     /// Increases a bucket's debt. Call this, even with 0, before anything other than a grant reduces the free amount,
@@ -75,6 +79,7 @@ impl QuotaState {
         // The bucket limit does not apply, because a bucket was just closed.
         let Some(slot) = open.or_else(|| self.open_bucket(name, window)) else { return };
         self.add_debt(slot, debt);
+
         let max = i64::try_from(MAX_AMOUNT).expect("2^61 fits in an i64");
         let bucket = &mut self.buckets[slot];
         let debt = i64::try_from(debt).unwrap_or(max);

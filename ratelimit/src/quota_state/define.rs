@@ -24,19 +24,26 @@ impl QuotaState {
     /// Checks whether the budget with the same name can be updated to `new`. Always succeeds if that budget is absent
     /// or retired.
     pub fn check_update(&self, new: &Budget) -> Result<(), Rejected> {
-        let old = self.budget(&new.name).filter(|(_, old)| !old.is_retired());
-        old.map_or(Ok(()), |(_, old)| check_compatible(old, new))
+        match self.budget(&new.name) {
+            Some((_, old)) if !old.is_retired() => check_compatible(old, new),
+            _ => Ok(()),
+        }
     }
 
-    /// Without `overrides`, the budget keeps those that it has.
+    /// Creates a budget, or updates the one with the same name. Without `overrides`, the budget keeps those that it
+    /// has.
     pub(super) fn set_budget(
         &mut self,
         budget: &Budget,
         overrides: Option<&Overrides>,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
-        let check_overrides = |()| overrides.map_or(Ok(()), |all| overrides::check(all, &budget.window));
-        if let Err(invalid) = budget.check().and_then(check_overrides) {
+        if let Err(invalid) = budget.check() {
+            return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
+        }
+        if let Some(overrides) = overrides
+            && let Err(invalid) = overrides::check(overrides, &budget.window)
+        {
             return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
         match self.names.get(&budget.name) {
@@ -52,7 +59,8 @@ impl QuotaState {
         }
         self.next_budget += 1;
         let id = BudgetId(self.next_budget);
-        self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone())).set_overrides(overrides);
+        let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+        entry.set_overrides(overrides);
         self.names.insert(budget.name.clone(), id);
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
@@ -69,8 +77,8 @@ impl QuotaState {
         }
     }
 
-    /// The limit can change at any time. Spent and leased amounts are kept, and grants stop if they exceed the new
-    /// limit.
+    /// Updates a budget. The limit can change at any time. Spent and leased amounts are kept, and grants stop if they
+    /// exceed the new limit.
     fn update_budget(
         &mut self,
         id: BudgetId,
@@ -83,6 +91,7 @@ impl QuotaState {
         if let Err(rejected) = check_compatible(old, new) {
             return Outcome::Rejected(rejected);
         }
+
         let old_default = BucketLimit::of(old);
         let old_overrides = entry.overrides();
         let overrides = overrides.unwrap_or(&old_overrides);
@@ -90,16 +99,21 @@ impl QuotaState {
         let raised = new.limit > old.limit;
         let buckets = self.buckets_of(id);
         let mut old_rule = old.clone();
+
+        // Bring the buckets' refills and debts up to date while the old limit applies.
         for slot in &buckets {
-            self.mint(*slot); // Refill at the old rate up to now.
+            self.mint(*slot);
             self.add_debt(*slot, 0);
         }
+
         if let Some(entry) = self.budgets.get_mut(&id) {
             let window = merge_window(&entry.budget.window, &new.window);
             entry.budget = Budget { window, ..new.clone() };
             entry.set_overrides(overrides);
             entry.lowered |= lowered;
         }
+
+        // Fit each bucket to its new limit.
         for slot in buckets {
             if raised && fault::planted(PlantedFault::RaiseGivesAll) {
                 self.buckets[slot].adjusted += i64::try_from(self.buckets[slot].outstanding).unwrap_or(0);
@@ -156,8 +170,8 @@ impl QuotaState {
     }
 
     pub(super) fn extend_calendar(&mut self, name: &str, boundaries: &[Timestamp]) -> Outcome {
-        let id = self.names.get(name).copied();
-        let Some((id, entry)) = id.and_then(|id| Some((id, self.budgets.get_mut(&id)?))) else {
+        let Some(&id) = self.names.get(name) else { return Outcome::Rejected(Rejected::UnknownBudget) };
+        let Some(entry) = self.budgets.get_mut(&id) else {
             return Outcome::Rejected(Rejected::UnknownBudget);
         };
         let Window::Fixed(fixed) = &mut entry.budget.window else {

@@ -43,8 +43,8 @@ impl Index {
 
     /// Call this before the bucket is removed from `buckets`.
     pub(crate) fn remove(&mut self, slot: u32, buckets: &Slab<Bucket>) {
-        if let Ok(entry) = self.table.find_entry(self.hash(lookup_of(&buckets[slot])), |other| *other == slot)
-        {
+        let hash = self.hash(lookup_of(&buckets[slot]));
+        if let Ok(entry) = self.table.find_entry(hash, |other| *other == slot) {
             entry.remove();
         }
     }

@@ -17,7 +17,7 @@ impl QuotaState {
         self.budgets.get(&budget).map(BudgetEntry::overrides).unwrap_or_default()
     }
 
-    /// See [`BudgetEntry::rule`].
+    /// The budget of the bucket in `slot`, with that bucket's override applied. See [`BudgetEntry::rule`].
     pub(super) fn rule_of(&self, slot: u32) -> &Budget {
         let bucket = &self.buckets[slot];
         self.budgets[&bucket.budget].rule(&bucket.key)
@@ -34,7 +34,7 @@ impl BudgetEntry {
         self.overridden.iter().map(|(key, rule)| (key.clone(), BucketLimit::of(rule))).collect()
     }
 
-    /// Call this whenever the budget has changed.
+    /// Replaces the overrides. Call this whenever the budget has changed, because each override holds a copy of it.
     pub(super) fn set_overrides(&mut self, overrides: &Overrides) {
         self.overridden.clear();
         if overrides.is_empty() {

@@ -76,28 +76,28 @@ impl Session {
 impl QuotaState {
     /// Opens a session, or returns the one that this incarnation already has.
     pub(super) fn open_session(&mut self, node: NodeId, incarnation: u64) -> Outcome {
+        let live = self.sessions.iter().find(|(_, session)| session.is_live_for(node, incarnation));
+        if let Some((&session, _)) = live {
+            return Outcome::SessionOpened { session, earlier: self.unfinished(node, session) };
+        }
+
         let newest = self.incarnations.get(&node).copied();
-        let known = self
-            .sessions
-            .iter()
-            .find(|(_, session)| session.is_live_for(node, incarnation))
-            .map(|(id, _)| *id);
-        let session = match known {
-            Some(session) => session,
-            None if newest.is_some_and(|newest| incarnation <= newest) => {
-                return Outcome::Rejected(Rejected::OldIncarnation { newest: newest.unwrap_or_default() });
-            }
-            None if self.group_state().is_some_and(GroupState::has_closed) => {
-                return Outcome::Rejected(Rejected::UnknownSession);
-            }
-            None if !self.ensure_session_capacity() => {
-                return Outcome::Rejected(Rejected::full("sessions", MAX_SESSIONS));
-            }
-            None if newest.is_none() && self.incarnations.len() >= MAX_NODES => {
-                return Outcome::Rejected(Rejected::full("nodes", MAX_NODES));
-            }
-            None => self.begin_session(node, incarnation),
-        };
+        if let Some(newest) = newest
+            && incarnation <= newest
+        {
+            return Outcome::Rejected(Rejected::OldIncarnation { newest });
+        }
+        if self.group_state().is_some_and(GroupState::has_closed) {
+            return Outcome::Rejected(Rejected::UnknownSession);
+        }
+        if !self.ensure_session_capacity() {
+            return Outcome::Rejected(Rejected::full("sessions", MAX_SESSIONS));
+        }
+        if newest.is_none() && self.incarnations.len() >= MAX_NODES {
+            return Outcome::Rejected(Rejected::full("nodes", MAX_NODES));
+        }
+
+        let session = self.begin_session(node, incarnation);
         Outcome::SessionOpened { session, earlier: self.unfinished(node, session) }
     }
 
@@ -112,6 +112,7 @@ impl QuotaState {
         self.sessions.len() < MAX_SESSIONS && self.next_session < u32::MAX
     }
 
+    /// Adds a session that supersedes the node's earlier ones.
     fn begin_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
         self.incarnations.insert(node, incarnation);
         for earlier in self.sessions.values_mut().filter(|earlier| earlier.node == node) {

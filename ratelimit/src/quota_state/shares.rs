@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
-use super::bucket::base_capacity;
+use super::bucket::{RefilledElsewhere, base_capacity};
 use super::outcome::{LeaseNotification, NotificationReason, Verdict};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -139,10 +139,10 @@ impl QuotaState {
     }
 
     /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
-    pub(super) fn refilled_elsewhere(&self, slot: u32) -> (Amount, Amount) {
+    pub(super) fn refilled_elsewhere(&self, slot: u32) -> RefilledElsewhere {
         let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
-        let rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
-        (rate, self.delegated(slot))
+        let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
+        RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(slot) }
     }
 
     /// The part of a rolling bucket's capacity that its holders refill: the shares and, in a fast bucket, everything

@@ -82,7 +82,8 @@ impl QuotaStateRestorer {
     /// Restores a chunk of one of the quota state's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || chunk.section == EXCESS {
-            self.values.entry(chunk.section).or_default().extend(chunk.items::<Vec<u8>>()?.concat());
+            let encoded = self.values.entry(chunk.section).or_default();
+            encoded.extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
         }
         self.quota_state.restore_chunk(chunk)
@@ -100,13 +101,19 @@ impl QuotaStateRestorer {
         quota_state.exemptions = read_value(&values, EXEMPTIONS)?;
         quota_state.excess = read_value(&values, EXCESS)?;
         for (id, overrides) in read_value::<BTreeMap<BudgetId, Overrides>>(&values, OVERRIDES)? {
-            let entry = quota_state.budgets.get_mut(&id);
-            entry.ok_or_else(|| Violation(format!("overrides of missing {id:?}")))?.set_overrides(&overrides);
+            let Some(entry) = quota_state.budgets.get_mut(&id) else {
+                return Err(Violation(format!("overrides of missing {id:?}")));
+            };
+            entry.set_overrides(&overrides);
         }
+
+        // Rebuild what snapshots do not store.
         quota_state.derive_ceded();
         let named = quota_state.budgets.iter().filter(|(_, entry)| !entry.deleted);
         quota_state.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
-        quota_state.build_indexes().and_then(|()| quota_state.check())?;
+        quota_state.build_indexes()?;
+
+        quota_state.check()?;
         Ok(quota_state)
     }
 }
@@ -229,6 +236,7 @@ fn write_section<W: Write, T: Serialize>(
     items.try_for_each(|item| out.item(section, &item))
 }
 
+/// Writes a section that is a single value, split into chunks. Writes nothing if the value is the default.
 fn write_value<W: Write, T: Serialize + Default + PartialEq>(
     out: &mut Writer<W>,
     section: u8,
@@ -241,6 +249,7 @@ fn write_value<W: Write, T: Serialize + Default + PartialEq>(
     write_section(out, section, encoded.chunks(CHUNK_BYTES))
 }
 
+/// Decodes a section written by `write_value`.
 fn read_value<T: DeserializeOwned + Default>(
     values: &BTreeMap<u8, Vec<u8>>,
     section: u8,

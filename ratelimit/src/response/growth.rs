@@ -19,9 +19,11 @@ const MIN_TOKENS_IN_FLIGHT: u64 = 4;
 /// Tokens that a provider generates before a cancellation takes effect, at `tokens_per_second` in chunks of up to
 /// `chunk_tokens`.
 pub fn tokens_in_flight(tokens_per_second: u64, chunk_tokens: u64) -> u64 {
-    (tokens_per_second.saturating_mul(REACTION_MS) / 1_000 + CHUNKS_IN_TRANSIT * chunk_tokens)
-        .max(MIN_TOKENS_IN_FLIGHT)
+    let while_reacting = tokens_per_second.saturating_mul(REACTION_MS) / 1_000;
+    let in_transit = CHUNKS_IN_TRANSIT * chunk_tokens;
+    (while_reacting + in_transit).max(MIN_TOKENS_IN_FLIGHT)
 }
+
 /// How early an extension is requested, so that other requests can release their reservations and new leases can
 /// arrive.
 const MIN_LEAD_MS: u64 = 1_000;
@@ -70,7 +72,9 @@ pub enum GrowthAction {
 /// The state machine that extends one request's reservation.
 #[derive(Clone, Copy, Debug)]
 pub struct Growth {
+    /// The output tokens that are reserved.
     reserved: u64,
+    /// The maximum length of the response, in tokens.
     max_tokens: u64,
     tokens_per_second: u64,
     /// An extension request is pending.
@@ -89,8 +93,8 @@ impl Growth {
     /// Starts with `reserved` output tokens of a response that may reach `max_tokens`. The time that they last is the
     /// lead, within its limits.
     pub fn new(reserved: u64, max_tokens: u64, tokens_per_second: u64) -> Self {
-        let lead_ms =
-            (reserved.saturating_mul(1_000) / tokens_per_second.max(1)).clamp(MIN_LEAD_MS, MAX_LEAD_MS);
+        let lasts_ms = reserved.saturating_mul(1_000) / tokens_per_second.max(1);
+        let lead_ms = lasts_ms.clamp(MIN_LEAD_MS, MAX_LEAD_MS);
         Self {
             reserved,
             max_tokens,
@@ -103,8 +107,8 @@ impl Growth {
         }
     }
 
-    /// For a provider that received `reserved` as its output limit. If it exceeds the limit, the excess is reserved
-    /// while the budget lasts.
+    /// Starts a response whose provider received `reserved` as its output limit. If the provider exceeds the limit, the
+    /// excess is reserved while the budget lasts.
     pub fn with_output_limit(reserved: u64, tokens_per_second: u64) -> Self {
         Self { has_output_limit: true, ..Self::new(reserved, u64::MAX, tokens_per_second) }
     }
@@ -135,29 +139,33 @@ impl Growth {
             self.max_tokens = u64::MAX;
             self.has_output_limit = true;
         }
-        if self.reserved >= self.max_tokens || (self.has_output_limit && progress.tokens <= self.reserved) {
+        let is_fully_reserved = self.reserved >= self.max_tokens;
+        let is_within_output_limit = self.has_output_limit && progress.tokens <= self.reserved;
+        if is_fully_reserved || is_within_output_limit {
             return GrowthAction::Continue;
         }
-        let generated = progress.tokens + self.ahead(progress);
-        let lead = self.tokens_in_ms(self.lead_ms);
+
         if self.is_pending {
             // A pending extension may use half of the provider's reaction time. With all of it, a slow refusal would
             // come too late.
-            return if progress.tokens + self.tokens_in_ms(REACTION_MS / 2) > self.reserved {
-                GrowthAction::Wait
-            } else {
-                GrowthAction::Continue
-            };
+            let runs_out = progress.tokens + self.tokens_in_ms(REACTION_MS / 2) > self.reserved;
+            return if runs_out { GrowthAction::Wait } else { GrowthAction::Continue };
         }
-        if generated > self.reserved && now < self.retry_at {
-            // An extension was just refused. A smaller one, for the immediate need, may still succeed.
-            if std::mem::take(&mut self.lead_ms) == 0 {
+
+        let generated = progress.tokens + self.ahead(progress);
+        let was_just_refused = now < self.retry_at;
+        if was_just_refused && generated > self.reserved {
+            // A smaller extension, for the immediate need, may still succeed, unless the lead is already 0.
+            if self.lead_ms == 0 {
                 return GrowthAction::Truncate;
             }
+            self.lead_ms = 0;
             self.is_pending = true;
             return GrowthAction::Reserve(generated);
         }
-        if now < self.retry_at || generated + lead <= self.reserved {
+
+        let lead = self.tokens_in_ms(self.lead_ms);
+        if was_just_refused || generated + lead <= self.reserved {
             return GrowthAction::Continue;
         }
         self.is_pending = true;
@@ -181,8 +189,8 @@ impl Growth {
         self.retry_at = now.plus(RETRY_MS);
     }
 
-    /// Records that the cluster did not respond in time. That says nothing about the budget, so the lead is kept while the
-    /// reservation covers the response.
+    /// Records that the cluster did not respond in time. That says nothing about the budget, so the lead is kept while
+    /// the reservation covers the response.
     pub fn timed_out(&mut self, progress: StreamProgress, now: NodeTime) {
         let lead_ms = self.lead_ms;
         self.refused(now);
@@ -271,7 +279,8 @@ mod tests {
         let truncated_at = (0..10_000).find(|ms| {
             let progress = StreamProgress { tokens: *ms, largest_chunk: 1 };
             let now = NodeTime(*ms);
-            if asked_at.take_if(|at| *ms >= *at + 250).is_some() {
+            if asked_at.is_some_and(|at| *ms >= at + 250) {
+                asked_at = None;
                 growth.timed_out(progress, now);
             }
             let action = growth.poll(progress, now);

@@ -9,13 +9,34 @@ use crate::wallet::sync::{AtomicU64, Ordering};
 const SLOTS: usize = 4_096;
 /// Samples needed before an entry is used.
 const MIN_SAMPLES: u64 = 2;
+/// The highest sample count, which is also the mask of its 8 bits.
 const MAX_SAMPLES: u64 = 255;
+/// The positions of the tag and the sample count within a slot.
+const TAG_SHIFT: u32 = 40;
+const SAMPLES_SHIFT: u32 = 32;
+/// 2^64 divided by the golden ratio, the multiplier of Fibonacci hashing.
+const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// A lock-free cache of the longest recent response for each model and request size.
 #[derive(Debug)]
 pub struct LengthCache {
     /// Each slot packs a hash tag (24 bits), a sample count (8 bits) and the max token count (32 bits).
     slots: [AtomicU64; SLOTS],
+}
+
+/// What the cache knows about one model and request size.
+#[derive(Default)]
+struct Entry {
+    samples: u64,
+    /// The longest recent response, in tokens.
+    longest: u64,
+}
+
+/// The place of one model and request size in the cache.
+struct Slot<'a> {
+    packed: &'a AtomicU64,
+    /// Distinguishes the entry from others that map to the same slot.
+    tag: u64,
 }
 
 impl Default for LengthCache {
@@ -27,35 +48,57 @@ impl Default for LengthCache {
 impl LengthCache {
     /// Records that a request of `bytes` bytes to `model` produced `tokens` output tokens.
     pub fn record(&self, model: u64, bytes: u64, tokens: u64) {
-        let (slot, tag) = self.find(model, bytes);
-        let (samples, longest) = read(slot, tag).unwrap_or_default();
+        let slot = self.find(model, bytes);
+        let before = slot.load().unwrap_or_default();
+
         // Keep the maximum, and let it decay slowly.
-        let longest = tokens.min(u64::from(u32::MAX)).max(longest - longest / 8);
-        slot.store(tag << 40 | (samples + 1).min(MAX_SAMPLES) << 32 | longest, Ordering::Relaxed);
+        let decayed = before.longest - before.longest / 8;
+        let longest = tokens.min(u64::from(u32::MAX)).max(decayed);
+        let samples = (before.samples + 1).min(MAX_SAMPLES);
+        slot.store(&Entry { samples, longest });
     }
 
     /// The longest recent response to requests of this size, in tokens. `None` if there are too few samples.
     pub fn max_tokens(&self, model: u64, bytes: u64) -> Option<u64> {
-        let (slot, tag) = self.find(model, bytes);
-        read(slot, tag).filter(|(samples, _)| *samples >= MIN_SAMPLES).map(|(_, longest)| longest)
+        let entry = self.find(model, bytes).load()?;
+        if entry.samples < MIN_SAMPLES {
+            return None;
+        }
+        Some(entry.longest)
     }
 
-    fn find(&self, model: u64, bytes: u64) -> (&AtomicU64, u64) {
-        let hash = (model ^ size_class(bytes)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let slot = usize::try_from(hash >> 8 & u64::from(u32::MAX)).unwrap_or_default() % SLOTS;
-        (&self.slots[slot], hash >> 40)
+    fn find(&self, model: u64, bytes: u64) -> Slot<'_> {
+        let hash = (model ^ size_class(bytes)).wrapping_mul(HASH_MULTIPLIER);
+        let index_bits = (hash >> 8) & u64::from(u32::MAX);
+        let index = usize::try_from(index_bits).unwrap_or_default() % SLOTS;
+        Slot { packed: &self.slots[index], tag: hash >> TAG_SHIFT }
     }
 }
 
-fn read(slot: &AtomicU64, tag: u64) -> Option<(u64, u64)> {
-    let entry = slot.load(Ordering::Relaxed);
-    (entry >> 40 == tag).then_some((entry >> 32 & MAX_SAMPLES, entry & u64::from(u32::MAX)))
+impl Slot<'_> {
+    /// The slot's entry. `None` if it has another tag.
+    fn load(&self) -> Option<Entry> {
+        let packed = self.packed.load(Ordering::Relaxed);
+        if packed >> TAG_SHIFT != self.tag {
+            return None;
+        }
+        let samples = (packed >> SAMPLES_SHIFT) & MAX_SAMPLES;
+        let longest = packed & u64::from(u32::MAX);
+        Some(Entry { samples, longest })
+    }
+
+    fn store(&self, entry: &Entry) {
+        let packed = (self.tag << TAG_SHIFT) | (entry.samples << SAMPLES_SHIFT) | entry.longest;
+        self.packed.store(packed, Ordering::Relaxed);
+    }
 }
 
 /// Maps a byte count to a size class. Sizes in one class differ by about 3% at most.
 fn size_class(bytes: u64) -> u64 {
     let doublings = u64::from(bytes.max(32).ilog2());
-    doublings << 5 | bytes >> (doublings - 5) & 31
+    // The five bits after the leading one divide each doubling into 32 classes.
+    let step = (bytes >> (doublings - 5)) & 31;
+    (doublings << 5) | step
 }
 
 #[cfg(test)]

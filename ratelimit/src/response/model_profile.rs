@@ -15,6 +15,7 @@ const BINS: usize = 96;
 const MAX_SAMPLES: u64 = 1_024;
 /// Samples needed before a quantile is reported.
 const MIN_SAMPLES: u64 = 3;
+/// Samples needed before the lengths can count as uniform.
 const MIN_UNIFORM_SAMPLES: u64 = 8;
 /// Tokens per second assumed before the first sample: the rate of fast models.
 const DEFAULT_RATE: u64 = 100;
@@ -26,7 +27,9 @@ const DEFAULT_DENSITY: u64 = 320;
 /// Lock-free statistics of one model's responses.
 #[derive(Debug)]
 pub struct ModelProfile {
+    /// The histogram of response lengths.
     lengths: [AtomicU64; BINS],
+    /// The number of responses in the histogram.
     samples: AtomicU64,
     /// Output tokens per second.
     rate: AtomicU64,
@@ -34,6 +37,7 @@ pub struct ModelProfile {
     last_timed_ms: AtomicU64,
     /// Moving average of the time from request to end of response.
     duration_ms: AtomicU64,
+    /// Tokens per chunk of a stream.
     chunk_tokens: AtomicU64,
     /// Output tokens per 1,024 bytes of text.
     density: AtomicU64,
@@ -66,15 +70,21 @@ impl ModelProfile {
     pub fn record_length(&self, tokens: u64, was_truncated: bool) {
         let tokens = if was_truncated { tokens.saturating_mul(2) } else { tokens };
         self.lengths[bin_index(tokens)].fetch_add(1, Ordering::Relaxed);
-        if self.samples.fetch_add(1, Ordering::Relaxed) >= MAX_SAMPLES {
-            let halve = |count: &AtomicU64| {
-                let half = count.load(Ordering::Relaxed) / 2;
-                count.store(half, Ordering::Relaxed);
-                half
-            };
-            let left = self.lengths.iter().map(halve).sum();
-            self.samples.store(left, Ordering::Relaxed);
+        let samples_before = self.samples.fetch_add(1, Ordering::Relaxed);
+        if samples_before >= MAX_SAMPLES {
+            self.halve_histogram();
         }
+    }
+
+    /// Halves all counts, so that old responses weigh less than new ones.
+    fn halve_histogram(&self) {
+        let mut samples = 0;
+        for count in &self.lengths {
+            let half = count.load(Ordering::Relaxed) / 2;
+            count.store(half, Ordering::Relaxed);
+            samples += half;
+        }
+        self.samples.store(samples, Ordering::Relaxed);
     }
 
     /// A quantile of the response length, in tokens. `thousandths` = 500 gives the median. `None` if there are too few
@@ -94,12 +104,13 @@ impl ModelProfile {
         None
     }
 
-    /// Whether enough responses were seen, and all had about the same length. Short responses finish first, so the first
-    /// few look alike by chance.
+    /// Whether enough responses were seen, and all had about the same length. Short responses finish first, so the
+    /// first few look alike by chance.
     pub fn has_uniform_lengths(&self) -> bool {
-        let extremes = self.length_quantile(1).zip(self.length_quantile(1_000));
-        self.samples.load(Ordering::Relaxed) >= MIN_UNIFORM_SAMPLES
-            && extremes.is_some_and(|(shortest, longest)| longest <= shortest.saturating_mul(3) / 2)
+        let Some(shortest) = self.length_quantile(1) else { return false };
+        let Some(longest) = self.length_quantile(1_000) else { return false };
+        let has_enough_samples = self.samples.load(Ordering::Relaxed) >= MIN_UNIFORM_SAMPLES;
+        has_enough_samples && longest <= shortest.saturating_mul(3) / 2
     }
 
     /// Records that `tokens` arrived in `ms` milliseconds.
@@ -189,10 +200,15 @@ fn update_max(cell: &AtomicU64, sample: u64) {
     cell.store(sample.max(before - before / 32), Ordering::Relaxed);
 }
 
+/// The value of a statistic. `None` if it is 0, which means that it has no sample yet.
 fn load_nonzero(cell: &AtomicU64) -> Option<u64> {
-    Some(cell.load(Ordering::Relaxed)).filter(|cell| *cell > 0)
+    match cell.load(Ordering::Relaxed) {
+        0 => None,
+        value => Some(value),
+    }
 }
 
+/// The histogram bin that counts responses of this length.
 fn bin_index(tokens: u64) -> usize {
     if tokens < EXACT_BINS {
         return usize::try_from(tokens).unwrap_or(0);

@@ -59,7 +59,10 @@ impl Account {
     fn take(&self, amount: Amount, kept: Amount) -> Option<Amount> {
         let mut avail = self.avail.load(Ordering::Acquire);
         loop {
-            let left = avail.checked_sub(amount).filter(|left| *left >= kept)?;
+            let left = avail.checked_sub(amount)?;
+            if left < kept {
+                return None;
+            }
             match self.avail.compare_exchange_weak(avail, left, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return Some(left),
                 Err(current) => avail = current,
@@ -230,8 +233,11 @@ pub struct Balance {
     typical: AtomicU64,
     /// The amount set aside for the first waiter.
     kept: AtomicU64,
+    /// The reporter was notified since `low` was last set.
     low_notified: AtomicBool,
+    /// The bucket is nearly exhausted.
     is_scarce: AtomicBool,
+    /// This node refills the lease by itself.
     is_refilled: AtomicBool,
     /// The balance has changed since the reporter last read it.
     dirty: AtomicBool,
@@ -284,18 +290,21 @@ impl Balance {
     pub fn settle(&self, taken: Taken, actual: Amount) -> Paid {
         let actual = actual.min(MAX_AMOUNT);
         let excess = actual.saturating_sub(taken.total());
-        let mut paid = Taken { leased: actual.min(taken.leased), allowance: 0 };
-        paid.allowance = (actual - paid.leased).min(taken.allowance);
-        let more = Taken { leased: self.lease.take_up_to(excess, 0), allowance: 0 };
-        let more = Taken { allowance: self.allowance.take_up_to(excess - more.leased, 0), ..more };
+
+        // The cost is paid from the reservation, and only the excess is taken from the balance.
+        let used_leased = actual.min(taken.leased);
+        let used_allowance = (actual - used_leased).min(taken.allowance);
+        let extra_leased = self.lease.take_up_to(excess, 0);
+        let extra_allowance = self.allowance.take_up_to(excess - extra_leased, 0);
+        let leased = used_leased + extra_leased;
+
         // Update debt and allowance first, so that a thread that sees the lease fully spent also sees their final
         // values.
-        self.add_debt(excess - more.total());
-        self.allowance.pay(paid.allowance + more.allowance);
-        self.lease.pay(paid.leased + more.leased);
-        self.allowance.give_back(taken.allowance - paid.allowance);
-        self.lease.give_back(taken.leased - paid.leased);
-        let leased = paid.leased + more.leased;
+        self.add_debt(excess - extra_leased - extra_allowance);
+        self.allowance.pay(used_allowance + extra_allowance);
+        self.lease.pay(leased);
+        self.allowance.give_back(taken.allowance - used_allowance);
+        self.lease.give_back(taken.leased - used_leased);
         Paid { leased, overrun: actual - leased }
     }
 
@@ -369,8 +378,13 @@ impl Balance {
 
     /// Returns true, once, when the reporter must be notified that the balance is low.
     pub(super) fn should_notify_low(&self, taken: Taken) -> bool {
-        let low = taken.allowance > 0 || self.lease.avail() < self.low.load(Ordering::Relaxed);
-        low && !self.low_notified.load(Ordering::Relaxed) && !self.low_notified.swap(true, Ordering::AcqRel)
+        let is_low = taken.allowance > 0 || self.lease.avail() < self.low.load(Ordering::Relaxed);
+        // Loading first avoids a write to the shared flag once it is set.
+        if !is_low || self.low_notified.load(Ordering::Relaxed) {
+            return false;
+        }
+        let was_notified = self.low_notified.swap(true, Ordering::AcqRel);
+        !was_notified
     }
 
     /// Reporter only. Sets aside `amount` for the first waiter.

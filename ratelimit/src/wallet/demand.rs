@@ -62,12 +62,14 @@ impl Demand {
         if passed_ms < MIN_SAMPLE_MS {
             return;
         }
+
         let more = u128::from(taken.saturating_sub(self.taken));
         let observed = more * RATE_SCALE * 1_000 / u128::from(passed_ms);
         let weight = decay_weight(passed_ms);
         let deviation = observed.abs_diff(self.rate) / RATE_SCALE;
         // A rate measured over `passed_ms` has 1000 / `passed_ms` times the variance of a one-second rate.
         let variance = deviation.min(1 << 60).pow(2) / 1_000 * u128::from(passed_ms.min(1_000));
+
         self.rate = blend(self.rate, observed, weight);
         self.variance = blend(self.variance, variance, weight);
         self.sampled_at = Some(now);
@@ -106,11 +108,8 @@ impl Demand {
 /// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between
 /// halvings.
 fn decay_weight(passed_ms: u64) -> u128 {
-    let halvings = passed_ms / HALF_LIFE_MS;
-    let Some(whole) = u32::try_from(halvings).ok().and_then(|halvings| (1_u64 << 16).checked_shr(halvings))
-    else {
-        return 0;
-    };
+    let Ok(halvings) = u32::try_from(passed_ms / HALF_LIFE_MS) else { return 0 };
+    let Some(whole) = (1_u64 << 16).checked_shr(halvings) else { return 0 };
     let part = passed_ms % HALF_LIFE_MS;
     u128::from(whole - whole * part / (2 * HALF_LIFE_MS))
 }

@@ -184,14 +184,16 @@ impl LocalBucket {
     pub fn lease_spend(&self, now: NodeTime) -> Option<(LeaseId, Amount)> {
         let current = self.current.load();
         let spent = current.balance.lease.spent().saturating_add(current.balance.overrun());
-        current.id.get().filter(|_| current.balance.is_open_at(now)).map(|id| (*id, spent))
+        let id = current.id_if_open(now)?;
+        Some((id, spent))
     }
 
     /// The ID of the current lease, and the total of the grants that have arrived. `None` outside the lease's window.
     pub fn lease_granted(&self, now: NodeTime) -> Option<(LeaseId, Amount)> {
         let current = self.current.load();
         let granted = current.balance.lease.parts().granted;
-        current.id.get().filter(|_| current.balance.is_open_at(now)).map(|id| (*id, granted))
+        let id = current.id_if_open(now)?;
+        Some((id, granted))
     }
 
     /// The total amount that requests are waiting for. It will soon be unavailable to others.
@@ -248,13 +250,15 @@ impl LocalBucket {
         }
     }
 
+    /// The reason for refusing `amount`, which `handle` could not provide.
     fn refuse(&self, handle: &LeaseHandle, amount: Amount, now: NodeTime) -> RefusalReason {
         let budget = self.name.budget;
         if handle.shared.has_expired(now) {
             return RefusalReason::Unreachable;
         }
         let available = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };
-        match self.denied(DenialQuery { amount, need: amount.saturating_sub(available) }, now) {
+        let query = DenialQuery { amount, need: amount.saturating_sub(available) };
+        match self.denied(query, now) {
             None => RefusalReason::NeedsLease,
             Some(Denied::Contended) => RefusalReason::Contended { budget },
             Some(Denied::Exhausted { until }) => {
@@ -280,6 +284,7 @@ impl LocalBucket {
         self.is_denied.load(Ordering::Acquire) && lock(&self.denials).has_any(now)
     }
 
+    /// Caches a denial until `forget_at`.
     pub(super) fn deny(&self, query: DenialQuery, reason: Denied, forget_at: NodeTime, now: NodeTime) {
         lock(&self.denials).add(query, reason, forget_at, now);
         self.is_denied.store(true, Ordering::Release);
@@ -299,6 +304,13 @@ impl LocalBucket {
 }
 
 impl LeaseHandle {
+    /// The lease's ID, if the lease has been granted and its window is current.
+    fn id_if_open(&self, now: NodeTime) -> Option<LeaseId> {
+        let id = *self.id.get()?;
+        if self.balance.is_open_at(now) { Some(id) } else { None }
+    }
+
+    /// Whether the lease may be spent: the session's leases are valid, and the lease's window is current.
     fn is_usable(&self, now: NodeTime) -> bool {
         now < self.shared.valid_until() && self.balance.is_open_at(now)
     }

@@ -34,6 +34,7 @@ struct Portion {
 #[derive(Debug)]
 pub struct WalletReservation {
     id: u64,
+    /// The number of parts.
     parts: usize,
     /// In part order. A part has several portions after an extension past the end of a window.
     portions: SmallVec<[Portion; INLINE_PARTS]>,
@@ -142,7 +143,7 @@ pub(super) fn reserve(
         }
     }
     let id = shared.begin(portions.last().map_or(0, |portion| portion.handle.index));
-    let own = portions.is_empty().then(|| Arc::clone(shared));
+    let own = if portions.is_empty() { Some(Arc::clone(shared)) } else { None };
     Ok(WalletReservation { id, parts: parts.len(), portions, shared: own })
 }
 
@@ -178,8 +179,11 @@ impl WalletReservation {
     /// provide an amount, the local bucket's current lease is used.
     pub fn extend(&mut self, more: &[Amount], now: NodeTime) -> Result<(), Refused> {
         let mut added: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
-        for (part, amount) in more.iter().take(self.parts).enumerate().filter(|(_, amount)| **amount > 0) {
-            match self.take_more(part, *amount, now) {
+        for (part, &amount) in more.iter().take(self.parts).enumerate() {
+            if amount == 0 {
+                continue;
+            }
+            match self.take_more(part, amount, now) {
                 Ok(portion) => added.push(portion),
                 Err(reason) => {
                     release_portions(&added);
@@ -194,6 +198,7 @@ impl WalletReservation {
         Ok(())
     }
 
+    /// Takes `amount` more for one part.
     fn take_more(&self, part: usize, amount: Amount, now: NodeTime) -> Result<Portion, RefusalReason> {
         let last = self.portions.iter().rev().find(|portion| portion.part == part);
         let last = last.expect("every part has at least one portion");
@@ -221,6 +226,7 @@ impl WalletReservation {
         self.join(portions);
     }
 
+    /// Adds portions. One for the same part and lease as an existing portion is merged into it.
     fn join(&mut self, added: SmallVec<[Portion; INLINE_PARTS]>) {
         for portion in added {
             let same =
@@ -238,10 +244,10 @@ impl WalletReservation {
     /// Settles one part now, at a cost of `actual`, so that a rolling bucket can refill while the request runs. The
     /// part's cost at the final settlement is ignored.
     pub fn prepay(&mut self, part: usize, actual: Amount) {
-        if let Some(portion) = self.portions.iter_mut().find(|own| own.part == part && own.prepaid.is_none())
-        {
-            portion.prepaid = Some(portion.handle.settle(mem::take(&mut portion.taken), actual));
-        }
+        let unpaid = self.portions.iter_mut().find(|own| own.part == part && own.prepaid.is_none());
+        let Some(portion) = unpaid else { return };
+        let taken = mem::take(&mut portion.taken);
+        portion.prepaid = Some(portion.handle.settle(taken, actual));
     }
 
     /// Calls `spend` and then `PendingSettlement::record`, for callers that keep no journal.
@@ -253,14 +259,18 @@ impl WalletReservation {
     /// The unused amount is released immediately.
     pub fn spend(mut self, actual: &[Amount]) -> PendingSettlement {
         let portions = mem::take(&mut self.portions);
-        let settle = |(at, portion): (usize, &Portion)| match portion.prepaid {
-            Some(paid) => {
-                portion.handle.release(portion.taken); // What an extension has added since.
-                paid
+        let mut paid: SmallVec<[Paid; INLINE_PARTS]> = SmallVec::with_capacity(portions.len());
+        for (at, portion) in portions.iter().enumerate() {
+            if let Some(prepaid) = portion.prepaid {
+                // Release what an extension has added since the prepayment.
+                portion.handle.release(portion.taken);
+                paid.push(prepaid);
+            } else {
+                let cost = portion_cost(&portions, at, actual);
+                paid.push(portion.handle.settle(portion.taken, cost));
             }
-            None => portion.handle.settle(portion.taken, portion_cost(&portions, at, actual)),
-        };
-        let paid: SmallVec<[Paid; INLINE_PARTS]> = portions.iter().enumerate().map(settle).collect();
+        }
+
         let spent = portions.into_iter().zip(paid);
         let portions =
             spent.map(|(Portion { part, handle, .. }, paid)| SpentPortion { part, handle, paid }).collect();

@@ -50,8 +50,11 @@ pub(super) struct SharedState {
     spent_shares: Mutex<Vec<u32>>,
     /// Local buckets whose balance is low. Each is listed once until the reporter processes it.
     low: Mutex<Vec<u32>>,
+    /// The reporter should be polled soon.
     urgent: AtomicBool,
+    /// The wallet refuses new reservations.
     draining: AtomicBool,
+    /// The node time until which leases may be spent.
     valid_until: AtomicU64,
     /// Cluster time minus node time, or 0 if the wallet must not use shares.
     clock_offset: AtomicU64,
@@ -103,8 +106,13 @@ impl SharedState {
 
     /// Whether rows should be reported now: there are few, or a stripe is filling up and would start to merge them.
     pub(super) fn should_report_rows(&self) -> bool {
-        let rows = self.stripes.iter().map(|stripe| lock(&stripe.usage).rows.len());
-        let (sum, largest) = rows.fold((0, 0), |(sum, largest), rows| (sum + rows, largest.max(rows)));
+        let mut sum = 0;
+        let mut largest = 0;
+        for stripe in &self.stripes {
+            let rows = lock(&stripe.usage).rows.len();
+            sum += rows;
+            largest = largest.max(rows);
+        }
         sum <= FEW_ROWS || largest >= MAX_ROWS_PER_STRIPE / 2
     }
 
@@ -132,10 +140,13 @@ impl SharedState {
 
     /// The number of reservations that have started, and the number that have ended.
     pub(super) fn reservations(&self) -> (u64, u64) {
-        self.stripes.iter().fold((0, 0), |(started, ended), stripe| {
-            let ended = ended + lock(&stripe.usage).ended;
-            (started + stripe.started.load(Ordering::Acquire), ended)
-        })
+        let mut started = 0;
+        let mut ended = 0;
+        for stripe in &self.stripes {
+            ended += lock(&stripe.usage).ended;
+            started += stripe.started.load(Ordering::Acquire);
+        }
+        (started, ended)
     }
 
     fn stripe(&self, stripe: u64) -> &Stripe {
@@ -169,14 +180,22 @@ impl SharedState {
         mem::take(&mut *lock(&self.spent_shares))
     }
 
+    /// Records that the cluster time is `at` at node time `now`. `None` stops the wallet from using shares.
     pub(super) fn set_cluster_time(&self, at: Option<Timestamp>, now: NodeTime) {
-        self.clock_offset.store(at.map_or(0, |at| at.0.wrapping_sub(now.0).max(1)), Ordering::Relaxed);
+        let offset = match at {
+            Some(at) => at.0.wrapping_sub(now.0).max(1), // 0 is reserved for `None`.
+            None => 0,
+        };
+        self.clock_offset.store(offset, Ordering::Relaxed);
     }
 
     /// The cluster time according to this node's clock. `None` if the wallet must not use shares.
     pub(super) fn cluster_time(&self, now: NodeTime) -> Option<Timestamp> {
         let offset = self.clock_offset.load(Ordering::Relaxed);
-        (offset != 0).then(|| Timestamp(now.0.wrapping_add(offset)))
+        if offset == 0 {
+            return None;
+        }
+        Some(Timestamp(now.0.wrapping_add(offset)))
     }
 
     pub(super) fn set_node_count(&self, count: u64) {

@@ -42,8 +42,12 @@ pub fn upcoming(
 ) -> Result<Vec<Timestamp>, UnknownZone> {
     let unknown = || UnknownZone { zone: zone.to_owned() };
     let (name, start) = Start::split(zone).ok_or_else(unknown)?;
-    let known = TimeZoneDatabase::bundled().get(name).ok().filter(|found| !found.is_unknown());
-    let calendar = Calendar { zone: known.ok_or_else(unknown)?, start };
+    let time_zone = TimeZoneDatabase::bundled().get(name).map_err(|_| unknown())?;
+    if time_zone.is_unknown() {
+        return Err(unknown());
+    }
+    let calendar = Calendar { zone: time_zone, start };
+
     let count = count.min(MAX_BOUNDARIES);
     let mut found = Vec::with_capacity(count);
     // Start early enough to pass the last boundary before `from`.
@@ -54,6 +58,7 @@ pub fn upcoming(
         next = next_boundary(every, &calendar, at);
         let Some(boundary) = next.map(timestamp) else { break };
         if boundary <= from {
+            // Only the last boundary at or before `from` is kept.
             found.clear();
         }
         found.push(boundary);
@@ -72,9 +77,14 @@ fn next_boundary(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Opt
         Period::Month => 1.month(),
         Period::Year => 1.year(),
     };
+
+    // The first day of the period that contains `at`.
     let today = zone.to_datetime(at).date();
     let mut first = match every {
-        Period::Week => today.checked_sub(i64::from(today.weekday().since(Weekday::Monday)).days()).ok()?,
+        Period::Week => {
+            let days_since_monday = i64::from(today.weekday().since(Weekday::Monday));
+            today.checked_sub(days_since_monday.days()).ok()?
+        }
         Period::Month => today.first_of_month(),
         Period::Year => today.first_of_year(),
         Period::Second | Period::Minute | Period::Hour | Period::Day => today,
@@ -82,7 +92,8 @@ fn next_boundary(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Opt
     if *start != Start::default() {
         first = first.checked_sub(step).ok()?; // The window of this period may not have begun yet.
     }
-    // Needs more than one step if a date does not exist, or if the clock was set back to the previous date.
+
+    // More than one step is needed if a date does not exist, or if the clock was set back to the previous date.
     loop {
         first = first.checked_add(step).ok()?;
         let begins = first_moment(zone, start.date(every, first)?, start.hour)?;
@@ -110,32 +121,37 @@ fn first_moment(zone: &TimeZone, date: Date, hour: i8) -> Option<jiff::Timestamp
 
 /// The next full local hour or the next clock change, whichever comes first.
 fn hour_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
-    let on_the_clock_s = at.as_second() + i64::from(zone.to_offset(at).seconds());
-    let full =
-        jiff::Timestamp::from_second(at.as_second() + HOUR_S - on_the_clock_s.rem_euclid(HOUR_S)).ok()?;
-    Some(change_after(zone, at).map_or(full, |change| change.min(full)))
+    let local_s = at.as_second() + i64::from(zone.to_offset(at).seconds());
+    let past_the_hour_s = local_s.rem_euclid(HOUR_S);
+    let full_hour = jiff::Timestamp::from_second(at.as_second() + HOUR_S - past_the_hour_s).ok()?;
+    match change_after(zone, at) {
+        Some(change) => Some(change.min(full_hour)),
+        None => Some(full_hour),
+    }
 }
 
 /// The first clock change after `at`.
 fn change_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
-    let mut offset = zone.to_offset(at);
-    zone.following(at)
-        .find(|change| std::mem::replace(&mut offset, change.offset()) != change.offset())
-        .map(|change| change.timestamp())
+    let offset = zone.to_offset(at);
+    // A transition can leave the offset as it is, for example if only the zone's abbreviation changes.
+    let change = zone.following(at).find(|transition| transition.offset() != offset)?;
+    Some(change.timestamp())
 }
 
 /// A duration of at least two of the period's longest windows.
 fn look_back(every: Period) -> Option<SignedDuration> {
-    Some(SignedDuration::from_secs(match every {
+    let seconds = match every {
         Period::Second | Period::Minute => return None,
         Period::Hour => 3 * HOUR_S,
         Period::Day => 4 * DAY_S,
         Period::Week => 16 * DAY_S,
         Period::Month => 64 * DAY_S,
         Period::Year => 734 * DAY_S,
-    }))
+    };
+    Some(SignedDuration::from_secs(seconds))
 }
 
+/// Converts from cluster time. `None` beyond the year 9999.
 fn instant(at: Timestamp) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()
 }

@@ -47,21 +47,24 @@ pub struct Fixed {
 impl Fixed {
     /// The window that contains `at`. `None` outside the known boundaries.
     pub fn span_at(&self, at: Timestamp) -> Option<Span> {
-        let Some(length_ms) = self.every.length_ms() else {
-            let after = self.boundaries.partition_point(|boundary| *boundary <= at);
-            let start = *self.boundaries.get(after.checked_sub(1)?)?;
-            return Some(Span { start, end: *self.boundaries.get(after)? });
-        };
-        let start = Timestamp(at.0 - at.0 % length_ms);
-        Some(Span { start, end: start.plus(length_ms) })
+        if let Some(length_ms) = self.every.length_ms() {
+            let start = Timestamp(at.0 - at.0 % length_ms);
+            return Some(Span { start, end: start.plus(length_ms) });
+        }
+
+        let end_index = self.boundaries.partition_point(|boundary| *boundary <= at);
+        let start_index = end_index.checked_sub(1)?;
+        let start = *self.boundaries.get(start_index)?;
+        let end = *self.boundaries.get(end_index)?;
+        Some(Span { start, end })
     }
 
     /// The window that contains `at`, or else the next one. After the last boundary, the window is open-ended until
     /// another boundary is known.
     pub fn span_to_charge(&self, at: Timestamp) -> Option<Span> {
         let nearest = self.boundaries.first().map_or(at, |first| at.max(*first));
-        let last = self.boundaries.last().map(|last| Span { start: *last, end: Timestamp::NEVER });
-        self.span_at(nearest).or(last)
+        let open_ended = self.boundaries.last().map(|last| Span { start: *last, end: Timestamp::NEVER });
+        self.span_at(nearest).or(open_ended)
     }
 
     /// Whether the known windows end at or before `at`.
@@ -76,15 +79,22 @@ impl Fixed {
             return Err(self.unexpected_boundaries(later.len()));
         }
         check_ascending(later)?;
+
         let current = self.boundaries.partition_point(|boundary| *boundary <= at).saturating_sub(1);
+        let previous = current.saturating_sub(1);
         // Keep at least one window, so that the list never becomes empty.
-        let forgotten = current.saturating_sub(1).min(self.boundaries.len().saturating_sub(2));
-        let known = self.boundaries.last().copied();
-        let first_new = later.partition_point(|boundary| Some(*boundary) <= known);
+        let last_window = self.boundaries.len().saturating_sub(2);
+        let forgotten = previous.min(last_window);
+
+        let first_new = match self.boundaries.last() {
+            Some(last_known) => later.partition_point(|boundary| boundary <= last_known),
+            None => 0,
+        };
         let new = later.get(first_new..).unwrap_or_default();
         if self.boundaries.len() - forgotten + new.len() > MAX_BOUNDARIES {
             return Err(InvalidField::new("boundaries", format!("at most {MAX_BOUNDARIES} in total")));
         }
+
         self.boundaries.drain(..forgotten);
         self.boundaries.extend_from_slice(new);
         Ok(())
@@ -93,8 +103,8 @@ impl Fixed {
     /// Validates the window.
     pub(super) fn check(&self) -> Result<(), InvalidField> {
         let zone = self.zone.as_str();
-        if zone.is_empty() || zone.len() > MAX_ZONE_BYTES || !zone.bytes().all(|byte| byte.is_ascii_graphic())
-        {
+        let is_visible_ascii = zone.bytes().all(|byte| byte.is_ascii_graphic());
+        if zone.is_empty() || zone.len() > MAX_ZONE_BYTES || !is_visible_ascii {
             let expected = format!("a time zone name of 1 to {MAX_ZONE_BYTES} ASCII characters");
             return Err(InvalidField::new("zone", expected));
         }

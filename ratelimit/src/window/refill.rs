@@ -1,7 +1,7 @@
 //! How quickly a budget's buckets refill. A bucket that refills within a few round trips cannot be served by ordinary
 //! leases, so its holders get standing shares instead (see `quota_state::shares`).
 
-use super::{Period, Window};
+use super::{Period, Rolling, Window};
 use crate::budget::Budget;
 use crate::unit::{Amount, Unit};
 
@@ -41,10 +41,7 @@ impl Refill {
             Window::Fixed(_) | Window::Lifetime => Self::Rarely,
             Window::Rolling(_) if budget.is_capacity() && budget.unit != Unit::Requests => Self::Paced,
             Window::Rolling(rolling) => {
-                let parts = u128::from(rolling.period_ms) * u128::from(rolling.burst);
-                let fill_ms = (budget.limit > 0).then(|| parts.div_ceil(u128::from(budget.limit)));
-                let fill_ms = fill_ms.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(u64::MAX);
-                Self::Rolling { burst: rolling.burst, fill_ms }
+                Self::Rolling { burst: rolling.burst, fill_ms: fill_ms(rolling, budget.limit) }
             }
         }
     }
@@ -71,4 +68,13 @@ impl Refill {
     pub const fn is_fast_rolling(self) -> bool {
         matches!(self, Self::Rolling { .. }) && self.fast_fill_ms().is_some()
     }
+}
+
+/// The time in which an empty rolling bucket fills, rounded up. `u64::MAX` if it never does.
+fn fill_ms(rolling: &Rolling, limit: Amount) -> u64 {
+    if limit == 0 {
+        return u64::MAX;
+    }
+    let fill_ms = (u128::from(rolling.period_ms) * u128::from(rolling.burst)).div_ceil(u128::from(limit));
+    u64::try_from(fill_ms).unwrap_or(u64::MAX)
 }

@@ -30,30 +30,41 @@ pub struct Minted {
     pub remainder: u64,
 }
 
+/// The part of a bucket that one party refills, while others refill the rest.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BucketPart {
+    /// The amount that would be refilled per period if the part had the whole burst.
+    pub(crate) limit: Amount,
+    /// The part's share of the burst.
+    pub(crate) capacity: Amount,
+}
+
 impl Rolling {
     /// Returns the amount refilled between `state.upto` and `at`, capped at `headroom`, which is the burst minus the
     /// free and outstanding amounts. The excess is lost. Call this before the limit or the free amount changes.
     pub fn mint(&self, limit: Amount, state: &mut Minted, at: Timestamp, headroom: Amount) -> Amount {
-        self.mint_for((limit, self.burst), state, at, headroom)
+        self.mint_for(BucketPart { limit, capacity: self.burst }, state, at, headroom)
     }
 
     /// Like [`Rolling::mint`], for a part of the bucket. A part refills at the fraction of the rate that `capacity` is
     /// of the burst, so that all parts together refill no faster than the whole.
-    pub fn mint_for(
+    pub(crate) fn mint_for(
         &self,
-        (limit, capacity): (Amount, Amount),
+        BucketPart { limit, capacity }: BucketPart,
         state: &mut Minted,
         at: Timestamp,
         headroom: Amount,
     ) -> Amount {
-        let mut parts = u128::from(limit) * u128::from(at.since(state.upto));
+        // Amounts are counted in fractions of a unit, of which `period_ms` make one unit.
+        let mut fractions = u128::from(limit) * u128::from(at.since(state.upto));
         if capacity < self.burst {
-            parts = parts.saturating_mul(u128::from(capacity)) / u128::from(self.burst);
+            fractions = fractions.saturating_mul(u128::from(capacity)) / u128::from(self.burst);
         }
-        let parts = parts + u128::from(state.remainder);
+        let fractions = fractions + u128::from(state.remainder);
         let period = u128::from(self.period_ms.max(1));
         state.upto = state.upto.max(at);
-        match (Amount::try_from(parts / period), u64::try_from(parts % period)) {
+
+        match (Amount::try_from(fractions / period), u64::try_from(fractions % period)) {
             (Ok(minted), Ok(remainder)) if minted < headroom => {
                 state.remainder = remainder;
                 minted
@@ -68,8 +79,8 @@ impl Rolling {
 
     /// The earliest time, `at` or later, by which `missing` will have been refilled since `state`.
     pub fn available_at(&self, limit: Amount, state: &Minted, at: Timestamp, missing: Amount) -> Timestamp {
-        let parts = u128::from(missing) * u128::from(self.period_ms);
-        let lacking = parts.saturating_sub(u128::from(state.remainder));
+        let fractions = u128::from(missing) * u128::from(self.period_ms);
+        let lacking = fractions.saturating_sub(u128::from(state.remainder));
         if lacking == 0 {
             return at;
         }

@@ -45,7 +45,9 @@ impl Start {
         let is_valid = (1..=12).contains(&start.month)
             && (1..=31).contains(&start.day)
             && (0..=23).contains(&start.hour);
-        (is_valid && start.append_to(zone) == name).then_some((zone, start))
+        // Each start has one spelling, so that equal windows have equal names.
+        let is_canonical = start.append_to(zone) == name;
+        if is_valid && is_canonical { Some((zone, start)) } else { None }
     }
 
     /// The date on which the window starts, in the period whose first day is `first`.
@@ -59,7 +61,7 @@ impl Start {
     }
 }
 
-/// Clamps `day` to the last day of the month.
+/// The date with this month and day in the year of `first`. `day` is clamped to the last day of the month.
 fn day_of(first: Date, month: i8, day: i8) -> Option<Date> {
     let month = Date::new(first.year(), month, 1).ok()?;
     Date::new(month.year(), month.month(), day.min(month.days_in_month())).ok()

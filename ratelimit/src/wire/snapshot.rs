@@ -23,6 +23,7 @@ const MAGIC: [u8; 8] = *b"tollsnap";
 const VERSION: u16 = 1;
 const HEADER_BYTES: usize = 8 + 2 + 16 + 4;
 const CHUNK_HEADER_BYTES: usize = 1 + 4 + 4 + 4;
+/// The section number of the trailer.
 const END: u8 = u8::MAX;
 
 /// Item counts by section.
@@ -34,11 +35,14 @@ pub struct Writer<W> {
     output: W,
     /// The chunk being filled, starting with space for its header.
     chunk: Vec<u8>,
+    /// The section of the chunk being filled.
     section: u8,
+    /// The number of items in the chunk being filled.
     items: u32,
     /// The checksum of the last chunk, from which the next checksum continues.
     chain: u32,
     totals: Totals,
+    /// The number of bytes written.
     at_byte: u64,
 }
 
@@ -73,6 +77,7 @@ impl<W: Write> Writer<W> {
             self.flush()?;
             self.section = section;
         }
+
         let start = self.chunk.len();
         bytes::append(item, &mut self.chunk);
         let length = self.chunk.len() - start;
@@ -81,6 +86,7 @@ impl<W: Write> Writer<W> {
             return Err(self.error(SnapshotErrorKind::TooLong { bytes: length as u64 }));
         }
         if self.chunk.len() - CHUNK_HEADER_BYTES > MAX_CHUNK_BYTES {
+            // The item does not fit, so it starts the next chunk.
             let item = self.chunk.split_off(start);
             self.flush()?;
             self.chunk.extend_from_slice(&item);
@@ -101,6 +107,7 @@ impl<W: Write> Writer<W> {
         Ok(self.output)
     }
 
+    /// Writes the chunk being filled, unless it is empty.
     fn flush(&mut self) -> Result<(), SnapshotError> {
         if self.items == 0 {
             return Ok(());
@@ -137,9 +144,12 @@ impl<W: Write> Writer<W> {
 pub struct Reader<R> {
     input: R,
     cluster: [u8; 16],
+    /// The checksum of the last chunk, from which the next checksum continues.
     chain: u32,
     totals: Totals,
+    /// The offset of the next chunk.
     at_byte: u64,
+    /// Whether the trailer has been read and verified.
     ended: bool,
 }
 
@@ -186,33 +196,38 @@ impl<R: Read> Reader<R> {
         if self.ended {
             return Ok(None);
         }
+
         let mut head = [0; CHUNK_HEADER_BYTES];
         self.fill(&mut head)?;
         let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let section = head[0];
         let items = word(1);
         let length = word(5);
-        let sum = word(9);
+        let stored_checksum = word(9);
         if length as usize > MAX_CHUNK_BYTES {
             return Err(self.error(SnapshotErrorKind::TooLong { bytes: u64::from(length) }));
         }
+
         let mut body = vec![0; length as usize];
         self.fill(&mut body)?;
         let chain = checksum(self.chain, &[&head[..9], &body]);
-        if chain != sum {
+        if chain != stored_checksum {
             return Err(self.error(SnapshotErrorKind::Checksum));
         }
+
         let chunk = Chunk { section, items, body, at_byte: self.at_byte };
         self.chain = chain;
         self.at_byte += (CHUNK_HEADER_BYTES + chunk.body.len()) as u64;
         if section == END {
-            return self.end(&chunk).map(|()| None);
+            self.verify_trailer(&chunk)?;
+            return Ok(None);
         }
         *self.totals.entry(section).or_default() += u64::from(items);
         Ok(Some(chunk))
     }
 
-    fn end(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+    /// Checks that the trailer's item counts match what was read, and that nothing follows it.
+    fn verify_trailer(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         let expected: Totals =
             bytes::read(&chunk.body).map_err(|error| self.error(SnapshotErrorKind::Items(error)))?;
         if expected != self.totals {
@@ -230,12 +245,11 @@ impl<R: Read> Reader<R> {
 
     fn fill(&mut self, into: &mut [u8]) -> Result<(), SnapshotError> {
         self.input.read_exact(into).map_err(|error| {
-            let kind = error.kind();
-            self.error(if kind == ErrorKind::UnexpectedEof {
-                SnapshotErrorKind::Truncated
+            if error.kind() == ErrorKind::UnexpectedEof {
+                self.error(SnapshotErrorKind::Truncated)
             } else {
-                SnapshotErrorKind::Io(kind)
-            })
+                self.error(SnapshotErrorKind::Io(error.kind()))
+            }
         })
     }
 

@@ -9,6 +9,7 @@ use super::{Change, Row, RowId, Rows, TimePeriod};
 /// A row, or an operator's correction to a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
+    /// The names of the consumer, the model and the backend.
     names: [Arc<str>; 3],
     /// The time period that the row covers.
     pub term: TimePeriod,
@@ -21,7 +22,9 @@ pub struct Entry {
 /// A reader's position in a table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cursor {
+    /// The last row that was read.
     settled: Option<RowId>,
+    /// The last correction that was read.
     changes: Option<RowId>,
 }
 
@@ -35,14 +38,17 @@ impl Entry {
 impl Rows {
     /// The next page: up to `max` rows and up to `max` corrections. Empty at the end.
     pub fn entries(&self, cursor: &mut Cursor, max: usize) -> Vec<Entry> {
-        let after =
-            |row_id: Option<RowId>| (row_id.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let entry = |row_id: &RowId, row, change| Entry {
-            names: [row_id.consumer, row_id.model, row_id.backend].map(|id| self.names.shared(id)),
+            names: [
+                self.names.shared(row_id.consumer),
+                self.names.shared(row_id.model),
+                self.names.shared(row_id.backend),
+            ],
             term: row_id.term,
             row,
             change,
         };
+
         let mut entries = Vec::new();
         for (row_id, row) in self.settled.range(after(cursor.settled)).take(max) {
             cursor.settled = Some(*row_id);
@@ -74,5 +80,13 @@ impl Rows {
     /// stored in snapshots, because it follows from the cluster's data format.
     pub const fn archive(&mut self) {
         self.is_archived = true;
+    }
+}
+
+/// The range of the IDs after `last_read`, or of all IDs if nothing was read yet.
+const fn after(last_read: Option<RowId>) -> (Bound<RowId>, Bound<RowId>) {
+    match last_read {
+        Some(row_id) => (Bound::Excluded(row_id), Bound::Unbounded),
+        None => (Bound::Unbounded, Bound::Unbounded),
     }
 }

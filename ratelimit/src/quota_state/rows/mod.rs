@@ -214,6 +214,7 @@ impl Rows {
         }
     }
 
+    /// Translates a row ID of another table, whose names are `names`, into one of this table.
     fn import_row_id(&mut self, other_id: &RowId, names: &Names) -> RowId {
         RowId {
             consumer: self.intern(names.name(other_id.consumer)),
@@ -226,7 +227,8 @@ impl Rows {
     /// Returns a name's ID. A full table gets no new rows, so it interns no new names.
     fn intern(&mut self, name: &str) -> NameId {
         if self.settled.len() < MAX_ROWS {
-            self.names.intern(name, if self.is_archived { MAX_DETAILED_BYTES } else { MAX_NAME_BYTES })
+            let max_bytes = if self.is_archived { MAX_DETAILED_BYTES } else { MAX_NAME_BYTES };
+            self.names.intern(name, max_bytes)
         } else {
             self.names.lookup(name).unwrap_or(NameId::OTHER)
         }
@@ -245,14 +247,13 @@ impl Rows {
 
 /// The value for `row_id`, or the overflow row if the table is full.
 fn slot<T: Default>(table: &mut BTreeMap<RowId, T>, row_id: RowId) -> &mut T {
-    let row_id = if table.len() < MAX_ROWS || table.contains_key(&row_id) {
-        row_id
-    } else {
-        let full = table.len() >= MAX_ROWS + MAX_OTHER_ROWS;
-        let term = if full { row_id.term.within(Granularity::Year) } else { row_id.term };
-        RowId { consumer: NameId::OTHER, model: NameId::OTHER, backend: NameId::OTHER, term }
-    };
-    table.entry(row_id).or_default()
+    if table.len() < MAX_ROWS || table.contains_key(&row_id) {
+        return table.entry(row_id).or_default();
+    }
+    let is_overflow_full = table.len() >= MAX_ROWS + MAX_OTHER_ROWS;
+    let term = if is_overflow_full { row_id.term.within(Granularity::Year) } else { row_id.term };
+    let overflow = RowId { consumer: NameId::OTHER, model: NameId::OTHER, backend: NameId::OTHER, term };
+    table.entry(overflow).or_default()
 }
 
 #[cfg(test)]

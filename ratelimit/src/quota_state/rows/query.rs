@@ -78,42 +78,56 @@ impl Query {
     /// Sums the matching entries into one line per group.
     pub(super) fn sum(&self, entries: &[Entry]) -> Vec<Line> {
         let is_by = |group: GroupBy| self.group_by.contains(&group);
-        let finest_first = [
-            (GroupBy::Hour, Granularity::Hour),
-            (GroupBy::Day, Granularity::Day),
-            (GroupBy::Month, Granularity::Month),
-        ];
-        let granularity = finest_first.into_iter().find_map(|(group, length)| is_by(group).then_some(length));
+        let granularity = self.granularity();
         let mut lines: BTreeMap<_, Line> = BTreeMap::new();
         for entry in entries.iter().filter(|entry| self.matches(entry)) {
             let values = entry.values();
-            let names = [
-                (Column::Consumer, is_by(GroupBy::Consumer) || is_by(GroupBy::Key)),
-                (Column::Key, is_by(GroupBy::Key)),
-                (Column::Model, is_by(GroupBy::Model)),
-                (Column::Backend, is_by(GroupBy::Backend)),
-            ];
-            let names = names.map(|(column, is_grouped)| is_grouped.then_some(values[column as usize]));
+            let name_if = |is_grouped: bool, column: Column| is_grouped.then_some(values[column as usize]);
+            let consumer = name_if(is_by(GroupBy::Consumer) || is_by(GroupBy::Key), Column::Consumer);
+            let key = name_if(is_by(GroupBy::Key), Column::Key);
+            let model = name_if(is_by(GroupBy::Model), Column::Model);
+            let backend = name_if(is_by(GroupBy::Backend), Column::Backend);
             let term = granularity.map(|granularity| entry.term.within(granularity));
-            let line = lines.entry((names, term)).or_insert_with(|| {
-                let [consumer, key, model, backend] = names.map(|name| name.map(str::to_owned));
-                Line { consumer, key, model, backend, term, ..Line::default() }
+            let line = lines.entry((consumer, key, model, backend, term)).or_insert_with(|| Line {
+                consumer: consumer.map(str::to_owned),
+                key: key.map(str::to_owned),
+                model: model.map(str::to_owned),
+                backend: backend.map(str::to_owned),
+                term,
+                ..Line::default()
             });
+
             line.row.merge(&entry.row);
             line.change.merge(&entry.change);
             if entry.row.is_unpriced() {
                 line.unpriced_requests = line.unpriced_requests.saturating_add(entry.row.requests);
             }
             if !entry.row.is_empty() {
-                line.last = line.last.max(Some(entry.term));
+                line.last = Some(line.last.map_or(entry.term, |last| last.max(entry.term)));
             }
-            line.coarse |= granularity.is_some_and(|granularity| entry.term.granularity > granularity)
-                || entry.term.first_hour < self.since_hour
-                || self.until_hour.is_some_and(|until_hour| until_hour < entry.term.end_hour());
+
+            let is_too_long = granularity.is_some_and(|granularity| entry.term.granularity > granularity);
+            let starts_earlier = entry.term.first_hour < self.since_hour;
+            let ends_later = self.until_hour.is_some_and(|until_hour| until_hour < entry.term.end_hour());
+            line.coarse |= is_too_long || starts_earlier || ends_later;
         }
         lines.into_values().collect()
     }
 
+    /// The shortest period that the query groups by.
+    fn granularity(&self) -> Option<Granularity> {
+        if self.group_by.contains(&GroupBy::Hour) {
+            Some(Granularity::Hour)
+        } else if self.group_by.contains(&GroupBy::Day) {
+            Some(Granularity::Day)
+        } else if self.group_by.contains(&GroupBy::Month) {
+            Some(Granularity::Month)
+        } else {
+            None
+        }
+    }
+
+    /// Whether an entry passes the filters and overlaps the time range.
     fn matches(&self, entry: &Entry) -> bool {
         let values = entry.values();
         let passes =

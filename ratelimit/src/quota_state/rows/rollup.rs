@@ -35,22 +35,24 @@ impl Default for Retention {
 impl Retention {
     /// The period that a row belongs in as of `today`.
     fn target_period(self, term: TimePeriod, today: u32) -> TimePeriod {
-        let ended = |term: TimePeriod, days: u32| {
+        let ended_days_ago = |term: TimePeriod, days: u32| {
             let due = (term.end_hour() / DAY_HOURS).checked_add(days);
             due.is_some_and(|due| due <= today)
         };
+
         let year = term.within(Granularity::Year);
         let this_month = month_number(today.saturating_mul(DAY_HOURS));
-        let months = this_month.checked_sub(month_number(year.end_hour()));
-        if ended(year, self.keep_days) && months.is_some_and(|months| months >= self.keep_months) {
+        let months_since_year = this_month.checked_sub(month_number(year.end_hour()));
+        let are_months_expired = months_since_year.is_some_and(|months| months >= self.keep_months);
+        if ended_days_ago(year, self.keep_days) && are_months_expired {
             return year;
         }
         let month = term.within(Granularity::Month);
-        if ended(month, self.keep_days) {
+        if ended_days_ago(month, self.keep_days) {
             return month;
         }
         let day = term.within(Granularity::Day);
-        if ended(day, self.days_of_hours) { day } else { term }
+        if ended_days_ago(day, self.days_of_hours) { day } else { term }
     }
 }
 
@@ -61,14 +63,16 @@ impl Rows {
             return;
         }
         self.rolled_up_on = today;
-        let crowded = self.settled.len() > MAX_ROWS / 2;
-        let retention =
-            Retention { days_of_hours: if crowded { 0 } else { retention.days_of_hours }, ..retention };
+
+        let is_crowded = self.settled.len() > MAX_ROWS / 2;
+        let days_of_hours = if is_crowded { 0 } else { retention.days_of_hours };
+        let retention = Retention { days_of_hours, ..retention };
         roll_up_table(&mut self.settled, Row::merge, |term| retention.target_period(term, today));
         roll_up_table(&mut self.changes, Change::merge, |term| retention.target_period(term, today));
     }
 }
 
+/// Merges each entry of `table` into the entry for the period that `target` assigns to it.
 fn roll_up_table<T: Default>(
     table: &mut BTreeMap<RowId, T>,
     merge: fn(&mut T, &T),
@@ -77,6 +81,7 @@ fn roll_up_table<T: Default>(
     let old: Vec<_> = table.extract_if(.., |row_id, _| target(row_id.term) != row_id.term).collect();
     for (row_id, entry) in old {
         // At most one row is inserted per row removed, so the table does not grow.
-        merge(table.entry(RowId { term: target(row_id.term), ..row_id }).or_default(), &entry);
+        let rolled_up = RowId { term: target(row_id.term), ..row_id };
+        merge(table.entry(rolled_up).or_default(), &entry);
     }
 }

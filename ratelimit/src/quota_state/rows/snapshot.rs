@@ -20,9 +20,15 @@ impl Rows {
     /// Writes a second table into the same snapshot, with its section numbers increased by `shift`.
     pub fn write_shifted<W: Write>(&self, out: &mut Writer<W>, shift: u8) -> Result<(), SnapshotError> {
         let Self { names, settled, changes, rolled_up_on, is_archived: _ } = self;
-        names.iter().try_for_each(|name| out.item(NAMES + shift, name))?;
-        settled.iter().try_for_each(|row| out.item(SETTLED + shift, &row))?;
-        changes.iter().try_for_each(|change| out.item(CHANGES + shift, &change))?;
+        for name in names.iter() {
+            out.item(NAMES + shift, name)?;
+        }
+        for row in settled {
+            out.item(SETTLED + shift, &row)?;
+        }
+        for change in changes {
+            out.item(CHANGES + shift, &change)?;
+        }
         out.item(ROLLED_UP_ON + shift, rolled_up_on)
     }
 
@@ -34,7 +40,11 @@ impl Rows {
     /// Restores a chunk written by [`Rows::write_shifted`].
     pub fn restore_shifted(&mut self, chunk: &Chunk, shift: u8) -> Result<(), SnapshotError> {
         match chunk.section.wrapping_sub(shift) {
-            NAMES => chunk.items::<String>()?.iter().for_each(|name| self.names.restore(name)),
+            NAMES => {
+                for name in chunk.items::<String>()? {
+                    self.names.restore(&name);
+                }
+            }
             SETTLED => self.settled.extend(chunk.items::<(RowId, Row)>()?),
             CHANGES => self.changes.extend(chunk.items::<(RowId, Change)>()?),
             ROLLED_UP_ON => self.rolled_up_on = chunk.items::<u32>()?.into_iter().max().unwrap_or_default(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Reporter;
-use super::local_bucket_state::NextLease;
+use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::wait::WaitResult;
 use crate::time::NodeTime;
 
@@ -78,6 +78,6 @@ impl Reporter {
             && self.in_flight.is_none()
             && self.rows.is_empty()
             && !self.shared.expects_rows()
-            && self.entries.iter().flatten().all(super::local_bucket_state::LocalBucketState::is_empty)
+            && self.entries.iter().flatten().all(LocalBucketState::is_empty)
     }
 }

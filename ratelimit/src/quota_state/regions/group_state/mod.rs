@@ -18,6 +18,7 @@ use crate::quota_state::bucket::{Minted, base_capacity};
 use crate::quota_state::rows::{Row, RowKey};
 use crate::time::Timestamp;
 use crate::unit::Amount;
+use crate::window::rolling::BucketPart;
 use crate::window::{Window, rolling};
 
 /// The interval between reports if there are changes, none of them urgent.
@@ -237,7 +238,8 @@ impl QuotaState {
         let Window::Rolling(rolling) = &rule.window else { return };
         let Some(minted) = &mut bucket.minted else { return };
 
-        let fresh = rolling.mint_for((rule.limit, capacity), &mut minted.state, self.now, headroom);
+        let part = BucketPart { limit: rule.limit, capacity };
+        let fresh = rolling.mint_for(part, &mut minted.state, self.now, headroom);
         minted.total += fresh;
         self.report_refilled(slot, fresh);
     }
