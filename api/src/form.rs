@@ -55,7 +55,7 @@ pub(crate) enum PartKind {
 }
 
 impl Part {
-    /// Its headers, without the boundary.
+    /// The field's headers, without the boundary.
     pub(crate) fn headers<'a>(&self, body: &'a [u8]) -> &'a [u8] {
         let head = &body[self.range.start..self.value.start];
         &head[memchr::memchr(b'\n', head).unwrap_or(0)..]
@@ -73,13 +73,14 @@ impl Form {
     pub(crate) fn read(content_type: &str, body: &[u8]) -> Result<Self, Malformed> {
         let boundary = boundary(content_type)?;
         let delimiter = format!("--{boundary}");
-        let next = memmem::Finder::new(&delimiter);
+        let finder = memmem::Finder::new(&delimiter);
         let mut start = if body.starts_with(b"\r\n") { 2 } else { 0 };
         if !body[start..].starts_with(delimiter.as_bytes()) {
             let message =
                 format!("the form must begin with the boundary from its content type: `--{boundary}`");
             return Err(Malformed::new(message));
         }
+
         let mut parts = Vec::new();
         loop {
             let after = start + delimiter.len();
@@ -92,16 +93,17 @@ impl Form {
             if parts.len() == MAX_PARTS {
                 return Err(Malformed::new(format!("the form has more than {MAX_PARTS} fields")));
             }
-            let (disposition, value) = parse_headers(body, after, parts.len() + 1)?;
+            let (disposition, value_start) = parse_headers(body, after, parts.len() + 1)?;
             let disposition::Disposition { name, kind, .. } = disposition;
-            let Some(end) = value_end(body, value, &next)? else {
+            let Some(end) = value_end(body, value_start, &finder)? else {
                 let message = format!(
                     "the form is truncated in field `{name}`: expected the closing boundary `--{boundary}--`"
                 );
                 return Err(Malformed::new(message));
             };
-            parts.push(Part { name, kind, range: start..end + 2, value: value..end });
-            start = end + 2;
+            let next_start = end + b"\r\n".len();
+            parts.push(Part { name, kind, range: start..next_start, value: value_start..end });
+            start = next_start;
         }
     }
 
@@ -117,10 +119,12 @@ impl Form {
                 let message = format!("`{}` differs from the field `{name}` in letter case only", part.name);
                 return Err(Malformed::at(name, message));
             }
-            if found.replace(part).is_some() {
+            if found.is_some() {
                 return Err(Malformed::at(name, format!("`{name}` is given twice")));
             }
+            found = Some(part);
         }
+
         let Some(part) = found else { return Ok(None) };
         if part.kind == PartKind::File {
             return Err(Malformed::at(name, format!("`{name}` must be text, not a file")));
@@ -130,7 +134,8 @@ impl Form {
     }
 }
 
-/// Parses a field's headers. Returns its disposition and the offset of its value.
+/// Parses the headers of field `number`, whose boundary ends at the offset `after`. Returns its disposition and the
+/// offset of its value.
 fn parse_headers(
     body: &[u8],
     after: usize,

@@ -18,7 +18,8 @@ impl CallIds {
         if response_key.is_empty() {
             response_key = created_s.to_string();
         }
-        let start = response_key.len().saturating_sub(MAX_RESPONSE_KEY_CHARS); // IDs share a prefix, so keep the end.
+        // IDs share a prefix, so the end is kept.
+        let start = response_key.len().saturating_sub(MAX_RESPONSE_KEY_CHARS);
         Self { response_key: response_key.split_off(start), issued: Vec::new() }
     }
 

@@ -12,10 +12,16 @@ use crate::canonical::Event;
 /// Queues other events until the arguments of the open tool call are complete.
 #[derive(Default)]
 pub(super) struct CallSequencer {
-    /// The index of the open call, and the state of its arguments.
-    open: Option<(usize, JsonDepth)>,
+    open: Option<OpenCall>,
     /// Events that wait for the open call to complete.
     queued: Vec<Event>,
+}
+
+/// The tool call whose arguments are being emitted.
+#[derive(Debug)]
+struct OpenCall {
+    index: usize,
+    arguments: JsonDepth,
 }
 
 impl CallSequencer {
@@ -39,9 +45,11 @@ impl CallSequencer {
             return;
         }
         match (event, &mut self.open) {
-            (Event::ToolCallStarted { index, .. }, open) => *open = Some((*index, JsonDepth::default())),
-            (Event::ToolCallArguments { index, text }, Some((open, depth))) if index == open => {
-                depth.feed(text);
+            (Event::ToolCallStarted { index, .. }, open) => {
+                *open = Some(OpenCall { index: *index, arguments: JsonDepth::default() });
+            }
+            (Event::ToolCallArguments { index, text }, Some(open)) if *index == open.index => {
+                open.arguments.feed(text);
             }
             // Further arguments for a completed call can only be whitespace.
             (Event::ToolCallArguments { .. }, _) => return,
@@ -52,15 +60,13 @@ impl CallSequencer {
 
     /// While a call is incomplete, only its own arguments are emitted. Other events never overtake queued ones.
     fn must_wait(&self, event: &Event) -> bool {
-        self.open.as_ref().is_some_and(|(index, depth)| {
-            let is_open_call =
-                matches!(event, Event::ToolCallArguments { index: event_index, .. } if event_index == index);
-            !is_open_call && (!depth.is_complete() || !self.queued.is_empty())
-        })
+        let Some(open) = &self.open else { return false };
+        let is_open_call = matches!(event, Event::ToolCallArguments { index, .. } if *index == open.index);
+        !is_open_call && (!open.arguments.is_complete() || !self.queued.is_empty())
     }
 
     fn release(&mut self, emit: &mut impl FnMut(&Event)) {
-        let is_complete = self.open.as_ref().is_some_and(|(_, depth)| depth.is_complete());
+        let is_complete = self.open.as_ref().is_some_and(|open| open.arguments.is_complete());
         if is_complete && !self.queued.is_empty() {
             self.replay_queued(emit);
         }

@@ -33,10 +33,11 @@ pub(super) fn decode(encoded: &str) -> Option<SignatureData> {
     // SDKs can re-encode the bytes in either base64 alphabet.
     let bytes = crate::client_base64::decode(encoded)?;
     let text = String::from_utf8(bytes).ok()?;
-    let signature =
-        text.strip_prefix(SIGNATURE_PREFIX).map(|signature| SignatureData::Signature(signature.to_owned()));
-    signature
-        .or_else(|| text.strip_prefix(REDACTED_PREFIX).map(|data| SignatureData::Redacted(data.to_owned())))
+    if let Some(signature) = text.strip_prefix(SIGNATURE_PREFIX) {
+        return Some(SignatureData::Signature(signature.to_owned()));
+    }
+    let data = text.strip_prefix(REDACTED_PREFIX)?;
+    Some(SignatureData::Redacted(data.to_owned()))
 }
 
 pub(super) fn wrap_signature(signature: &str) -> String {

@@ -19,8 +19,11 @@ pub(super) fn decode_settings(request: &mut Fields<'_>) -> Result<Reasoning, Unt
         _ => return Err(fields.refuse("type", &format!("thinking of type `{kind}` is not supported."))),
     };
     // Envoy AI Gateway takes Google's `includeThoughts` here.
-    let omitted = (fields.optional("includeThoughts")? == Some(false)).then(|| "omitted".to_owned());
-    let display = fields.optional("display")?.or(omitted);
+    let include_thoughts: Option<bool> = fields.optional("includeThoughts")?;
+    let mut display = fields.optional("display")?;
+    if display.is_none() && include_thoughts == Some(false) {
+        display = Some("omitted".to_owned());
+    }
     fields.finish()?;
     Ok(Reasoning { mode: Some(mode), effort: None, display })
 }

@@ -20,19 +20,24 @@ pub(crate) fn read(lines: &[u8]) -> Result<Disposition, String> {
             return Err("expected each header on its own line".to_owned());
         }
         let (header, value) = line.split_once(':').unwrap_or((line, ""));
-        if header.trim().eq_ignore_ascii_case("content-disposition") && found.replace(value).is_some() {
-            return Err("expected one `Content-Disposition`, not two".to_owned());
+        if header.trim().eq_ignore_ascii_case("content-disposition") {
+            if found.is_some() {
+                return Err("expected one `Content-Disposition`, not two".to_owned());
+            }
+            found = Some(value);
         }
     }
+
     let value = found.ok_or("expected a `Content-Disposition` header with the field's name")?;
     let (kind, rest) = value.split_once(';').unwrap_or((value, ""));
     if !kind.trim().eq_ignore_ascii_case("form-data") {
         return Err(format!("expected `Content-Disposition: form-data`, not `{}`", kind.trim()));
     }
+
     let mut name = None;
     let mut kind = PartKind::Text;
-    let mut plain = None;
-    let mut extended = None;
+    let mut plain_file_name = None;
+    let mut extended_file_name = None;
     for (parameter, value) in parameters(rest)? {
         match &*parameter {
             "name" if name.is_some() => return Err("expected one `name`, not two".to_owned()),
@@ -42,23 +47,28 @@ pub(crate) fn read(lines: &[u8]) -> Result<Disposition, String> {
             "name*" => return Err("expected a plain `name`, not `name*`".to_owned()),
             "filename" => {
                 kind = PartKind::File;
-                plain = Some(value);
+                plain_file_name = Some(value);
             }
             "filename*" => {
                 kind = PartKind::File;
-                extended = decode_extended(&value);
+                extended_file_name = decode_extended(&value);
             }
             _ => {}
         }
     }
     let name = name.ok_or("expected a `name`")?;
-    Ok(Disposition { name, kind, file_name: extended.or(plain) })
+    Ok(Disposition { name, kind, file_name: extended_file_name.or(plain_file_name) })
 }
 
 /// Decodes `UTF-8'language'text` (RFC 8187, section 3.2).
 fn decode_extended(value: &str) -> Option<String> {
-    let (_, rest) = value.split_once('\'').filter(|(charset, _)| charset.eq_ignore_ascii_case("utf-8"))?;
-    Some(percent_encoding::percent_decode_str(rest.split_once('\'')?.1).decode_utf8().ok()?.into_owned())
+    let (charset, rest) = value.split_once('\'')?;
+    if !charset.eq_ignore_ascii_case("utf-8") {
+        return None;
+    }
+    let (_language, encoded) = rest.split_once('\'')?;
+    let decoded = percent_encoding::percent_decode_str(encoded).decode_utf8().ok()?;
+    Some(decoded.into_owned())
 }
 
 /// Parses `; a=b; c="d"` and lowercases the names.

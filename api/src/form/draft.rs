@@ -52,11 +52,15 @@ impl<'a> FormDraft<'a> {
             let Some(at) = self.changes.iter().position(|(field, _)| *field == part.name) else { continue };
             out.push(self.body.slice(kept_from..part.range.start));
             kept_from = part.range.end;
-            if !std::mem::replace(&mut applied[at], true) {
+            // A field that occurs several times is written once.
+            if !applied[at] {
+                applied[at] = true;
                 self.write(at, &mut out)?;
             }
         }
         out.push(self.body.slice(kept_from..self.form.end));
+
+        // Fields that the form did not have go before the closing boundary.
         for at in (0..self.changes.len()).filter(|at| !applied[*at]) {
             self.write(at, &mut out)?;
         }
@@ -69,6 +73,7 @@ impl<'a> FormDraft<'a> {
         self.changes.push((field.to_owned(), text));
     }
 
+    /// Writes the field of the change with index `at`, unless the change removes it.
     fn write(&self, at: usize, out: &mut Segments) -> Result<(), Untranslatable> {
         let (field, Some(text)) = &self.changes[at] else { return Ok(()) };
         let boundary = &self.form.boundary;

@@ -49,7 +49,8 @@ pub(crate) struct Splitter {
 impl Splitter {
     /// Appends a chunk with arbitrary boundaries.
     pub(crate) fn feed(&mut self, chunk: &[u8]) {
-        self.buffer.drain(..std::mem::take(&mut self.consumed));
+        self.buffer.drain(..self.consumed);
+        self.consumed = 0;
         if self.buffer.is_empty() {
             self.buffer.shrink_to(RETAINED_CAPACITY_BYTES);
         }
@@ -80,6 +81,7 @@ struct Lengths {
     headers: usize,
 }
 
+/// Reads and validates the lengths in a prelude.
 fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
     let (numbers, checksum) = prelude.split_at(PRELUDE_BYTES - TRAILER_BYTES);
     check("prelude", numbers, checksum)?;
@@ -100,6 +102,7 @@ fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
     Ok(Lengths { total, headers })
 }
 
+/// Verifies the checksum of `bytes`. `what` names the checksum in the error.
 fn check(what: &str, bytes: &[u8], expected: &[u8]) -> Result<(), Malformed> {
     if crc32fast::hash(bytes).to_be_bytes() == expected {
         Ok(())
@@ -169,6 +172,7 @@ const TEXT: u8 = 7;
 const TIMESTAMP: u8 = 8;
 const UUID: u8 = 9;
 
+/// Reads the 16-bit length of a header value.
 fn length(bytes: &mut &[u8]) -> Option<usize> {
     bytes.split_off(..2).map(|taken| usize::from(u16::from_be_bytes([taken[0], taken[1]])))
 }

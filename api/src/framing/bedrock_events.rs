@@ -60,6 +60,7 @@ struct ExceptionBody<'a> {
     message: Text<'a>,
 }
 
+/// Appends the server-sent event for one frame.
 fn rewrite(message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
     match message.kind {
         Kind::Event("chunk") => {
@@ -85,6 +86,7 @@ fn decode_chunk(payload: &[u8]) -> Result<Vec<u8>, Malformed> {
         .map_err(|error| Malformed::new(format!("the upstream sent a chunk that is not base64: {error}")))
 }
 
+/// Appends the `error` event for an exception.
 fn fail(exception: &str, message: &str, out: &mut Vec<u8>) {
     let message = if message.is_empty() { exception } else { message };
     let error = json!({"type": anthropic_type(kind(exception)), "message": message});

@@ -49,15 +49,25 @@ pub fn parse(raw: &[u8]) -> Event<'_> {
     block(raw, true)
 }
 
-/// A block with other data, and the same other fields.
+/// Rewrites the block `raw` with new data. Its other fields are kept.
 pub fn with_data(raw: &[u8], data: &[u8]) -> Bytes {
     let is_line_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
-    let raw = raw.strip_prefix("\u{feff}".as_bytes()).unwrap_or(raw);
-    let others = raw.split(is_line_end).filter(|line| !line.is_empty() && !line.starts_with(b"data"));
-    let lines = others
-        .map(|line| [line, b"\n"].concat())
-        .chain(data.split(is_line_end).map(|line| [b"data: ", line, b"\n"].concat()));
-    lines.flatten().chain([b'\n']).collect()
+    let raw = raw.strip_prefix(BYTE_ORDER_MARK).unwrap_or(raw);
+
+    let mut block = Vec::new();
+    for line in raw.split(is_line_end) {
+        if !line.is_empty() && !line.starts_with(b"data") {
+            block.extend_from_slice(line);
+            block.push(b'\n');
+        }
+    }
+    for line in data.split(is_line_end) {
+        block.extend_from_slice(b"data: ");
+        block.extend_from_slice(line);
+        block.push(b'\n');
+    }
+    block.push(b'\n');
+    Bytes::from(block)
 }
 
 /// Splits a stream into events.
@@ -90,20 +100,24 @@ impl Splitter {
         chunk: &'a [u8],
         at: &mut usize,
     ) -> Result<Option<Block<'a>>, Malformed> {
-        if std::mem::take(&mut self.consumed) {
+        if self.consumed {
+            self.consumed = false;
             self.pending.clear();
             self.pending.shrink_to(RETAINED_CAPACITY_BYTES);
         }
+
         let start = *at;
-        let end = self.scan.block_end(chunk, at);
+        let is_complete = self.scan.block_end(chunk, at);
         let part = &chunk[start..*at];
-        if !self.pending.is_empty() || !end {
+        if !self.pending.is_empty() || !is_complete {
             self.buffer_partial(part)?;
         }
-        if !end {
+        if !is_complete {
             return Ok(None);
         }
-        let is_first = !std::mem::replace(&mut self.has_started, true);
+
+        let is_first = !self.has_started;
+        self.has_started = true;
         if self.pending.is_empty() {
             return Ok(Some(Block { raw: part, is_first }));
         }
@@ -130,7 +144,10 @@ impl Splitter {
     /// Returns the unterminated last event at the end of the stream. The standard discards it, but some servers omit
     /// the final blank line.
     pub fn rest(&self) -> Option<Event<'_>> {
-        (!self.is_between_blocks()).then(|| block(&self.pending, !self.has_started))
+        if self.is_between_blocks() {
+            return None;
+        }
+        Some(block(&self.pending, !self.has_started))
     }
 
     /// The bytes after the last complete block.
@@ -195,6 +212,7 @@ impl Scan {
                     None => self.after_carriage_return = true,
                 }
             }
+
             let ends = match std::mem::take(&mut self.line) {
                 Line::Empty => true,
                 Line::Comment => !self.in_block,

@@ -31,13 +31,16 @@ impl Completion {
         let Value::Object(mut choice) = choice else { return };
         let index = choice.get("index").and_then(Value::as_u64).unwrap_or(0);
         let merged = self.choices.entry(index).or_default();
-        if let Some(delta) = choice.remove("delta").filter(Value::is_object) {
-            merge(
-                merged.entry("message").or_insert_with(|| json!({"role": "assistant", "content": null})),
-                delta,
-            );
+        if let Some(delta) = choice.remove("delta")
+            && delta.is_object()
+        {
+            let message =
+                merged.entry("message").or_insert_with(|| json!({"role": "assistant", "content": null}));
+            merge(message, delta);
         }
-        if let Some(logprobs) = choice.remove("logprobs").filter(Value::is_object) {
+        if let Some(logprobs) = choice.remove("logprobs")
+            && logprobs.is_object()
+        {
             merge(merged.entry("logprobs").or_insert(Value::Null), logprobs);
         }
         update(merged, choice);
@@ -85,20 +88,7 @@ fn merge(merged: &mut Value, delta: Value) {
         }
         (Value::Array(merged), Value::Array(deltas)) => {
             for delta in deltas {
-                let index = delta.get("index").filter(|index| index.is_u64()).cloned();
-                // Gemini numbers all tool calls 0, and OpenRouter's reasoning details of different types share an
-                // index.
-                let differs = |element: &Value, name: &str| {
-                    let given = |value: &Value| value[name].as_str().is_some_and(|text| !text.is_empty());
-                    given(element) && given(&delta) && element[name] != delta[name]
-                };
-                let same = |element: &&mut Value| {
-                    index.is_some()
-                        && element.get("index") == index.as_ref()
-                        && !differs(element, "type")
-                        && !differs(element, "id")
-                };
-                match merged.iter_mut().rfind(same) {
+                match merged.iter_mut().rfind(|element| continues(element, &delta)) {
                     Some(element) => merge(element, delta),
                     None => merged.push(delta),
                 }
@@ -106,4 +96,15 @@ fn merge(merged: &mut Value, delta: Value) {
         }
         (merged, delta) => *merged = delta,
     }
+}
+
+/// Whether `delta` continues `element` of an array. An equal index is not enough: Gemini numbers all tool calls 0, and
+/// OpenRouter's reasoning details of different types share an index.
+fn continues(element: &Value, delta: &Value) -> bool {
+    let Some(index) = delta.get("index") else { return false };
+    let differs_in = |name: &str| {
+        let is_given = |value: &Value| value[name].as_str().is_some_and(|text| !text.is_empty());
+        is_given(element) && is_given(delta) && element[name] != delta[name]
+    };
+    index.is_u64() && element.get("index") == Some(index) && !differs_in("type") && !differs_in("id")
 }

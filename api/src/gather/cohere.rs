@@ -21,19 +21,25 @@ pub(super) struct Chat {
 impl Chat {
     pub(super) fn push(&mut self, mut event: Map<String, Value>) {
         let index = event.get("index").and_then(Value::as_u64).unwrap_or(0);
-        if let Some(id) = event.remove("id").filter(Value::is_string) {
+        if let Some(id) = event.remove("id")
+            && id.is_string()
+        {
             self.members.insert("id".to_owned(), id);
         }
         self.logprobs.extend(event.remove("logprobs").filter(Value::is_object));
+
         let Some(Value::Object(mut delta)) = event.remove("delta") else { return };
         let message = delta.remove("message");
         update(&mut self.members, delta);
+
         let Some(Value::Object(mut message)) = message else { return };
         if let Some(Value::Object(content)) = message.remove("content") {
             merge(self.contents.entry(index).or_default(), content);
         }
         match message.remove("tool_calls") {
-            Some(call) if call["id"].is_string() => drop(self.calls.insert(index, call)),
+            Some(call) if call["id"].is_string() => {
+                self.calls.insert(index, call);
+            }
             Some(Value::Object(fragment)) => self.append_arguments(index, &fragment),
             Some(_) | None => {}
         }
@@ -55,15 +61,17 @@ impl Chat {
         if self.members.is_empty() {
             return None;
         }
-        let contents = self.contents.into_values().map(Value::Object).collect();
+        let contents: Vec<Value> = self.contents.into_values().map(Value::Object).collect();
         let lists = [
             ("content", contents),
             ("tool_calls", self.calls.into_values().collect()),
             ("citations", self.citations),
         ];
         self.message.retain(|_, text| text != "");
-        for (name, list) in lists.into_iter().filter(|(_, list): &(_, Vec<Value>)| !list.is_empty()) {
-            self.message.insert(name.to_owned(), Value::Array(list));
+        for (name, list) in lists {
+            if !list.is_empty() {
+                self.message.insert(name.to_owned(), Value::Array(list));
+            }
         }
         self.members.insert("message".to_owned(), Value::Object(self.message));
         if !self.logprobs.is_empty() {
@@ -78,7 +86,9 @@ fn merge(merged: &mut Map<String, Value>, fragments: Map<String, Value>) {
     for (name, fragment) in fragments {
         match fragment.as_str() {
             Some(more) if !matches!(&*name, "type" | "role") => append(merged, &name, more),
-            Some(_) | None => drop(merged.insert(name, fragment)),
+            Some(_) | None => {
+                merged.insert(name, fragment);
+            }
         }
     }
 }

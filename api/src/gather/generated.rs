@@ -38,14 +38,19 @@ impl Generated {
         if !candidates.is_empty() {
             self.members.insert("candidates".to_owned(), Value::Array(candidates));
         }
-        (!self.members.is_empty()).then_some(Value::Object(self.members))
+        if self.members.is_empty() {
+            return None;
+        }
+        Some(Value::Object(self.members))
     }
 }
 
 impl Candidate {
     fn push(&mut self, mut newer: Map<String, Value>) {
         if let Some(Value::Object(mut content)) = newer.remove("content") {
-            self.role = content.remove("role").or(self.role.take());
+            if let Some(role) = content.remove("role") {
+                self.role = Some(role);
+            }
             if let Some(Value::Array(parts)) = content.remove("parts") {
                 for part in parts {
                     self.push_part(part);
@@ -57,11 +62,9 @@ impl Candidate {
 
     /// Appends a part, or merges it with the previous one if both are plain text with the same `thought` flag.
     fn push_part(&mut self, part: Value) {
-        let kind = |part: &Value| {
-            let others = part.as_object()?.keys().filter(|name| !matches!(name.as_str(), "text" | "thought"));
-            (part["text"].is_string() && others.count() == 0).then(|| part["thought"] == true)
-        };
-        let continues = kind(&part).is_some() && self.parts.last().and_then(kind) == kind(&part);
+        let continues = self.parts.last().is_some_and(|last| {
+            is_plain_text(last) && is_plain_text(&part) && is_thought(last) == is_thought(&part)
+        });
         match self.parts.last_mut().and_then(Value::as_object_mut) {
             Some(last) if continues => append(last, "text", part["text"].as_str().unwrap_or_default()),
             _ => self.parts.push(part),
@@ -73,4 +76,14 @@ impl Candidate {
         self.members.insert("content".to_owned(), json!({"parts": self.parts, "role": role}));
         Value::Object(self.members)
     }
+}
+
+/// Whether a part has text, and no other member except `thought`.
+fn is_plain_text(part: &Value) -> bool {
+    let Some(members) = part.as_object() else { return false };
+    part["text"].is_string() && members.keys().all(|name| matches!(name.as_str(), "text" | "thought"))
+}
+
+fn is_thought(part: &Value) -> bool {
+    part["thought"] == true
 }

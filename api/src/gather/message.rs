@@ -18,13 +18,14 @@ pub(super) struct Message {
 impl Message {
     pub(super) fn push(&mut self, mut event: Map<String, Value>) {
         let index = event.get("index").and_then(Value::as_u64).unwrap_or(0);
-        let mut part = |name: &str| match event.remove(name) {
-            Some(Value::Object(part)) => part,
+        let mut take_object = |name: &str| match event.remove(name) {
+            Some(Value::Object(object)) => object,
             _ => Map::new(),
         };
-        let message = part("message");
-        let block = part("content_block");
-        let delta = part("delta");
+        let message = take_object("message");
+        let block = take_object("content_block");
+        let delta = take_object("delta");
+
         if !message.is_empty() {
             update(&mut self.members, message);
         } else if !block.is_empty() {
@@ -34,7 +35,8 @@ impl Message {
         } else {
             update(&mut self.members, delta);
         }
-        let usage = part("usage");
+
+        let usage = take_object("usage");
         if !usage.is_empty()
             && let Value::Object(merged) = self.members.entry("usage").or_insert_with(|| json!({}))
         {

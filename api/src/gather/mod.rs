@@ -117,9 +117,11 @@ impl PartialResponse {
             Self::Generated(generated) => generated.push(event),
             Self::Cohere(chat) => chat.push(event),
             Self::Response(last) => {
-                let complete =
-                    event.remove("response").filter(|response| response["status"] != "in_progress");
-                *last = complete.or(last.take());
+                if let Some(response) = event.remove("response")
+                    && response["status"] != "in_progress"
+                {
+                    *last = Some(response);
+                }
             }
         }
     }
@@ -147,9 +149,10 @@ fn update(merged: &mut Map<String, Value>, newer: Map<String, Value>) {
 
 /// Appends to a string member, creating the member if needed.
 fn append(object: &mut Map<String, Value>, name: &str, more: &str) {
-    match object.get_mut(name) {
-        Some(Value::String(text)) => text.push_str(more),
-        _ => drop(object.insert(name.to_owned(), Value::from(more))),
+    if let Some(Value::String(text)) = object.get_mut(name) {
+        text.push_str(more);
+    } else {
+        object.insert(name.to_owned(), Value::from(more));
     }
 }
 

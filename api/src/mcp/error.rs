@@ -29,17 +29,22 @@ pub(super) fn is_rejection(response: &Message) -> bool {
     }
     // The official SDKs report these as tool results: `McpServer` in `@modelcontextprotocol/sdk`, and `ToolManager` and
     // `Server.call_tool` in the Python package `mcp`.
-    let result = response
-        .result_fields()
-        .filter(|result| result.get("isError").is_some_and(|flag| flag.get() == "true"));
-    let text = result.and_then(|result| Fields::read(result.list("content")?.first()?)?.text("text"));
-    text.is_some_and(|text| {
-        let text = text.strip_prefix("MCP error -32602: ").unwrap_or(&text);
-        text.starts_with("Unknown tool: ")
-            || text.starts_with("MCP error -32601: Tool ")
-            || text.starts_with("Input validation error: ")
-            || text.starts_with("Tool ") && (text.ends_with(" not found") || text.ends_with(" disabled"))
-    })
+    let Some(text) = tool_error_text(response) else { return false };
+    let text = text.strip_prefix("MCP error -32602: ").unwrap_or(&text);
+    text.starts_with("Unknown tool: ")
+        || text.starts_with("MCP error -32601: Tool ")
+        || text.starts_with("Input validation error: ")
+        || (text.starts_with("Tool ") && (text.ends_with(" not found") || text.ends_with(" disabled")))
+}
+
+/// The text of the first content block of a result that has `isError` set.
+fn tool_error_text(response: &Message) -> Option<String> {
+    let result = response.result_fields()?;
+    if result.get("isError")?.get() != "true" {
+        return None;
+    }
+    let content = result.list("content")?;
+    Fields::read(content.first()?)?.text("text")
 }
 
 /// The HTTP status that the stateless protocol requires for an error code.

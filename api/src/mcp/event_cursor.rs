@@ -25,7 +25,9 @@ impl EventCursor {
         };
         let entry = |part: &str| {
             let (index, id) = part.split_once('.')?;
-            Some((index.parse().ok()?, percent_decode_str(id).decode_utf8().ok()?.into_owned()))
+            let index: usize = index.parse().ok()?;
+            let id = percent_decode_str(id).decode_utf8().ok()?;
+            Some((index, id.into_owned()))
         };
         let last_ids = rest.split('-').filter(|part| !part.is_empty()).map(entry).collect::<Option<_>>()?;
         Some(Self { last_ids, is_response })
@@ -36,7 +38,8 @@ impl EventCursor {
         let entry =
             |(index, id): (&usize, &String)| format!("{index}.{}", utf8_percent_encode(id, NON_ALPHANUMERIC));
         let last_ids: Vec<String> = self.last_ids.iter().map(entry).collect();
-        format!("{}{}", if self.is_response { "a" } else { "s" }, last_ids.join("-"))
+        let kind = if self.is_response { "a" } else { "s" };
+        format!("{kind}{}", last_ids.join("-"))
     }
 }
 

@@ -70,6 +70,7 @@ impl Message {
         if fields.text("jsonrpc").as_deref() != Some("2.0") {
             return Err(JsonRpcError::invalid("`jsonrpc` must be \"2.0\""));
         }
+
         let is_id = |id: &RawValue| matches!(id.get().as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..]);
         // The error response to an unparsable request has a null ID.
         let is_error_response = fields.get("error").is_some() && fields.get("method").is_none();
@@ -78,8 +79,11 @@ impl Message {
             Some(id) if !is_id(id) => return Err(JsonRpcError::invalid("`id` must be a string or a number")),
             id => id.is_some(),
         };
+
+        let has_result = fields.get("result").is_some();
+        let has_error = fields.get("error").is_some();
         let kind = match (fields.get("method"), has_id) {
-            (None, true) if fields.get("result").is_some() != fields.get("error").is_some() => Kind::Response,
+            (None, true) if has_result != has_error => Kind::Response,
             (None, _) => {
                 return Err(JsonRpcError::invalid("expected `method`, or `id` with `result` or `error`"));
             }
@@ -90,6 +94,7 @@ impl Message {
                 if has_id { Kind::Request { method } } else { Kind::Notification { method } }
             }
         };
+
         let params = match fields.get("params") {
             Some(params) if params.get() != "null" => Fields::read(params)
                 .ok_or_else(|| JsonRpcError::invalid("`params` must be an object without duplicate keys"))?,

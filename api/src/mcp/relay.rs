@@ -132,6 +132,12 @@ pub struct Relay {
     pub error: Option<String>,
 }
 
+/// Whether a message has a result with `isError` set.
+fn is_tool_error(message: &Message) -> bool {
+    let Some(result) = message.result_fields() else { return false };
+    result.get("isError").is_some_and(|flag| flag.get() == "true")
+}
+
 impl Relay {
     /// Creates a relay for one stream.
     pub fn new(naming: Naming, method: &str, task_ids: TaskIdMapper) -> Self {
@@ -169,6 +175,7 @@ impl Relay {
             cursor.last_ids.insert(self.naming.index, id.clone());
             if self.naming.is_passthrough { id } else { cursor.encode() }
         });
+        // An event without a message is still forwarded, for its ID or reconnection delay.
         let data = if data.is_empty() { Some(data) } else { self.message(data) };
         if let Some(data) = data {
             Block { id, retry, data }.write(out);
@@ -185,15 +192,18 @@ impl Relay {
             // stream.
             return None;
         }
+
         let contains = |member: &str| memmem::find(&data, member.as_bytes()).is_some();
         let has_tasks = contains("\"taskId");
         let hides_scope = self.is_private && contains("\"cacheScope\"");
         if self.naming.is_passthrough && self.subscription.is_none() && !has_tasks && !hides_scope {
             return Some(data);
         }
+
         let names_request =
             matches!(message.kind(), Kind::Request { .. }) || message.method() == "notifications/cancelled";
-        if !(names_request && self.has_unique_ids) {
+        let keeps_request_id = names_request && self.has_unique_ids;
+        if !keeps_request_id {
             self.naming.rewrite_for_client(&mut message, &self.method);
         }
         if has_tasks {
@@ -208,18 +218,17 @@ impl Relay {
         Some(message.to_json())
     }
 
+    /// Records what a message says about the request and the server.
     fn observe(&mut self, message: &Message) {
         self.list_changed |= message.method().ends_with("/list_changed");
         self.progress += u64::from(message.method() == "notifications/progress");
         if let Some(error) = message.error() {
             let code = message.error_code().unwrap_or_default();
             self.error = Some(format!("{} ({code})", error.text("message").unwrap_or_default()));
-        } else if message
-            .result_fields()
-            .is_some_and(|result| result.get("isError").is_some_and(|flag| flag.get() == "true"))
-        {
+        } else if is_tool_error(message) {
             self.error = Some("the tool's result has `isError`".to_owned());
         }
+
         if *message.kind() != Kind::Response {
             if self.outcome == Outcome::Pending {
                 self.outcome = Outcome::Running;

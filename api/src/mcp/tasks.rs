@@ -12,9 +12,10 @@ pub(super) fn rewrite_task_ids(message: &mut Message, change: &dyn Fn(&str) -> S
         fields.edit_text("taskId", change);
         fields.edit("task", |task| task.edit_text("taskId", change));
         fields.edit("notifications", |subscription| {
-            let ids = subscription.get("taskIds").and_then(|ids| serde_json::from_str(ids.get()).ok());
-            if let Some::<Vec<String>>(ids) = ids {
-                subscription.set("taskIds", &ids.iter().map(|id| change(id)).collect::<Vec<_>>());
+            let Some(ids) = subscription.get("taskIds") else { return };
+            if let Ok(ids) = serde_json::from_str::<Vec<String>>(ids.get()) {
+                let changed: Vec<String> = ids.iter().map(|id| change(id)).collect();
+                subscription.set("taskIds", &changed);
             }
         });
     };

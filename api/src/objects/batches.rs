@@ -59,15 +59,15 @@ pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malform
                 let message = "send the requests inline: Google does not let a gateway read an uploaded file";
                 Malformed::at("inputConfig", message)
             })?;
-            Ok((
-                Endpoint::GenerateContent,
-                inline(body, required(nested(list, &["requests"])?, "requests")?)?,
-            ))
+            let requests = required(nested(list, &["requests"])?, "requests")?;
+            Ok((Endpoint::GenerateContent, inline(body, requests)?))
         }
         Dialect::OpenAi | Dialect::Cohere => {
             let [path, file] = json::members(body, ["endpoint", "input_file_id"])?;
             let range = scan::range(body, required(file, "input_file_id")?);
-            Ok((endpoint(&text(path, "endpoint")?)?, Input::File(text(file, "input_file_id")?.into(), range)))
+            let endpoint = endpoint(&text(path, "endpoint")?)?;
+            let file_id = text(file, "input_file_id")?;
+            Ok((endpoint, Input::File(file_id.into(), range)))
         }
     }
 }
@@ -85,14 +85,16 @@ fn inline(body: &[u8], list: &[u8]) -> Result<Input, Malformed> {
                 format!("a batch can have at most {MAX_REQUESTS} requests"),
             ));
         }
-        requests.push(scan::range(body, required(nested(element, &["params", "request"])?, "params")?));
+        let request = required(nested(element, &["params", "request"])?, "params")?;
+        requests.push(scan::range(body, request));
     }
     Ok(Input::Inline(requests))
 }
 
 /// The endpoint that a line of OpenAI's input file calls.
 pub fn endpoint_of_line(line: &[u8]) -> Result<Endpoint, Malformed> {
-    Ok(read_line(line)?.0)
+    let (endpoint, _request) = read_line(line)?;
+    Ok(endpoint)
 }
 
 /// Returns where the request is in a line of OpenAI's input file.
@@ -108,9 +110,11 @@ pub fn request_of_line(expected: Endpoint, line: &[u8]) -> Result<Range<usize>, 
 }
 
 fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
-    let [url, body] =
-        json::members(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line), ["url", "body"])?;
-    Ok((endpoint(&text(url, "url")?)?, scan::range(line, required(body, "body")?)))
+    let object = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    let [url, body] = json::members(object, ["url", "body"])?;
+    let endpoint = endpoint(&text(url, "url")?)?;
+    let request = scan::range(line, required(body, "body")?);
+    Ok((endpoint, request))
 }
 
 /// The `model` of a request, or of the `batch` in a Gemini body. Gemini has it in the path, and allows it in both.
@@ -180,32 +184,39 @@ pub fn progress(dialect: Dialect, body: &[u8]) -> Option<Progress> {
     }
     let Batch { id, status, done, output_file_id, response, metadata } = parse(body).ok()?;
     // Azure writes a missing file as an empty string, and its batch guide shows a capitalized status.
-    Some(match (dialect, &*status.to_ascii_lowercase(), output_file_id.filter(|file| !file.is_empty())) {
-        (Dialect::OpenAi, "completed" | "failed" | "expired" | "cancelled", file) => file
-            .map_or(Progress::Inline(Vec::new()), |file| {
-                Progress::Download(vec!["files".to_owned(), file, "content".to_owned()])
-            }),
-        (Dialect::Anthropic, "ended", _) => {
-            Progress::Download([path(dialect, &id), vec!["results".to_owned()]].concat())
+    let status = status.to_ascii_lowercase();
+    let output_file_id = output_file_id.filter(|file| !file.is_empty());
+
+    match (dialect, status.as_str()) {
+        (Dialect::OpenAi, "completed" | "failed" | "expired" | "cancelled") => match output_file_id {
+            Some(file) => Some(Progress::Download(vec!["files".to_owned(), file, "content".to_owned()])),
+            None => Some(Progress::Inline(Vec::new())),
+        },
+        (Dialect::Anthropic, "ended") => {
+            let mut results = path(dialect, &id);
+            results.push("results".to_owned());
+            Some(Progress::Download(results))
         }
-        (Dialect::Gemini, ..) if done => {
+        (Dialect::Gemini, _) if done => {
             let output = response.or_else(|| member(metadata?, &["output"]));
-            let Some(list) =
-                output.and_then(|output| member(output, &["inlinedResponses", "inlinedResponses"]))
-            else {
-                let has_file = output.and_then(|output| member(output, &["responsesFile"])).is_some();
-                return (!has_file).then(|| Progress::Inline(Vec::new()));
-            };
-            let results: Vec<&RawValue> = parse(list.get().as_bytes()).ok()?;
-            Progress::Inline(
-                results
-                    .iter()
-                    .filter_map(|result| Some(range(body, member(result, &["response"])?)))
-                    .collect(),
-            )
+            gemini_responses(body, output)
         }
-        _ => Progress::Running,
-    })
+        _ => Some(Progress::Running),
+    }
+}
+
+/// Locates the responses in the `output` of an ended Gemini batch, which is part of `body`. Returns `None` if they are
+/// in a file or are not a list.
+fn gemini_responses(body: &[u8], output: Option<&RawValue>) -> Option<Progress> {
+    let Some(output) = output else { return Some(Progress::Inline(Vec::new())) };
+    let Some(list) = member(output, &["inlinedResponses", "inlinedResponses"]) else {
+        let has_file = member(output, &["responsesFile"]).is_some();
+        return if has_file { None } else { Some(Progress::Inline(Vec::new())) };
+    };
+
+    let results: Vec<&RawValue> = parse(list.get().as_bytes()).ok()?;
+    let responses = results.iter().filter_map(|result| member(result, &["response"]));
+    Some(Progress::Inline(responses.map(|response| range(body, response)).collect()))
 }
 
 /// Returns where the response is in a line of results, or `None` for a request that failed and is not billed.
@@ -216,7 +227,7 @@ pub fn response_of_line(dialect: Dialect, line: &[u8]) -> Result<Option<Range<us
     } else {
         let is_success =
             member(result, &["response", "status_code"]).is_some_and(|status| status.get() == "200");
-        member(result, &["response", "body"]).filter(|_| is_success)
+        if is_success { member(result, &["response", "body"]) } else { None }
     };
     Ok(response.map(|response| range(line, response)))
 }
@@ -229,6 +240,7 @@ fn endpoint(path: &str) -> Result<Endpoint, Malformed> {
     found.ok_or_else(|| Malformed::at("endpoint", format!("a batch can call only {}", supported())))
 }
 
+/// The value at `path` in nested objects, unless it is missing or null.
 fn member<'a>(value: &'a RawValue, path: &[&str]) -> Option<&'a RawValue> {
     path.iter().try_fold(value, |value, name| {
         let mut members: std::collections::BTreeMap<String, &RawValue> =

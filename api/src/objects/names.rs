@@ -50,12 +50,14 @@ fn with_name(object: &[u8], spellings: &[&str], prefix: &str) -> Vec<u8> {
     let name = spellings.iter().find_map(|spelling| scan::member(object, spelling));
     let name_and_quote = name.and_then(|name| name.strip_prefix(b"\"")).unwrap_or(b"\"");
     let start = format!("{}:{}", Value::from(spellings[0]), Value::from(prefix));
+
     let mut out = Vec::with_capacity(object.len() + start.len() + SPARE_BYTES);
     out.push(b'{');
     for member in scan::members(object).filter(|member| !spellings.iter().any(|name| member.is(name))) {
         out.extend_from_slice(member.json);
         out.push(b',');
     }
+    // The name continues the prefix's string, so the prefix's closing quote is left out.
     out.extend_from_slice(&start.as_bytes()[..start.len() - 1]);
     out.extend_from_slice(name_and_quote);
     out.push(b'}');

@@ -23,18 +23,21 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
     }
     let mut hasher = Hasher::new();
     hasher.update(consumer.as_bytes());
+
     let is_session = |name: &str| CODEX_HEADERS.contains(&name) || name.ends_with("-session-id");
     let named = headers.iter().filter(|(name, value)| is_session(name.as_str()) && !value.is_empty());
     if let Some((_, value)) = named.min_by_key(|(name, _)| name.as_str()) {
         hasher.update(value.as_bytes());
         return Some(hasher.finalize());
     }
+
     let [cache_key, system, messages] =
         first_values(body, [&["prompt_cache_key"], &SYSTEM_FIELDS, &MESSAGE_FIELDS]);
     if let Some(key) = cache_key {
         hasher.update(key);
         return Some(hasher.finalize());
     }
+
     // A later Responses request may refer to this one's items, which only this account has.
     if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses {
         return None;
@@ -74,7 +77,9 @@ fn add_text(value: &[u8], depth: u8, hasher: &mut Hasher) {
     match (value.first(), depth.checked_sub(1)) {
         (Some(b'"'), _) => hasher.update(value),
         (Some(b'['), Some(depth)) => {
-            scan::elements(value).for_each(|element| add_text(element, depth, hasher));
+            for element in scan::elements(value) {
+                add_text(element, depth, hasher);
+            }
         }
         (Some(b'{'), Some(depth)) => {
             for member in scan::members(value) {

@@ -58,6 +58,7 @@ impl HeadReader {
         self.received.extend_from_slice(chunk);
         while let Some(found) = self.search() {
             let Some(headers_end) = self.headers_end.take() else {
+                // The headers of a field have ended.
                 let (headers, rest) = self.received[self.part..].split_at(found.start - self.part);
                 if self.head.push_file(headers, rest)? {
                     return Ok(Some(std::mem::take(&mut self.head)));
@@ -66,6 +67,8 @@ impl HeadReader {
                 self.searched = found.end;
                 continue;
             };
+
+            // The content of a field other than the file has ended.
             let headers =
                 String::from_utf8_lossy(&self.received[self.part..headers_end]).to_ascii_lowercase();
             let is_model = |parameter: &str| matches!(parameter.trim(), "name=\"model\"" | "name=model");
@@ -136,11 +139,8 @@ fn with_plain_name(headers: &[u8]) -> Result<(Vec<u8>, usize), String> {
     let mut lines = Vec::new();
     let mut name_at = 0;
     for line in String::from_utf8_lossy(headers).split("\r\n") {
-        if line
-            .split(':')
-            .next()
-            .is_some_and(|header| header.trim().eq_ignore_ascii_case("content-disposition"))
-        {
+        let header = line.split(':').next().unwrap_or_default();
+        if header.trim().eq_ignore_ascii_case("content-disposition") {
             let start = format!("Content-Disposition: form-data; name=\"{}\"; filename=\"", escape(&name));
             name_at = lines.iter().map(|line: &String| line.len() + 2).sum::<usize>() + start.len();
             lines.push(format!("{start}{}\"", escape(&file_name)));
@@ -164,11 +164,16 @@ fn escape(text: &str) -> String {
 }
 
 fn boundary(content_type: &str) -> Result<&str, Malformed> {
-    let at =
-        value_offset(content_type.as_bytes(), b"boundary=").filter(|_| crate::form::is_form(content_type));
-    let boundary = at.and_then(|at| content_type[at..].split([';', '"']).next()).map(str::trim);
     let expected = || Malformed::new("the body must be a form: expected multipart/form-data with a boundary");
-    boundary.filter(|boundary| (1..=MAX_BOUNDARY_BYTES).contains(&boundary.len())).ok_or_else(expected)
+    if !crate::form::is_form(content_type) {
+        return Err(expected());
+    }
+    let at = value_offset(content_type.as_bytes(), b"boundary=").ok_or_else(expected)?;
+    let boundary = content_type[at..].split([';', '"']).next().unwrap_or_default().trim();
+    if boundary.is_empty() || boundary.len() > MAX_BOUNDARY_BYTES {
+        return Err(expected());
+    }
+    Ok(boundary)
 }
 
 /// The offset of a header parameter's value, after its opening quote if it has one.

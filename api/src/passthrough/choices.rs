@@ -59,6 +59,7 @@ impl ChoicesObserver {
         Self { kind, usage_chunk, id: String::new(), created: 0, started: 0, finished: 0 }
     }
 
+    /// A chunk that the gateway generates, with the ID and model of the stream.
     fn chunk(&self, stats: &ResponseStats, choices: &Value) -> Value {
         json!({
             "id": self.id,
@@ -101,23 +102,26 @@ impl StreamObserver for ChoicesObserver {
             self.id.push_str(&chunk.id);
             self.created = chunk.created.or_zero();
         }
+
         self.started |= chunk.choices.started;
         self.finished |= chunk.choices.finished;
         stats.stopped = self.all_finished();
         stats.has_other_output |= chunk.choices.has_audio;
         let has_usage = chunk.has_usage();
-        let action = match self.usage_chunk {
-            // OpenAI's SDKs raise an error only for a top-level `error`.
-            _ if (is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed())
-                && !chunk.error.is_set =>
-            {
-                EventAction::Fail
-            }
-            UsageChunk::Hidden if has_usage && chunk.choices.is_empty_list && !chunk.error.is_set => {
-                EventAction::Hide
-            }
-            UsageChunk::Hidden | UsageChunk::Shown => EventAction::Pass,
+
+        let reports_failure = is_error_event || is_error_type(&chunk.object) || chunk.choices.has_failed();
+        let is_usage_chunk = has_usage && chunk.choices.is_empty_list;
+        let action = if chunk.error.is_set {
+            // OpenAI's SDKs raise an error for a top-level `error`, and for no other failure.
+            EventAction::Pass
+        } else if reports_failure {
+            EventAction::Fail
+        } else if is_usage_chunk && self.usage_chunk == UsageChunk::Hidden {
+            EventAction::Hide
+        } else {
+            EventAction::Pass
         };
+
         chunk.record(&event.data, stats);
         if has_usage {
             modalities::record(Wire::ChatCompletions, &event.data, &mut stats.modalities);
@@ -147,6 +151,7 @@ impl StreamObserver for ChoicesObserver {
                 }
             })
             .collect();
+
         let mut events = Vec::new();
         if !choices.is_empty() {
             let chunk = self.chunk(stats, &choices.into());
@@ -352,8 +357,8 @@ impl<'de> Visitor<'de> for ToolCallsVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<ToolCalls, A::Error> {
         let mut bytes = 0;
         while let Some(call) = seq.next_element::<ToolCall>()? {
-            bytes +=
-                [call.function, call.custom].iter().flatten().map(CallArguments::output_bytes).sum::<u64>();
+            bytes += call.function.as_ref().map_or(0, CallArguments::output_bytes);
+            bytes += call.custom.as_ref().map_or(0, CallArguments::output_bytes);
         }
         Ok(ToolCalls { bytes })
     }

@@ -16,8 +16,15 @@ use crate::stats::ResponseStats;
 /// Observes a Cohere chat stream.
 #[derive(Default)]
 pub(crate) struct CohereObserver {
-    /// The name of the event that closes the open block, and the block's index.
-    open: Option<(&'static str, u64)>,
+    open: Option<OpenBlock>,
+}
+
+/// The block that has started and not ended.
+#[derive(Clone, Copy, Debug)]
+struct OpenBlock {
+    /// The name of the event that closes the block.
+    end_event: &'static str,
+    index: u64,
 }
 
 impl StreamObserver for CohereObserver {
@@ -33,8 +40,8 @@ impl StreamObserver for CohereObserver {
             "content-delta" | "tool-plan-delta" | "tool-call-delta" => {
                 stats.record_output(parsed.delta.map_or(0, |delta| delta.message.bytes));
             }
-            "content-start" => self.open = Some(("content-end", index)),
-            "tool-call-start" => self.open = Some(("tool-call-end", index)),
+            "content-start" => self.open = Some(OpenBlock { end_event: "content-end", index }),
+            "tool-call-start" => self.open = Some(OpenBlock { end_event: "tool-call-end", index }),
             "content-end" | "tool-call-end" => self.open = None,
             MessageEndWritten::NAME => {
                 let last: EndEvent<'_> = serde_json::from_slice(&event.data).unwrap_or_default();
@@ -54,8 +61,9 @@ impl StreamObserver for CohereObserver {
     }
 
     fn truncation_events(&self, usage: &Usage, reason: StopReason, _stats: &ResponseStats) -> Bytes {
-        let close = self.open.map(|(name, index)| {
-            encode_event(name, serde_json::json!({"type": name, "index": index}).to_string().as_bytes())
+        let close = self.open.map(|OpenBlock { end_event, index }| {
+            let event = serde_json::json!({"type": end_event, "index": index});
+            encode_event(end_event, event.to_string().as_bytes())
         });
         let last = end(&MessageEndWritten::new(reason, *usage));
         Bytes::from([close.unwrap_or_default(), last].concat())

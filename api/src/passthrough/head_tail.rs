@@ -40,7 +40,7 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
         return false;
     }
     chunk.record(&tail, stats);
-    // Modalities are in objects within the usage.
+    // Modalities are in objects within the usage, so they need a third brace after those of the tail and the usage.
     if memchr::memchr_iter(b'{', &tail).nth(2).is_some() {
         modalities::record(Wire::ChatCompletions, &tail, &mut stats.modalities);
     }

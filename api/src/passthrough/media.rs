@@ -91,26 +91,34 @@ fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
     for name in ["seconds", "prompt_audio_seconds"] {
         record_duration(raw.get(), name, stats);
     }
-    if let Ok(DurationUsage { seconds: seconds @ Count { value: Some(_) } }) = serde_json::from_str(raw.get())
+    if let Ok(DurationUsage { seconds }) = serde_json::from_str(raw.get())
+        && seconds.value.is_some()
     {
-        return record_seconds(seconds, stats);
+        record_seconds(seconds, stats);
+        return;
     }
+
     let Ok(tokens) = serde_json::from_str::<OpenAiTokens>(raw.get()) else { return };
     let usage = tokens.usage();
-    // With several images, each one reports its usage separately.
     let by_modality = modalities::from_openai_usage(raw.get().as_bytes());
-    (stats.usage, stats.modalities) = match stats.usage {
-        Some(before) if stats.complete => {
-            (Some(add_usage(&before, &usage)), stats.modalities.plus(by_modality))
-        }
-        Some(_) | None => (Some(usage), by_modality),
-    };
+    // With several images, each one reports its usage separately.
+    if stats.complete
+        && let Some(before) = stats.usage
+    {
+        stats.usage = Some(add_usage(&before, &usage));
+        stats.modalities = stats.modalities.plus(by_modality);
+    } else {
+        stats.usage = Some(usage);
+        stats.modalities = by_modality;
+    }
 }
 
+/// Records the length of the audio, if `object` has it in seconds in the member `name`.
 fn record_duration(object: &str, name: &str, stats: &mut ResponseStats) {
     stats.details.audio_ms = scaled_member(JsonCursor::new(object), name, 1e3).or(stats.details.audio_ms);
 }
 
+/// Estimates the input tokens from the length of the audio.
 fn record_seconds(seconds: Count, stats: &mut ResponseStats) {
     if let Some(seconds) = seconds.value {
         let output = stats.estimate.map_or(0, |estimate| estimate.output);

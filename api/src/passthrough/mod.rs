@@ -88,6 +88,7 @@ impl PassthroughStream {
         &*self.observer
     }
 
+    /// Meters the events that `chunk` completes, and appends the bytes to forward to `out`.
     pub(crate) fn feed(
         &mut self,
         chunk: &Bytes,
@@ -95,6 +96,7 @@ impl PassthroughStream {
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
         let mut at = self.splitter.block_start(chunk);
+        // The bytes from `forward_from` to `start`, where the current event starts, are forwarded as one slice.
         let mut forward_from = match self.last_action {
             EventAction::Pass => 0,
             EventAction::Hide | EventAction::Fail => at,
@@ -130,7 +132,9 @@ impl PassthroughStream {
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
         let mut is_truncated = false;
-        if let Some(last) = self.splitter.rest().filter(|last| !last.data.is_empty()) {
+        if let Some(last) = self.splitter.rest()
+            && !last.data.is_empty()
+        {
             is_truncated = !is_complete(&last.data);
             let action = if is_truncated { EventAction::Hide } else { self.observer.observe(&last, stats) };
             match action {
@@ -148,7 +152,8 @@ impl PassthroughStream {
         if stats.complete || stats.failed {
             return Ok(());
         }
-        let end = self.observer.missing_end().filter(|_| !is_truncated);
+
+        let end = if is_truncated { None } else { self.observer.missing_end() };
         let end = end.ok_or_else(|| Malformed::new("the upstream ended its stream before its last event"))?;
         push(out, end);
         stats.complete = true;

@@ -26,8 +26,8 @@ struct Tokens {
 impl Ranking {
     pub(super) fn record(&self, stats: &mut ResponseStats) {
         let Some(meta) = &self.meta else { return };
-        let reported = [&meta.tokens, &meta.billed_units].into_iter().flatten();
-        let Some(tokens) = reported.into_iter().find(|tokens| tokens.input_tokens.is_some()) else { return };
+        let mut reported = [&meta.tokens, &meta.billed_units].into_iter().flatten();
+        let Some(tokens) = reported.find(|tokens| tokens.input_tokens.is_some()) else { return };
         let input = to_integer(tokens.input_tokens);
         let output = to_integer(tokens.output_tokens);
         stats.usage = Some(Usage { input, output, total: input.saturating_add(output), ..Usage::default() });

@@ -51,6 +51,7 @@ impl StreamObserver for ResponsesObserver {
         if parsed.item.is_some() || parsed.response.is_some() {
             searches::record(Wire::Responses, &event.data, &mut stats.searches);
         }
+
         if let Some(response) = parsed.response {
             if self.initial_response.is_empty() && response.get().len() <= MAX_RETAINED_RESPONSE_BYTES {
                 self.initial_response = Bytes::copy_from_slice(response.get().as_bytes());
@@ -62,6 +63,7 @@ impl StreamObserver for ResponsesObserver {
                 }
             }
         }
+
         match (&*parsed.r#type, parsed.delta, parsed.item) {
             ("response.output_text.delta", Some(delta), _) => self.output.push_text(delta),
             ("response.output_item.added", _, Some(item)) => self.output.begin(item),
@@ -102,7 +104,8 @@ impl StreamObserver for ResponsesObserver {
             self.initial_response.clone()
         };
         let mut response = Draft::read(initial);
-        let details = json!({"reason": if reason == StopReason::Refusal { "content_filter" } else { "max_output_tokens" }});
+        let reason = if reason == StopReason::Refusal { "content_filter" } else { "max_output_tokens" };
+        let details = json!({"reason": reason});
         for (field, value) in [
             ("status", Value::from("incomplete")),
             ("incomplete_details", details),
@@ -111,6 +114,7 @@ impl StreamObserver for ResponsesObserver {
             response.set(field, Bytes::from(value.to_string()));
         }
         response.set("output", self.output.so_far());
+
         let mut event = Draft::read(Bytes::from_static(br#"{"type":"response.incomplete"}"#));
         event.set("sequence_number", Bytes::from(self.next_sequence.to_string()));
         event.set("response", response.finish().concat());

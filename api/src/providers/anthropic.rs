@@ -28,8 +28,8 @@ const BETA_FIELDS: [(&str, &str); 5] = [
 
 /// Removes the body field that requires `beta`.
 pub(crate) fn remove_beta_field(draft: &mut Draft, beta: &str) {
-    let field = BETA_FIELDS.iter().find(|(name, _)| beta.starts_with(name)).map(|(_, field)| *field);
-    if let Some(field) = field.filter(|field| draft.value(field).is_some()) {
+    let Some((_, field)) = BETA_FIELDS.iter().find(|(prefix, _)| beta.starts_with(prefix)) else { return };
+    if draft.value(field).is_some() {
         draft.remove(field);
     }
 }

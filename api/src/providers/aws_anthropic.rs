@@ -21,8 +21,10 @@ pub(super) const PROVIDER: Provider = Provider {
     path: |address| {
         Ok(if address.wire == Wire::CountInvoke {
             counting_path(address)
+        } else if address.stream {
+            model_path(address, "invoke-with-response-stream")
         } else {
-            model_path(address, ["invoke", "invoke-with-response-stream"])
+            model_path(address, "invoke")
         })
     },
     headers,
@@ -62,6 +64,7 @@ fn body(draft: &mut Draft, address: &Address<'_>) {
     draft.remove("stream");
     let version = address.version.filter(|version| !version.is_empty()).unwrap_or(VERSION);
     draft.set("anthropic_version", json(&version));
+
     let requested = address.client.map(requested_betas).unwrap_or_default();
     let betas = supported_betas(&requested);
     for beta in requested.iter().filter(|beta| !BETAS.contains(beta) && **beta != ADVANCED_TOOL_USE) {
@@ -83,6 +86,7 @@ fn wrap_for_counting(draft: &mut Draft) {
         scan::member(&thinking, "budget_tokens").and_then(|budget| str::from_utf8(budget).ok()?.parse().ok());
     drop(thinking);
     draft.set("max_tokens", json(&budget.unwrap_or(0_u64).saturating_add(1)));
+
     let request = std::mem::replace(draft, Draft::read(Bytes::new())).finish().concat();
     let encoded = STANDARD.encode(request);
     *draft = Draft::read([r#"{"input":{"invokeModel":{"body":""#, &encoded, r#""}}}"#].concat().into());

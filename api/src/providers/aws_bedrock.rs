@@ -14,9 +14,11 @@ pub(super) const PROVIDER: Provider = Provider {
         Ok(if address.wire == Wire::CountConverse {
             counting_path(address)
         } else if address.wire == Wire::AmazonEmbeddings {
-            model_path(address, ["invoke"; 2])
+            model_path(address, "invoke")
+        } else if address.stream {
+            model_path(address, "converse-stream")
         } else {
-            model_path(address, ["converse", "converse-stream"])
+            model_path(address, "converse")
         })
     },
     headers,
@@ -33,9 +35,8 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
     }
 }
 
-/// The path of a model operation, given the names of its unstreamed and streamed variants.
-pub(super) fn model_path(address: &Address<'_>, [unstreamed, stream]: [&str; 2]) -> String {
-    let operation = if address.stream { stream } else { unstreamed };
+/// The path of an operation on the model.
+pub(super) fn model_path(address: &Address<'_>, operation: &str) -> String {
     format!("{}/model/{}/{operation}", address.root(""), encoded(address.model))
 }
 
@@ -46,7 +47,7 @@ pub(super) fn counting_path(address: &Address<'_>) -> String {
         Some((region, model)) if REGIONS.contains(&region) => model,
         Some(_) | None => name,
     };
-    model_path(&Address { model, ..*address }, ["count-tokens"; 2])
+    model_path(&Address { model, ..*address }, "count-tokens")
 }
 
 /// The prefixes of cross-region inference profiles.

@@ -26,9 +26,12 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         Some(Wire::GenerateContent)
     } else if endpoint.only_counts() {
         Some(Wire::CountContents)
+    } else if endpoint == Endpoint::Embeddings {
+        Some(Wire::GoogleEmbeddings)
+    } else if endpoint == Endpoint::CreateCache {
+        Some(Wire::CreateCache)
     } else {
-        let embeddings = (endpoint == Endpoint::Embeddings).then_some(Wire::GoogleEmbeddings);
-        embeddings.or((endpoint == Endpoint::CreateCache).then_some(Wire::CreateCache))
+        None
     }
 }
 

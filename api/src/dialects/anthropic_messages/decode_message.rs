@@ -46,11 +46,18 @@ fn parts(
         Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
         Some(TextOrParts::Text(text)) => Ok(vec![Part::new(Content::Text(text), path)]),
         Some(TextOrParts::Parts(blocks)) => {
-            blocks.filter_map(|block| block.and_then(|block| part(block, decode_block)).transpose()).collect()
+            let mut parts = Vec::new();
+            for block in blocks {
+                if let Some(part) = part(block?, decode_block)? {
+                    parts.push(part);
+                }
+            }
+            Ok(parts)
         }
     }
 }
 
+/// Decodes one block. Returns `None` for a block that is dropped.
 fn part(
     mut fields: Fields<'_>,
     decode_block: fn(&str, &mut Fields<'_>) -> Result<Content, Untranslatable>,

@@ -107,6 +107,7 @@ pub(super) fn conversation(turns: &[Turn]) -> Result<Conversation<'_>, Untransla
             Some(_) | None => messages.push(Message { role, content: blocks }),
         }
     }
+
     for message in &mut messages {
         // Tool results must come first in a user message. The sort is stable.
         message.content.sort_by_key(|block| !matches!(block, Block::ToolResult { .. }));
@@ -121,17 +122,16 @@ impl Conversation<'_> {
     /// Whether the conversation is in a tool loop whose last assistant message did not start with thinking. Such a
     /// conversation cannot continue with a thinking budget.
     pub(super) fn continues_without_thinking(&self) -> bool {
-        let tool_loop = self.messages.iter().rev().take_while(|message| {
+        let mut tool_loop = self.messages.iter().rev().take_while(|message| {
             let has_tool_result =
                 message.content.iter().any(|block| matches!(block, Block::ToolResult { .. }));
             message.role == "assistant" || has_tool_result
         });
-        let last = tool_loop.into_iter().find(|message| message.role == "assistant");
-        last.is_some_and(|last| {
-            let starts_with_thinking =
-                matches!(last.content.first(), Some(Block::Thinking { .. } | Block::RedactedThinking { .. }));
-            !starts_with_thinking && last.content.iter().any(|block| matches!(block, Block::ToolUse { .. }))
-        })
+        let Some(last) = tool_loop.find(|message| message.role == "assistant") else { return false };
+
+        let starts_with_thinking =
+            matches!(last.content.first(), Some(Block::Thinking { .. } | Block::RedactedThinking { .. }));
+        !starts_with_thinking && last.content.iter().any(|block| matches!(block, Block::ToolUse { .. }))
     }
 }
 

@@ -24,7 +24,9 @@ pub(super) struct Decoder {
 
 /// A `tool_use` block that has not stopped.
 struct OpenTool {
+    /// The block's index in the upstream's message.
     block: u64,
+    /// The call's index among the tool calls.
     index: usize,
     /// Emitted if no delta follows. Some compatible servers put the complete input in the start event.
     input: String,
@@ -75,7 +77,10 @@ impl EventDecoder for Decoder {
 
 impl Decoder {
     fn start(&mut self, message: Option<MessageRead<'_>>, out: &mut Vec<Event>) {
-        let Some(message) = message.filter(|_| !self.started) else { return };
+        if self.started {
+            return;
+        }
+        let Some(message) = message else { return };
         self.started = true;
         if let Some(usage) = &message.usage {
             self.usage.update(usage);
@@ -120,7 +125,8 @@ impl Decoder {
         out.extend(non_empty(delta.thinking).map(Event::Thinking));
         out.extend(non_empty(delta.signature).map(Event::Signature));
         // Other block types also stream JSON, which is ignored.
-        if let Some(tool) = self.open_tool.as_mut().filter(|tool| tool.block == block)
+        if let Some(tool) = &mut self.open_tool
+            && tool.block == block
             && let Some(text) = non_empty(delta.partial_json)
         {
             tool.has_arguments = true;
@@ -130,7 +136,9 @@ impl Decoder {
 
     /// Ends a block. Chat clients expect JSON arguments even for a call that has none.
     fn close(&mut self, block: u64, out: &mut Vec<Event>) {
-        if let Some(tool) = self.open_tool.take_if(|tool| tool.block == block)
+        let is_open_tool = self.open_tool.as_ref().is_some_and(|tool| tool.block == block);
+        if is_open_tool
+            && let Some(tool) = self.open_tool.take()
             && !tool.has_arguments
         {
             out.push(Event::ToolCallArguments { index: tool.index, text: tool.input });

@@ -26,6 +26,7 @@ pub(super) struct Encoder {
     /// The index of the open block, or of the next one.
     index: u32,
     open: OpenBlock,
+    /// Whether the response has called a tool, which affects the stop reason.
     tools: ToolsCalled,
     sequencer: CallSequencer,
     stop: Option<Stop>,
@@ -126,6 +127,7 @@ impl EventEncoder for Encoder {
 }
 
 impl Encoder {
+    /// Writes `message_start`, unless it has been written already.
     fn start(&mut self, id: &str, model: &str, out: &mut Vec<u8>) {
         if self.started {
             return;

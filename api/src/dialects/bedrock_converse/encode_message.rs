@@ -101,7 +101,8 @@ impl CachePoint {
     /// default.
     pub(super) fn of(marker: &Json) -> Self {
         let ttl = scan::member(marker.get().as_bytes(), "ttl").and_then(scan::text);
-        let ttl = ttl.is_some_and(|ttl| ttl == "1h").then_some("1h");
+        let is_one_hour = ttl.is_some_and(|ttl| ttl == "1h");
+        let ttl = is_one_hour.then_some("1h");
         Self { r#type: "default", ttl }
     }
 }
@@ -127,6 +128,7 @@ pub(super) fn conversation(turns: &[Turn], family: Family) -> Result<Conversatio
     if let Some(part) = system.iter().find(|part| !matches!(part.content, Content::Text(_))) {
         return Err(refuse(part, "a system prompt must be text only."));
     }
+
     let mut encoder = BlockEncoder { family, names: DocumentNames::default() };
     let mut wire_messages = Vec::new();
     for (role, mut parts) in messages {
@@ -141,6 +143,7 @@ pub(super) fn conversation(turns: &[Turn], family: Family) -> Result<Conversatio
     Ok(Conversation { system: encoder.blocks(system)?, messages: wire_messages })
 }
 
+/// Encodes the parts of one request, and gives each of its documents a unique name.
 struct BlockEncoder {
     family: Family,
     names: DocumentNames,
@@ -152,8 +155,11 @@ impl BlockEncoder {
         for part in parts {
             let Some(block) = self.block(part)? else { continue };
             blocks.push(block);
-            let marker = part.cache_marker().filter(|_| self.family.accepts_cache_points());
-            blocks.extend(marker.map(|marker| Block::CachePoint(CachePoint::of(marker))));
+            if let Some(marker) = part.cache_marker()
+                && self.family.accepts_cache_points()
+            {
+                blocks.push(Block::CachePoint(CachePoint::of(marker)));
+            }
         }
         Ok(blocks)
     }

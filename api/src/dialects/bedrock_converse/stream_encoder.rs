@@ -15,14 +15,20 @@ use crate::error::{ApiError, anthropic_type};
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
-    /// The kind and index of the open text or thinking block.
-    open: Option<(BlockKind, u64)>,
+    /// The open text or thinking block.
+    open: Option<OpenBlock>,
     /// The index of the next block.
     next: u64,
     /// The block index of each tool call, keyed by the call's index.
     calls: BTreeMap<usize, u64>,
     stop: Option<Stop>,
     usage: Usage,
+}
+
+#[derive(Clone, Copy)]
+struct OpenBlock {
+    kind: BlockKind,
+    index: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,21 +86,26 @@ impl EventEncoder for Encoder {
 
 impl Encoder {
     fn start(&mut self, out: &mut Vec<u8>) {
-        if !std::mem::replace(&mut self.started, true) {
+        if !self.started {
+            self.started = true;
             write_event("messageStart", &json!({"role": "assistant"}), out);
         }
     }
 
+    /// Writes a delta to the open block, after starting a new block if none of this kind is open.
     fn delta(&mut self, kind: BlockKind, delta: &serde_json::Value, out: &mut Vec<u8>) {
         self.start(out);
-        if self.open.is_some_and(|(open, _)| open != kind) {
+        if self.open.is_some_and(|open| open.kind != kind) {
             self.close(out);
         }
-        let next = &mut self.next;
-        let (_, block) = *self.open.get_or_insert_with(|| {
-            *next += 1;
-            (kind, *next - 1)
-        });
+        let block = if let Some(open) = self.open {
+            open.index
+        } else {
+            let index = self.next;
+            self.next += 1;
+            self.open = Some(OpenBlock { kind, index });
+            index
+        };
         write_event("contentBlockDelta", &json!({"contentBlockIndex": block, "delta": delta}), out);
     }
 
@@ -109,7 +120,7 @@ impl Encoder {
     }
 
     fn close(&mut self, out: &mut Vec<u8>) {
-        if let Some((_, block)) = self.open.take() {
+        if let Some(OpenBlock { index: block, .. }) = self.open.take() {
             write_event("contentBlockStop", &json!({"contentBlockIndex": block}), out);
         }
     }

@@ -34,8 +34,12 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
 fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.ignore(&["citations"]);
     let plan: Option<String> = message.optional("tool_plan")?;
-    let plan = plan.filter(|text| !text.is_empty()).map(|text| Content::Thinking { text, signature: None });
-    let mut parts: Vec<Part> = plan.map(|plan| Part::new(plan, message.path())).into_iter().collect();
+    let mut parts = Vec::new();
+    if let Some(text) = plan
+        && !text.is_empty()
+    {
+        parts.push(Part::new(Content::Thinking { text, signature: None }, message.path()));
+    }
     parts.extend(content(message, "content", part)?);
     for call in message.objects("tool_calls")? {
         parts.push(openai_chat::decode_request_call(call?)?);
@@ -51,7 +55,8 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "image_url" => {
             let (content, detail) = openai_chat::image_or_pdf(&mut fields)?;
             let part = Part { detail, ..Part::new(content, fields.path()) };
-            return fields.finish().map(|()| part);
+            fields.finish()?;
+            return Ok(part);
         }
         "document" => Content::Text(document_data(fields.required_object("document")?)?.text),
         _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
@@ -79,12 +84,15 @@ pub(super) fn documents(fields: &mut Fields<'_>, turns: &mut Vec<Turn>) -> Resul
     if documents.is_empty() {
         return Ok(());
     }
+
     let is_query = |turn: &&mut Turn| {
         let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
         turn.role == Role::User && !turn.parts.iter().all(is_result)
     };
     match turns.iter_mut().rev().find(is_query) {
-        Some(query) => drop(query.parts.splice(..0, documents)),
+        Some(query) => {
+            query.parts.splice(..0, documents);
+        }
         None => turns.push(Turn { role: Role::User, parts: documents }),
     }
     Ok(())
@@ -103,8 +111,8 @@ fn document_data(mut document: Fields<'_>) -> Result<DocumentData, Untranslatabl
         DocumentData { text: document.required("data")?, title: None }
     } else {
         let mut members = document.object("data")?.ok_or_else(|| document.missing("data"))?;
-        let title = members.peek("title").filter(|title| title.starts_with('"'));
-        let title = title.is_some().then(|| members.required("title")).transpose()?;
+        let has_text_title = members.peek("title").is_some_and(|title| title.starts_with('"'));
+        let title = if has_text_title { Some(members.required("title")?) } else { None };
         DocumentData { text: json.to_owned(), title }
     };
     document.finish()?;

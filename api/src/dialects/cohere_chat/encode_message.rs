@@ -40,7 +40,7 @@ fn message(message: openai_chat::Message<'_>) -> Message<'_> {
     use openai_chat::Message::{Assistant, System, Tool, User};
     match message {
         Assistant { content, reasoning_content, tool_calls, .. } => {
-            let tool_plan = reasoning_content.filter(|_| !tool_calls.is_empty());
+            let tool_plan = if tool_calls.is_empty() { None } else { reasoning_content };
             Message::Assistant { role: "assistant", content, tool_plan, tool_calls }
         }
         other @ (System { .. } | User { .. } | Tool { .. }) => Message::OpenAi(other),

@@ -82,7 +82,9 @@ struct Format<'a> {
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     rare_features::refuse_unsupported(request, Wire::CohereChat)?;
     image_output::refuse(request)?;
-    if let Some(logprobs) = request.logprobs.as_ref().filter(|logprobs| logprobs.top_count > 0) {
+    if let Some(logprobs) = &request.logprobs
+        && logprobs.top_count > 0
+    {
         let reason = "log probabilities are available only for the chosen tokens.";
         return Err(Untranslatable::unsupported(&logprobs.path, reason));
     }

@@ -90,7 +90,8 @@ impl EventDecoder for Decoder {
 
 impl Decoder {
     fn start(&mut self, id: Text<'_>, out: &mut Vec<Event>) {
-        if !std::mem::replace(&mut self.started, true) {
+        if !self.started {
+            self.started = true;
             self.ids = CallIds::of(&id, 0);
             let id = id.into_string();
             let model = String::new();
@@ -111,7 +112,11 @@ impl Decoder {
         let usage = end.usage.map(|usage| Event::Usage(Usage::from(usage)));
         let reason = match end.stop_reason() {
             Ok(reason) => reason.or_tool_use(self.calls.tool_use()),
-            Err(error) => return out.extend(usage.into_iter().chain([Event::Failed(error)])),
+            Err(error) => {
+                out.extend(usage);
+                out.push(Event::Failed(error));
+                return;
+            }
         };
         out.push(Event::Stopped(Stop { reason, sequence: None }));
         out.extend(usage);
@@ -119,6 +124,7 @@ impl Decoder {
     }
 }
 
+/// Parses the `delta` of an event. A missing delta is an empty one.
 fn delta<'a, T: Default + Deserialize<'a>>(raw: Option<&'a RawValue>) -> Result<T, Malformed> {
     raw.map_or_else(|| Ok(T::default()), |raw| parse(raw.get().as_bytes(), "Cohere chat stream event"))
 }

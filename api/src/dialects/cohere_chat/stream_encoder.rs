@@ -13,13 +13,20 @@ use crate::dialects::writer::write_event;
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
-    open: Option<(BlockKind, usize)>,
+    open: Option<OpenBlock>,
     /// The index of the next content block. Tool calls are indexed separately.
     next: usize,
     sequencer: CallSequencer,
     tools: ToolsCalled,
     stop: Option<Stop>,
     usage: Usage,
+}
+
+/// The block that has started and not ended.
+#[derive(Clone, Copy)]
+struct OpenBlock {
+    kind: BlockKind,
+    index: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,11 +37,19 @@ enum BlockKind {
 }
 
 impl BlockKind {
-    /// The names of the events that start and end a block of this kind.
-    const fn start_and_end_events(self) -> [&'static str; 2] {
+    /// The name of the event that starts a block of this kind.
+    const fn start_event(self) -> &'static str {
         match self {
-            Self::Text | Self::Thinking => ["content-start", "content-end"],
-            Self::ToolCall => ["tool-call-start", "tool-call-end"],
+            Self::Text | Self::Thinking => "content-start",
+            Self::ToolCall => "tool-call-start",
+        }
+    }
+
+    /// The name of the event that ends a block of this kind.
+    const fn end_event(self) -> &'static str {
+        match self {
+            Self::Text | Self::Thinking => "content-end",
+            Self::ToolCall => "tool-call-end",
         }
     }
 }
@@ -80,7 +95,9 @@ impl EventEncoder for Encoder {
                 self.sequencer = sequencer;
             }
             Event::Usage(usage) => self.usage = *usage,
-            Event::Stopped(stop) => drop(self.stop.get_or_insert_with(|| stop.clone())),
+            Event::Stopped(stop) => {
+                self.stop.get_or_insert_with(|| stop.clone());
+            }
             Event::Ended => self.end(out),
             Event::Failed(error) => {
                 write_event(
@@ -95,8 +112,15 @@ impl EventEncoder for Encoder {
 
 impl Encoder {
     fn start(&mut self, id: &str, out: &mut Vec<u8>) {
-        if !std::mem::replace(&mut self.started, true) {
-            let message = json!({"role": "assistant", "content": [], "tool_plan": "", "tool_calls": [], "citations": []});
+        if !self.started {
+            self.started = true;
+            let message = json!({
+                "role": "assistant",
+                "content": [],
+                "tool_plan": "",
+                "tool_calls": [],
+                "citations": [],
+            });
             let event = EventWritten { id: Some(id), ..event("message-start", None, Some(message)) };
             write_event(event.r#type, &event, out);
         }
@@ -114,7 +138,7 @@ impl Encoder {
                 }
             }
             // A signature ends the thinking block.
-            Event::Signature(_) if self.open.is_some_and(|(kind, _)| kind == BlockKind::Thinking) => {
+            Event::Signature(_) if self.open.is_some_and(|open| open.kind == BlockKind::Thinking) => {
                 self.close(out);
             }
             Event::ToolCallStarted { index, id, name } => {
@@ -145,27 +169,25 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) {
         let name = if kind == BlockKind::Thinking { "thinking" } else { "text" };
-        if self.open.is_none_or(|(open, _)| open != kind) {
+        if self.open.is_none_or(|open| open.kind != kind) {
             let index = self.next;
             self.next += 1;
             self.open(kind, index, json!({"content": {"type": name, name: ""}}), out);
         }
-        let index = self.open.map(|(_, index)| index);
+        let index = self.open.map(|open| open.index);
         let event = event("content-delta", index, Some(json!({"content": {name: text}})));
         write_event(event.r#type, &EventWritten { logprobs, ..event }, out);
     }
 
     fn open(&mut self, kind: BlockKind, index: usize, message: serde_json::Value, out: &mut Vec<u8>) {
         self.close(out);
-        self.open = Some((kind, index));
-        let [start, _] = kind.start_and_end_events();
-        emit(start, Some(index), Some(message), out);
+        self.open = Some(OpenBlock { kind, index });
+        emit(kind.start_event(), Some(index), Some(message), out);
     }
 
     fn close(&mut self, out: &mut Vec<u8>) {
-        if let Some((kind, index)) = self.open.take() {
-            let [_, end] = kind.start_and_end_events();
-            emit(end, Some(index), None, out);
+        if let Some(OpenBlock { kind, index }) = self.open.take() {
+            emit(kind.end_event(), Some(index), None, out);
         }
     }
 

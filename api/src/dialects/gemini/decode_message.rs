@@ -55,7 +55,7 @@ impl ContentDecoder {
         let path = part.path();
         let text: Option<String> = part.optional("text")?;
         let is_thought = part.optional::<bool>("thought")?.unwrap_or(false);
-        if let (true, Some(text)) = (is_thought, &text) {
+        if is_thought && let Some(text) = &text {
             parts.push_thinking(text, &path);
         }
         if let Some(signature) = part.optional::<String>("thoughtSignature")? {
@@ -63,10 +63,11 @@ impl ContentDecoder {
         } else if !is_thought {
             parts.flush_thinking();
         }
+
         let has_text = text.as_ref().is_some_and(|text| !text.is_empty());
-        let content = match text.filter(|text| !is_thought && !text.is_empty()) {
-            Some(text) => Some(Content::Text(text)),
-            None => self.non_text(&mut part)?,
+        let content = match text {
+            Some(text) if has_text && !is_thought => Some(Content::Text(text)),
+            Some(_) | None => self.non_text(&mut part)?,
         };
         part.drop_hints(PART_HINTS);
         // In a part without known content, an unknown field is the content.
@@ -95,6 +96,7 @@ impl ContentDecoder {
         let id: Option<String> = call.optional("id")?;
         let id = id.filter(|id| !id.is_empty()).unwrap_or_else(|| format!("call_{}", self.calls.len()));
         call.finish()?;
+
         self.by_id.insert(id.clone(), self.calls.len());
         self.by_name.entry(name.clone()).or_default().push_back(self.calls.len());
         self.calls.push(PastCall { id: id.clone(), answered: false });
@@ -116,6 +118,7 @@ impl ContentDecoder {
             part.finish()?;
             parts.push(Part::new(content, path));
         }
+
         response.drop_hints(&["willContinue", "scheduling"]);
         let (text, is_error) = function_result(&mut response)?;
         let path = response.path_of("response");
@@ -134,13 +137,24 @@ impl ContentDecoder {
     /// Matches a response to its call by ID, or else by name. A client can set an ID on the response to a call that had
     /// none.
     fn match_call(&mut self, id: Option<&str>, name: &str) -> Option<String> {
-        let index = id.and_then(|id| self.by_id.get(id).copied()).or_else(|| {
-            let open = self.by_name.get_mut(name)?;
-            std::iter::from_fn(|| open.pop_front()).find(|index| !self.calls[*index].answered)
-        })?;
+        let index = match id.and_then(|id| self.by_id.get(id)) {
+            Some(index) => *index,
+            None => self.pop_unanswered(name)?,
+        };
         let call = &mut self.calls[index];
         call.answered = true;
         Some(call.id.clone())
+    }
+
+    /// Removes and returns the index of the first unanswered call of the function `name`.
+    fn pop_unanswered(&mut self, name: &str) -> Option<usize> {
+        let indexes = self.by_name.get_mut(name)?;
+        while let Some(index) = indexes.pop_front() {
+            if !self.calls[index].answered {
+                return Some(index);
+            }
+        }
+        None
     }
 }
 

@@ -56,8 +56,9 @@ pub(super) fn conversation<'a>(turns: &'a [Turn], model: &str) -> Result<Convers
         }
     }
     if !models::accepts_part_resolution(model) {
-        let parts = builder.contents.iter_mut().flat_map(|content| &mut content.parts);
-        parts.for_each(|part| part.media_resolution = None);
+        for part in builder.contents.iter_mut().flat_map(|content| &mut content.parts) {
+            part.media_resolution = None;
+        }
     }
     Ok(Conversation { system, contents: builder.contents })
 }
@@ -86,9 +87,13 @@ fn system_text(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     let Content::Text(text) = &part.content else {
         return Err(refuse(part, "a system prompt must be text only."));
     };
-    Ok((!text.is_empty()).then(|| PartWritten::text(text)))
+    if text.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(PartWritten::text(text)))
 }
 
+/// Builds the `contents` of a request, turn by turn.
 struct ContentsBuilder<'a> {
     function_names: HashMap<&'a str, &'a str>,
     contents: Vec<ContentWritten<'a>>,
@@ -169,6 +174,7 @@ fn is_file(part: &Part) -> bool {
     }
 }
 
+/// Encodes the files of a tool result, after a heading that names the call.
 fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, Untranslatable> {
     let mut files = Vec::new();
     for part in parts.iter().filter(|part| is_file(part)) {
@@ -186,31 +192,40 @@ fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, U
 fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
     let mut encoded: Vec<PartWritten<'_>> = Vec::new();
     let mut pending_signature: Option<&str> = None;
+    // Whether the thinking of the pending signature has text.
     let mut is_visible = false;
+    // Whether a tool call comes between the latest thinking and the next.
     let mut awaits_call = false;
     for (index, part) in parts.iter().enumerate() {
         if let Content::Thinking { text, signature } = &part.content {
             awaits_call = call_follows(&parts[index + 1..]);
             // Google would reject another vendor's thinking, or treat it as the model's own.
             if let Some(signature) = signature.as_deref().and_then(signature::as_google) {
-                encoded.extend(pending_signature.replace(signature).map(PartWritten::signature));
+                if let Some(unplaced) = pending_signature {
+                    encoded.push(PartWritten::signature(unplaced));
+                }
+                pending_signature = Some(signature);
                 is_visible = !text.is_empty();
                 if is_visible {
                     encoded.push(PartWritten::thought(text));
                 }
             }
         } else if let Some(mut next_part) = encode_part(part)? {
-            if is_visible
-                || next_part.function_call.is_some()
-                || next_part.inline_data.is_some()
-                || !awaits_call
-            {
+            let is_call_or_file = next_part.function_call.is_some() || next_part.inline_data.is_some();
+            if is_visible || is_call_or_file || !awaits_call {
                 next_part.thought_signature = pending_signature.take().map(Into::into);
             }
             encoded.push(next_part);
         }
     }
     encoded.extend(pending_signature.map(PartWritten::signature));
+
+    add_placeholder_signatures(&mut encoded, signatures);
+    Ok(encoded)
+}
+
+/// Puts Google's placeholder on each part that requires a signature and has none.
+fn add_placeholder_signatures(encoded: &mut [PartWritten<'_>], signatures: SignaturePolicy) {
     if signatures == SignaturePolicy::RequiredOnImages {
         for (index, part) in encoded.iter_mut().filter(|part| !part.thought).enumerate() {
             if index == 0 || part.inline_data.is_some() {
@@ -225,13 +240,13 @@ fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWrit
             call.thought_signature.get_or_insert(SKIP_SIGNATURE_VALIDATION.into());
         }
     }
-    Ok(encoded)
 }
 
 /// Whether a tool call comes before the next thinking part.
 fn call_follows(parts: &[Part]) -> bool {
-    let until_thinking = parts.iter().take_while(|part| !matches!(part.content, Content::Thinking { .. }));
-    until_thinking.into_iter().any(|part| matches!(part.content, Content::ToolCall { .. }))
+    let mut until_thinking =
+        parts.iter().take_while(|part| !matches!(part.content, Content::Thinking { .. }));
+    until_thinking.any(|part| matches!(part.content, Content::ToolCall { .. }))
 }
 
 /// Returns `None` for empty text and for parts that are encoded elsewhere.
@@ -261,6 +276,7 @@ fn encode_part(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     }))
 }
 
+/// Encodes an image or document. The media type that is inferred from a URL must start with `kind`.
 fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'a>, Untranslatable> {
     Ok(match source {
         Source::Base64 { media_type, data } => {

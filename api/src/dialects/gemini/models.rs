@@ -47,8 +47,8 @@ pub(super) enum SignaturePolicy {
 }
 
 pub(super) fn thinking_support(model: &str) -> ThinkingSupport {
-    let Some((version, variant)) = parse_model_id(model) else { return ThinkingSupport::Any };
-    match version {
+    let Some(ModelId { major, minor, variant }) = parse_model_id(model) else { return ThinkingSupport::Any };
+    match (major, minor) {
         (0 | 1, _) | (2, 0..=4) => ThinkingSupport::Never,
         (2, _) if generates_images(model) => ThinkingSupport::Never,
         _ if generates_images(model) && variant.starts_with("flash") => ThinkingSupport::MinimalOrHigh,
@@ -72,8 +72,8 @@ pub(super) fn generates_images(model: &str) -> bool {
 
 pub(super) fn signature_policy(model: &str) -> SignaturePolicy {
     match parse_model_id(model) {
-        Some(((3.., _), _)) if generates_images(model) => SignaturePolicy::RequiredOnImages,
-        Some(((version, _), _)) if version >= 3 => SignaturePolicy::Required,
+        Some(id) if id.major >= 3 && generates_images(model) => SignaturePolicy::RequiredOnImages,
+        Some(id) if id.major >= 3 => SignaturePolicy::Required,
         Some(_) | None => SignaturePolicy::Optional,
     }
 }
@@ -84,30 +84,37 @@ pub(in crate::dialects) fn requires_signatures(model: &str) -> bool {
 
 /// Whether a part can have its own `mediaResolution` (Google's media resolution guide).
 pub(super) fn accepts_part_resolution(model: &str) -> bool {
-    parse_model_id(model).is_some_and(|((major, _), _)| major >= 3)
+    parse_model_id(model).is_some_and(|id| id.major >= 3)
 }
 
 /// Whether `model` accepts frequency and presence penalties. Gemini 2.5 and later return "Penalty is not enabled for
 /// this model".
 pub(super) fn accepts_penalties(model: &str) -> bool {
-    parse_model_id(model).is_none_or(|(version, _)| version < (2, 5))
+    parse_model_id(model).is_none_or(|id| (id.major, id.minor) < (2, 5))
 }
 
 /// Whether all searches in a request are billed as one, which is the case up to Gemini 2.5.
 pub(crate) fn bills_searches_per_request(model: &str) -> bool {
-    parse_model_id(model).is_some_and(|((version, _), _)| version <= 2)
+    parse_model_id(model).is_some_and(|id| id.major <= 2)
+}
+
+/// The parts of a model ID.
+struct ModelId<'a> {
+    major: u32,
+    minor: u32,
+    /// What follows the version, such as `flash-001`.
+    variant: &'a str,
 }
 
 /// Parses the version and variant from an ID such as `gemini-2.5-flash-001`. An ID without a version
 /// (`gemini-flash-latest`) means the newest.
-fn parse_model_id(model: &str) -> Option<((u32, u32), &str)> {
-    const NEWEST: (u32, u32) = (u32::MAX, 0);
+fn parse_model_id(model: &str) -> Option<ModelId<'_>> {
     let rest = model.rsplit('/').next()?.strip_prefix("gemini-")?;
     let (version, variant) = rest.split_once('-').unwrap_or((rest, ""));
     let (major, minor) = version.split_once('.').unwrap_or((version, "0"));
     Some(match (major.parse(), minor.parse()) {
-        (Ok(major), Ok(minor)) => ((major, minor), variant),
-        (_, _) => (NEWEST, rest),
+        (Ok(major), Ok(minor)) => ModelId { major, minor, variant },
+        (_, _) => ModelId { major: u32::MAX, minor: 0, variant: rest },
     })
 }
 

@@ -24,6 +24,7 @@ pub(super) fn json_schema(schema: Slice<'_>) -> String {
     text
 }
 
+/// Appends the converted schema. At a `depth` of zero, its members are left out.
 fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
     let json = schema.json;
     let Some(members) = schema.members() else { return out.push_str(json) };
@@ -35,6 +36,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
     // Adding a type to `type` is not enough if another keyword rejects null.
     let is_wrapped =
         is_nullable && members.iter().any(|(name, _)| ["enum", "anyOf", "$ref"].contains(&&*keyword(name)));
+
     out.push_str(if is_wrapped { r#"{"anyOf":[{"# } else { "{" });
     for (name, value) in members.each().take_while(|_| depth > 0) {
         let name = keyword(name);
@@ -75,6 +77,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
     out.push_str(if is_wrapped { r#"},{"type":"null"}]}"# } else { "}" });
 }
 
+/// The JSON Schema spelling of one of Google's keywords.
 fn keyword(name: &str) -> Cow<'_, str> {
     match name {
         "ref" => Cow::Borrowed("$ref"),
@@ -107,7 +110,9 @@ fn write_list(schemas: Slice<'_>, depth: usize, out: &mut String) {
     let Some(schemas) = schemas.elements() else { return out.push_str(json) };
     out.push('[');
     for (index, schema) in schemas.into_iter().enumerate() {
-        out.push_str(if index > 0 { "," } else { "" });
+        if index > 0 {
+            out.push(',');
+        }
         write(schema, depth, out);
     }
     out.push(']');
@@ -115,7 +120,9 @@ fn write_list(schemas: Slice<'_>, depth: usize, out: &mut String) {
 
 /// Writes a member's name, preceded by a comma if needed.
 fn write_name(name: &str, out: &mut String) {
-    out.push_str(if out.ends_with('{') { "" } else { "," });
+    if !out.ends_with('{') {
+        out.push(',');
+    }
     out.push_str(&serde_json::to_string(name).expect("a string always serializes"));
     out.push(':');
 }

@@ -41,12 +41,14 @@ impl EventDecoder for Decoder {
                 usage,
             });
         }
+
         let candidates = response.candidates.unwrap_or_default();
         let is_blocked =
             response.prompt_feedback.is_some_and(|feedback| non_empty(feedback.block_reason).is_some());
         if is_blocked && candidates.is_empty() {
             self.stop(StopReason::Refusal, out);
         }
+
         let mut result = Ok(());
         for candidate in candidates {
             // The gateway requests only one candidate.
@@ -68,7 +70,10 @@ impl Decoder {
         let chosen =
             candidate.logprobs_result.map(LogprobsRead::into_tokens).filter(|chosen| !chosen.is_empty());
         out.extend(chosen.map(Event::Logprobs));
-        if let Some(sources) = candidate.grounding_metadata.filter(|sources| sources.get().contains('"')) {
+        // Metadata without any quote has no members.
+        if let Some(sources) = candidate.grounding_metadata
+            && sources.get().contains('"')
+        {
             self.grounding_metadata = Some(sources.into());
         }
         if let Some(name) = non_empty(candidate.finish_reason) {
@@ -81,7 +86,8 @@ impl Decoder {
     fn stop(&mut self, reason: StopReason, out: &mut Vec<Event>) {
         if !self.stopped {
             self.stopped = true;
-            if let grounding_metadata @ Some(_) = self.grounding_metadata.take() {
+            let grounding_metadata = self.grounding_metadata.take();
+            if grounding_metadata.is_some() {
                 out.push(Event::Extras(Extras { grounding_metadata, ..Extras::default() }));
             }
             out.push(Event::Stopped(Stop { reason, sequence: None }));
@@ -99,7 +105,9 @@ impl Decoder {
             SignatureData::Signature(signature) => Event::Signature(signature),
             SignatureData::Redacted(data) => Event::RedactedThinking { data },
         }));
-        out.extend(text.filter(|_| !is_thought).map(Event::Text));
+        if !is_thought {
+            out.extend(text.map(Event::Text));
+        }
         out.extend(image.map(Event::Image));
         if let Some(call) = part.function_call {
             let index = self.calls;

@@ -100,6 +100,7 @@ impl Encoder {
     }
 }
 
+/// Writes a server-sent event whose data the closure `data` appends.
 fn write(data: impl FnOnce(&mut Vec<u8>), out: &mut Vec<u8>) {
     out.extend_from_slice(b"data: ");
     data(out);

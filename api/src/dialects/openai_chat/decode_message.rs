@@ -56,21 +56,24 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     };
     let mut parts = thinking(message)?;
     // A client that has thinking parts may also have kept the same thinking in the fields of the response.
-    if content
+    let has_thinking_parts = content
         .iter()
-        .any(|part| matches!(part.content, Content::Thinking { .. } | Content::RedactedThinking { .. }))
-    {
+        .any(|part| matches!(part.content, Content::Thinking { .. } | Content::RedactedThinking { .. }));
+    if has_thinking_parts {
         parts.clear();
     }
     parts.extend(content);
+
     let generated = message.objects("images")?.map(|image| {
         let mut image = image?;
         image.ignore(&["index"]);
         part(image)
     });
     images::append(&mut parts, generated.collect::<Result<_, _>>()?);
+
     let refusal: Option<String> = message.optional("refusal")?;
     parts.extend(refusal.map(|text| Part::new(Content::Text(text), message.path())));
+
     for call in message.objects("tool_calls")? {
         let mut call = call?;
         let extra_content = call.raw("extra_content").and_then(|extra| serde_json::from_str(extra.json).ok());
@@ -98,12 +101,16 @@ fn thinking(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
         };
         return Ok(vec![Part::new(content, block.path())]);
     }
+
     let text: Option<String> = message.optional("reasoning_content")?;
     let mut blocks = message.objects("thinking_blocks")?.peekable();
     if blocks.peek().is_none() {
-        let text = text.filter(|text| !text.is_empty());
-        let content = text.map(|text| Content::Thinking { text, signature: None });
-        return Ok(content.map(|content| Part::new(content, message.path())).into_iter().collect());
+        return Ok(match text {
+            Some(text) if !text.is_empty() => {
+                vec![Part::new(Content::Thinking { text, signature: None }, message.path())]
+            }
+            Some(_) | None => Vec::new(),
+        });
     }
     blocks.map(|block| thinking::block(block?)).collect()
 }
@@ -158,16 +165,16 @@ pub(in crate::dialects) fn image_or_pdf(
         Some(r#""high""#) => Some(ImageDetail::High),
         Some(_) | None => None,
     };
+    // A known level is translated. Any other value is a dropped hint.
     if detail.is_some() {
         image.ignore(&["detail"]);
     }
     image.drop_hints(&["detail"]);
     image.finish()?;
     let is_pdf = matches!(&source, Source::Base64 { media_type, .. } if media_type == "application/pdf");
-    Ok((
-        if is_pdf { Content::Document(Document { source, title: None }) } else { Content::Image(source) },
-        detail,
-    ))
+    let content =
+        if is_pdf { Content::Document(Document { source, title: None }) } else { Content::Image(source) };
+    Ok((content, detail))
 }
 
 /// Decodes the image URL in the field `name`.
@@ -235,7 +242,9 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
     let path = call.path();
     let id = call.required("id")?;
     let kind: Option<Cow<'_, str>> = call.optional("type")?;
-    if let Some(kind) = kind.filter(|kind| kind != "function") {
+    if let Some(kind) = kind
+        && kind != "function"
+    {
         return Err(call.refuse("type", &format!("calls of type `{kind}` are not supported.")));
     }
     let cache = call.json("cache_control")?;

@@ -140,8 +140,9 @@ pub(in crate::dialects) fn messages(
     for turn in turns {
         match turn.role {
             Role::System => {
-                messages
-                    .extend(message_content(parts(&turn.parts)?).map(|content| Message::System { content }));
+                if let Some(content) = message_content(parts(&turn.parts)?) {
+                    messages.push(Message::System { content });
+                }
             }
             Role::User => user(&turn.parts, &mut messages)?,
             Role::Assistant => messages.extend(assistant(&turn.parts, replay, signatures)?),
@@ -150,6 +151,7 @@ pub(in crate::dialects) fn messages(
     Ok(messages)
 }
 
+/// Appends a tool message for each result in a user turn, and then one user message with everything else.
 fn user<'a>(turn: &'a [Part], messages: &mut Vec<Message<'a>>) -> Result<(), Untranslatable> {
     let mut rest = Vec::new();
     for part in turn {
@@ -187,6 +189,7 @@ fn mark_as_error(texts: &mut Vec<WirePart<'_>>) {
     }
 }
 
+/// Encodes an assistant turn. Returns `None` if it has neither content nor tool calls.
 fn assistant(
     turn: &[Part],
     replay: ReasoningReplay,
@@ -199,19 +202,22 @@ fn assistant(
         }
     }
     let reasoning_details = signatures.details(turn);
-    for (call, extra_content) in
-        tool_calls.iter_mut().zip(signatures.extra_contents(turn, reasoning_details.is_some()))
-    {
+    let extra_contents = signatures.extra_contents(turn, reasoning_details.is_some());
+    for (call, extra_content) in tool_calls.iter_mut().zip(extra_contents) {
         call.extra_content = extra_content;
     }
+
     let content_parts = parts(turn)?;
     if let Some(part) = turn.iter().find(|part| is_file(part)) {
         return Err(refuse(part, "an assistant message must be text only."));
     }
     let content = message_content(content_parts);
-    let is_empty = content.is_none() && tool_calls.is_empty();
+    if content.is_none() && tool_calls.is_empty() {
+        return Ok(None);
+    }
+
     let reasoning_content = reasoning_text(turn, replay);
-    Ok((!is_empty).then_some(Message::Assistant {
+    Ok(Some(Message::Assistant {
         content,
         reasoning_content,
         tool_calls,
@@ -230,7 +236,8 @@ fn reasoning_text(turn: &[Part], replay: ReasoningReplay) -> Option<Cow<'_, str>
         if text.is_empty() { None } else { Some(text.as_str()) }
     });
     match texts.collect::<Vec<_>>().as_slice() {
-        [] => (replay == ReasoningReplay::Always).then_some(Cow::Borrowed("")),
+        [] if replay == ReasoningReplay::Always => Some(Cow::Borrowed("")),
+        [] => None,
         [text] => Some(Cow::Borrowed(*text)),
         texts => Some(Cow::Owned(texts.join("\n\n"))),
     }

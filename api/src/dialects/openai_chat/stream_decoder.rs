@@ -65,16 +65,19 @@ impl EventDecoder for Decoder {
             out.push(Event::Failed(ApiError::from_event(data)));
             return Ok(());
         }
+
         let chunk: ResponseRead<'_> = parse(data, "Chat Completions stream event")?;
         let choices = chunk.choices.unwrap_or_default();
         let usage = chunk.usage.or_else(|| chunk.x_groq?.usage).map(|usage| Event::Usage(usage.usage()));
-        if chunk.error.is_set
+        let has_error = chunk.error.is_set
             || is_error_type(&chunk.object)
-            || choices.iter().any(|choice| choice.error.is_set)
-        {
-            out.extend(usage.into_iter().chain([Event::Failed(ApiError::from_event(data))]));
+            || choices.iter().any(|choice| choice.error.is_set);
+        if has_error {
+            out.extend(usage);
+            out.push(Event::Failed(ApiError::from_event(data)));
             return Ok(());
         }
+
         let has_content = !choices.is_empty() || !chunk.id.is_empty();
         if self.phase == Phase::NotStarted && has_content {
             self.phase = Phase::Started;
@@ -86,6 +89,7 @@ impl EventDecoder for Decoder {
                 usage: None,
             });
         }
+
         let mut result = Ok(());
         for choice in choices {
             // The gateway requests only one choice.
@@ -103,7 +107,8 @@ impl Decoder {
     /// Some servers send no finish reason. Their response is complete unless it is empty or ends inside a tool call.
     fn end(&self, out: &mut Vec<Event>) {
         if self.phase == Phase::NotStarted {
-            return out.push(Event::Failed(ApiError::generation_failed("its stream is empty")));
+            out.push(Event::Failed(ApiError::generation_failed("its stream is empty")));
+            return;
         }
         if self.phase != Phase::Stopped
             && self.calls.iter().any(|call| call.has_arguments && !call.arguments.is_complete())
@@ -140,10 +145,10 @@ impl Decoder {
 
     fn delta(&mut self, delta: MessageRead<'_>, out: &mut Vec<Event>) {
         let ContentRead { text, thinking: inline_thinking } = delta.content.unwrap_or_default();
-        if let Some(text) = non_empty(delta.reasoning_content)
+        let thinking = non_empty(delta.reasoning_content)
             .or(non_empty(delta.reasoning))
-            .or(non_empty(Some(inline_thinking)))
-        {
+            .or(non_empty(Some(inline_thinking)));
+        if let Some(text) = thinking {
             self.thinking = true;
             out.push(Event::Thinking(text));
         }
@@ -151,6 +156,7 @@ impl Decoder {
             self.thinking_block(block, out);
         }
         self.details.extend(delta.reasoning_details);
+
         if let Some(text) = non_empty(Some(text)) {
             if self.thinking {
                 self.sign(out);
@@ -189,12 +195,14 @@ impl Decoder {
         }
     }
 
+    /// Continues the tool call that the delta belongs to, or starts a new one.
     fn call(&mut self, read: CallRead<'_>, out: &mut Vec<Event>) {
         let upstream_index = read.index.or_zero();
         let id = non_empty(read.id);
         let function = read.function.unwrap_or_default();
         let name = non_empty(function.name).unwrap_or_default();
         let text = non_empty(function.arguments).unwrap_or_default();
+
         let known = self.calls.iter().rposition(|call| {
             let same = id.is_none() || id == call.upstream_id;
             call.upstream_index == upstream_index && same

@@ -177,7 +177,8 @@ impl EventEncoder for Encoder {
             }
             Event::Extras(Extras { grounding_metadata, service_tier, safety_ratings: _ }) => {
                 self.service_tier.clone_from(service_tier);
-                if let grounding_metadata @ Some(_) = grounding_metadata.as_ref() {
+                let grounding_metadata = grounding_metadata.as_ref();
+                if grounding_metadata.is_some() {
                     self.delta(Delta { grounding_metadata, ..Delta::default() }, out);
                 }
             }
@@ -203,9 +204,11 @@ impl Encoder {
         }
     }
 
+    /// Returns the index for a new thinking block.
     fn next_block(&mut self) -> usize {
+        let index = self.blocks;
         self.blocks += 1;
-        self.blocks - 1
+        index
     }
 
     fn signed_block(&mut self, signature: &str, out: &mut Vec<u8>) {

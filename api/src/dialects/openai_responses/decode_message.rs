@@ -34,9 +34,12 @@ pub(super) fn turns(items: Objects<'_>, tools: &mut ToolSet) -> Result<Vec<Turn>
     Ok(turns)
 }
 
+/// Decodes one item into its role and parts. An item that is dropped, or that only defines tools, has no parts.
 fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<Part>), Untranslatable> {
     let kind: Option<Cow<'_, str>> = item.optional("type")?;
-    if let Some(kind) = kind.as_deref().filter(|kind| SERVER_TOOL_ITEMS.contains(kind)) {
+    if let Some(kind) = kind.as_deref()
+        && SERVER_TOOL_ITEMS.contains(&kind)
+    {
         item.drop_as(kind);
         return Ok((Role::Assistant, Vec::new()));
     }
@@ -193,6 +196,7 @@ fn reasoning(item: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     Ok(vec![Part::new(content, item.path())])
 }
 
+/// Joins the texts of the parts in the list `field`.
 fn texts(item: &mut Fields<'_>, field: &str) -> Result<String, Untranslatable> {
     let mut texts: Vec<String> = Vec::new();
     for part in item.objects(field)? {

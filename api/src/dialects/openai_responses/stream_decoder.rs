@@ -118,7 +118,8 @@ impl Decoder {
 
     /// Starts a tool call, if the item is one that has not started yet.
     fn added(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
-        if let Some(item) = item.filter(|item| &*item.r#type == "function_call")
+        if let Some(item) = item
+            && &*item.r#type == "function_call"
             && !self.calls.contains(&output_index)
         {
             let index = self.calls.len();
@@ -136,9 +137,8 @@ impl Decoder {
             "message" if !was_streamed => {
                 for part in item.content.into_iter().flatten() {
                     self.refused |= !part.refusal.is_empty();
-                    let texts =
-                        [part.text, part.refusal].into_iter().filter_map(|text| non_empty(Some(text)));
-                    out.extend(texts.map(Event::Text));
+                    out.extend(non_empty(Some(part.text)).map(Event::Text));
+                    out.extend(non_empty(Some(part.refusal)).map(Event::Text));
                 }
             }
             "image_generation_call" => {

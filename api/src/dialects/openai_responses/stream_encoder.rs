@@ -72,8 +72,7 @@ impl EventEncoder for Encoder {
                 self.start(out);
             }
             Event::Text(text) => {
-                let open = self.open.filter(|position| matches!(self.items[*position].block, Block::Text(_)));
-                let position = open.unwrap_or_else(|| self.begin(Block::Text(String::new()), out));
+                let position = self.open_message(out);
                 self.append(position, text, out);
             }
             Event::Image(image) => {
@@ -146,10 +145,20 @@ impl Encoder {
         }
     }
 
+    /// Returns the index of the open message item, starting one if needed.
+    fn open_message(&mut self, out: &mut Vec<u8>) -> usize {
+        match self.open {
+            Some(position) if matches!(self.items[position].block, Block::Text(_)) => position,
+            Some(_) | None => self.begin(Block::Text(String::new()), out),
+        }
+    }
+
     /// Returns the index of the open reasoning item, starting one if needed.
     fn open_reasoning(&mut self, out: &mut Vec<u8>) -> usize {
-        let open = self.open.filter(|position| matches!(self.items[*position].block, Block::Thinking { .. }));
-        open.unwrap_or_else(|| self.begin(Block::Thinking { text: String::new(), signature: None }, out))
+        match self.open {
+            Some(position) if matches!(self.items[position].block, Block::Thinking { .. }) => position,
+            Some(_) | None => self.begin(Block::Thinking { text: String::new(), signature: None }, out),
+        }
     }
 
     /// Starts an item. This finishes the open item and all tool calls with complete arguments.
@@ -170,14 +179,16 @@ impl Encoder {
     }
 
     fn append(&mut self, position: usize, delta: &str, out: &mut Vec<u8>) {
-        self.items[position]
-            .append(delta, &mut EventSink { events: &mut self.events, retained: &self.retained, out });
+        let mut sink = EventSink { events: &mut self.events, retained: &self.retained, out };
+        self.items[position].append(delta, &mut sink);
     }
 
     fn finish(&mut self, position: usize, status: &'static str, out: &mut Vec<u8>) {
-        self.open = self.open.filter(|open| *open != position);
-        self.items[position]
-            .finish(status, &mut EventSink { events: &mut self.events, retained: &self.retained, out });
+        if self.open == Some(position) {
+            self.open = None;
+        }
+        let mut sink = EventSink { events: &mut self.events, retained: &self.retained, out };
+        self.items[position].finish(status, &mut sink);
     }
 
     /// Ends the stream. If the response was truncated, open items are marked incomplete.
@@ -226,7 +237,7 @@ impl Encoder {
             created_s: self.created_s,
             status,
             output: self.items.iter().map(|item| item.to_wire(&self.retained)).collect(),
-            usage: self.usage.filter(|_| is_finished),
+            usage: if is_finished { self.usage } else { None },
             error,
             retained: &self.retained,
         };

@@ -52,7 +52,10 @@ pub(super) struct ToolSet {
 impl ToolSet {
     /// Adds a list of tools, from the top level or from an input item.
     pub(super) fn add(&mut self, tools: Objects<'_>) -> Result<(), Untranslatable> {
-        tools.into_iter().try_for_each(|tool| self.add_one(None, tool?))
+        for tool in tools {
+            self.add_one(None, tool?)?;
+        }
+        Ok(())
     }
 
     /// The function name of the tool that an earlier call refers to. A call of a top-level tool may repeat the tool's
@@ -77,7 +80,10 @@ impl ToolSet {
                 tool.drop_hints(&["description"]);
                 let inner = tool.objects("tools")?;
                 tool.finish()?;
-                inner.into_iter().try_for_each(|tool| self.add_one(Some(&name), tool?))
+                for tool in inner {
+                    self.add_one(Some(&name), tool?)?;
+                }
+                Ok(())
             }
             "image_generation" => {
                 self.image_output = Some(super::images::tool(tool)?);
@@ -213,6 +219,7 @@ struct CustomToolArguments<'a> {
     input: Cow<'a, str>,
 }
 
+/// Wraps a custom tool's input as the arguments of its function.
 pub(super) fn arguments(input: &str) -> String {
     let text = CustomToolArguments { input: Cow::Borrowed(input) };
     String::from_utf8(crate::dialects::to_sized_json(&text, 0)).expect("JSON is UTF-8")
