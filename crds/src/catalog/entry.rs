@@ -78,8 +78,13 @@ pub(super) struct ServiceTier {
 
 /// Formats a price with at most nine decimal places. Returns `None` if it is negative or above a million.
 pub(super) fn decimal(price: f64) -> Option<String> {
+    if !(0.0..=1e6).contains(&price) {
+        return None;
+    }
+
+    // `abs` removes the sign of a negative zero.
     let text = format!("{:.9}", price.abs());
-    (0.0..=1e6).contains(&price).then(|| text.trim_end_matches('0').trim_end_matches('.').to_owned())
+    Some(text.trim_end_matches('0').trim_end_matches('.').to_owned())
 }
 
 impl TokenPrices {
@@ -133,6 +138,7 @@ impl TokenPrices {
     }
 }
 
+/// Copies the prices that only `other` has.
 fn fill(prices: &mut PriceMap, other: &PriceMap) {
     for (kind, price) in other {
         prices.entry(kind.clone()).or_insert_with(|| price.clone());
@@ -143,13 +149,18 @@ impl Entry {
     /// Adds the vendor's disconnect behavior and surcharges, which neither import format provides.
     pub(super) fn for_vendor(mut self, vendor: Vendor, model: &str) -> Self {
         self.on_disconnect = vendor.on_disconnect();
-        // Inference in the US only, and at Vertex AI's regional endpoints for Claude Sonnet 4.5 and later, costs 10% more.
+        // US-only inference costs 10% more. So do Vertex AI's regional endpoints, from Claude Sonnet 4.5 on.
         // https://platform.claude.com/docs/en/about-claude/pricing
         let is_recent_claude =
             model.starts_with("claude") && self.tokens.per_million_tokens.contains_key("hourCacheInput");
-        let surcharges =
-            [(vendor == Vendor::Anthropic, "us"), (vendor == Vendor::Google && is_recent_claude, "regional")];
-        for (_, name) in surcharges.into_iter().filter(|(applies, _)| *applies) {
+        let surcharge = if vendor == Vendor::Anthropic {
+            Some("us")
+        } else if vendor == Vendor::Google && is_recent_claude {
+            Some("regional")
+        } else {
+            None
+        };
+        if let Some(name) = surcharge {
             self.service_tiers.push(ServiceTier {
                 name: name.to_owned(),
                 factor: Some("1.1".to_owned()),
@@ -194,8 +205,8 @@ impl Entry {
         }
         // OpenAI's `fast` and `priority` are the same service tier.
         let priority = other.service_tiers.iter().find(|tier| tier.name == "priority");
-        if let Some((fast, priority)) =
-            self.service_tiers.iter_mut().find(|own| own.name == "fast").zip(priority)
+        if let Some(priority) = priority
+            && let Some(fast) = self.service_tiers.iter_mut().find(|own| own.name == "fast")
         {
             fast.tokens.complete(&priority.tokens);
         }
@@ -211,6 +222,7 @@ impl Entry {
     }
 }
 
+/// Adds each scalar in `value` to `values`, under a path that starts with `prefix`.
 fn flatten(value: &Value, prefix: &str, values: &mut BTreeMap<String, String>) {
     for (name, value) in value.as_object().into_iter().flatten() {
         match value {
@@ -220,18 +232,17 @@ fn flatten(value: &Value, prefix: &str, values: &mut BTreeMap<String, String>) {
             }
             Value::Array(items) => {
                 for item in items {
-                    let label = item["name"]
-                        .as_str()
-                        .map_or_else(|| format!("over {}", item["overInputTokens"]), str::to_owned);
+                    let label = match item["name"].as_str() {
+                        Some(name) => name.to_owned(),
+                        None => format!("over {}", item["overInputTokens"]),
+                    };
                     flatten(item, &format!("{prefix}{label} "), values);
                 }
             }
             _ if ["name", "overInputTokens", "notBefore"].contains(&name.as_str()) => {}
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-                values.insert(
-                    format!("{prefix}{name}"),
-                    value.as_str().map_or_else(|| value.to_string(), str::to_owned),
-                );
+                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                values.insert(format!("{prefix}{name}"), text);
             }
         }
     }

@@ -61,7 +61,7 @@ fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
         };
         let tiers: BTreeSet<&str> = variants.iter().filter_map(tier_name).collect();
         let tiers = tiers.into_iter().filter_map(|name| {
-            let own = token_prices(vendor, id, &variant_prices(standard, variants, (name, day)))?;
+            let own = token_prices(vendor, id, &variant_prices(standard, variants, name, day))?;
             (own != tokens).then(|| ServiceTier { name: name.to_owned(), factor: None, tokens: own })
         });
         let calls = CALL_KEYS
@@ -120,7 +120,7 @@ fn tier_name(variant: &Value) -> Option<&str> {
 
 /// The prices of the service tier `name` on `day`. Each price comes from the first variant in effect that sets it, or
 /// else from `standard`.
-fn variant_prices(standard: &Prices, variants: &[Value], (name, day): (&str, &str)) -> Prices {
+fn variant_prices(standard: &Prices, variants: &[Value], name: &str, day: &str) -> Prices {
     let mut prices = standard.clone();
     for variant in
         variants.iter().rev().filter(|item| tier_name(item) == Some(name) && has_started(item, day))

@@ -27,9 +27,14 @@ impl Catalog {
                 covered.insert((*vendor, &own.patterns[0]));
             }
         }
-        let is_new = |model: &&Model| model.entries[0].tokens.per_million_tokens.contains_key("cachedInput");
-        let first = self.models.iter().filter(is_new).map(|model| (model.vendor, &model.patterns[0]));
-        names.extend(first.filter(|name| !covered.contains(name)));
+        for model in &self.models {
+            let name = (model.vendor, &model.patterns[0]);
+            let is_new = model.entries[0].tokens.per_million_tokens.contains_key("cachedInput");
+            if is_new && !covered.contains(&name) {
+                names.insert(name);
+            }
+        }
+
         // `ft:` marks the price of fine-tuned models, whose IDs differ by account.
         names.retain(|(_, name)| !name.contains('*') && !name.starts_with("ft:"));
         names.into_iter().map(|(vendor, name)| format!("{} {name}", vendor.name())).collect()

@@ -58,7 +58,7 @@ pub(super) fn routes<'a, Spec: Attachable>(
             problems.push(loaded.ignored("metadata.name", expected));
             continue;
         }
-        let parents = attach(index, &listeners, (loaded, spec), problems);
+        let parents = attach(index, &listeners, loaded, spec, problems);
         attached.push(AttachedRoute { loaded, spec, parents });
     }
     attached.sort_by_cached_key(|route| route.loaded.precedence());
@@ -124,7 +124,8 @@ impl Attachable for HttpRouteSpec {
 fn attach<'a, Spec: Attachable>(
     index: &Index<'_>,
     listeners: &ListenerIndex<'a>,
-    (loaded, spec): (&Loaded, &Spec),
+    loaded: &Loaded,
+    spec: &Spec,
     problems: &mut Vec<Problem>,
 ) -> Vec<AttachedParent<'a>> {
     if index.has_unenforceable_policy(&["HTTPRoute", "AIGatewayRoute", loaded.kind], &loaded.name) {
@@ -138,7 +139,7 @@ fn attach<'a, Spec: Attachable>(
     let mut refused = Vec::new();
     for (i, parent) in spec.parents().iter().enumerate() {
         let field = format!("spec.parentRefs[{i}]");
-        match parent_attachments(index, listeners, (loaded, &hosts, Spec::KIND), parent) {
+        match parent_attachments(index, listeners, loaded, &hosts, Spec::KIND, parent) {
             Ok((gateway, attachments)) => add(&mut parents, gateway, attachments),
             Err(expected) => refused.push(loaded.problem(&field, excerpt(&parent.name), expected)),
         }
@@ -161,7 +162,7 @@ fn attach<'a, Spec: Attachable>(
         for gateway in listeners.gateways.iter().filter(is_default) {
             // A default Gateway that does not allow this route is skipped silently.
             if let Ok(attachments) =
-                gateway_attachments((index, listeners), (loaded, &hosts, Spec::KIND), gateway, |_| true)
+                gateway_attachments(index, listeners, loaded, &hosts, Spec::KIND, gateway, |_| true)
             {
                 add(&mut parents, gateway, attachments);
             }
@@ -191,7 +192,9 @@ fn add<'a>(parents: &mut Vec<AttachedParent<'a>>, gateway: &'a CompiledGateway, 
 fn parent_attachments<'a>(
     index: &Index<'_>,
     listeners: &ListenerIndex<'a>,
-    (loaded, hosts, route_kind): (&Loaded, &[HostPattern], (&str, &str)),
+    loaded: &Loaded,
+    hosts: &[HostPattern],
+    route_kind: (&str, &str),
     parent: &ParentReference,
 ) -> Result<(&'a CompiledGateway, Vec<Attachment>), String> {
     let ParentReference { group, kind, namespace, name, section_name, port } = parent;
@@ -210,13 +213,16 @@ fn parent_attachments<'a>(
         section_name.as_ref().is_none_or(|section| **section == *entry.listener.name)
             && port.is_none_or(|port| port == entry.listener.port)
     };
-    Ok((gateway, gateway_attachments((index, listeners), (loaded, hosts, route_kind), gateway, is_named)?))
+    Ok((gateway, gateway_attachments(index, listeners, loaded, hosts, route_kind, gateway, is_named)?))
 }
 
 /// The route's attachments to the listeners of a Gateway that `is_named` selects.
 fn gateway_attachments(
-    (index, listeners): (&Index<'_>, &ListenerIndex<'_>),
-    (loaded, hosts, route_kind): (&Loaded, &[HostPattern], (&str, &str)),
+    index: &Index<'_>,
+    listeners: &ListenerIndex<'_>,
+    loaded: &Loaded,
+    hosts: &[HostPattern],
+    route_kind: (&str, &str),
     gateway: &CompiledGateway,
     is_named: impl Fn(&CompiledListener) -> bool,
 ) -> Result<Vec<Attachment>, String> {
@@ -226,9 +232,9 @@ fn gateway_attachments(
     if entries.is_empty() {
         return Err("the name and port of a listener that is served".to_owned());
     }
-    entries.retain(|entry| entry.allowed.contains(index, own_ns) && entry.allows_kind(route_kind));
+    let (group, kind) = route_kind;
+    entries.retain(|entry| entry.allowed.contains(index, own_ns) && entry.allows_kind(group, kind));
     if entries.is_empty() {
-        let (_, kind) = route_kind;
         return Err(format!("a listener whose allowedRoutes accept {kind}s from namespace {own_ns}"));
     }
     let attachments: Vec<Attachment> =

@@ -28,7 +28,7 @@ pub(super) fn read(
         (None, None) => AwsSource::DefaultChain,
         (Some(AwsCredentialsFile { secret_ref, profile }), None) => {
             let field = "spec.awsCredentials.credentialsFile.secretRef";
-            AwsSource::Keys(read_secret(index, loaded, (field, secret_ref), problems, |secret, problems| {
+            AwsSource::Keys(read_secret(index, loaded, field, secret_ref, problems, |secret, problems| {
                 certificates::parse_text(secret, SECRET_KEY, problems, |file| keys(file, profile))
             })?)
         }
@@ -36,7 +36,7 @@ pub(super) fn read(
             let exchange =
                 OidcExchangeToken { oidc: oidc.clone(), grant_type: grant_type.clone(), aud: aud.clone() };
             let path = "spec.awsCredentials.oidcExchangeToken";
-            let client = oidc::read(index, loaded, (path, &exchange), problems)?;
+            let client = oidc::read(index, loaded, path, &exchange, problems)?;
             AwsSource::Federated(Box::new(AwsFederation { role_arn: aws_role_arn.clone(), client }))
         }
         (Some(_), Some(_)) => {

@@ -29,14 +29,14 @@ pub(super) fn read(
     let credential = match (client_secret_ref, oidc_exchange_token) {
         (Some(reference), None) => {
             let field = "spec.azureCredentials.clientSecretRef";
-            let secret = read_secret(index, loaded, (field, reference), problems, |secret, problems| {
+            let secret = read_secret(index, loaded, field, reference, problems, |secret, problems| {
                 certificates::text(secret, SECRET_KEY, problems)
             });
             AzureAppCredential::Secret(secret?)
         }
         (None, Some(exchange)) => {
             let path = "spec.azureCredentials.oidcExchangeToken";
-            AzureAppCredential::Federated(oidc::read(index, loaded, (path, exchange), problems)?)
+            AzureAppCredential::Federated(oidc::read(index, loaded, path, exchange, problems)?)
         }
         // Schema validation already rejects these cases.
         (None, None) | (Some(_), Some(_)) => return None,

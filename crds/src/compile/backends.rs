@@ -40,7 +40,8 @@ pub(super) struct UsableBackend {
 
 /// Prepares every AIServiceBackend and referenced InferencePool that is safe to call, and reports the others.
 pub(super) fn prepare<'a>(
-    (index, upstreams): (&Index<'a>, &UpstreamResolver<'a, '_>),
+    index: &Index<'a>,
+    upstreams: &UpstreamResolver<'a, '_>,
     problems: &mut Vec<Problem>,
 ) -> BTreeMap<ResourceName, PreparedBackend<'a>> {
     let auth_by_backend = credentials::compile(index, problems);
@@ -54,7 +55,7 @@ pub(super) fn prepare<'a>(
     for pool in referenced_pools(index) {
         let name = pool_name(&pool.loaded.name);
         let auth = auth_by_backend.get(&name).cloned();
-        if let Some(upstream) = pools::resolve((index, upstreams), pool, problems)
+        if let Some(upstream) = pools::resolve(index, upstreams, pool, problems)
             && has_valid_policy(pool.loaded, auth.as_ref(), problems)
         {
             // The model servers of a pool use the default schema, OpenAI.
@@ -116,7 +117,7 @@ fn prepare_one<'a>(
             "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
         problems.push(loaded.ignored("spec.schema.version", expected));
     }
-    let edits = edits::read(loaded, "spec", (header_mutation.as_ref(), body_mutation.as_ref()), problems);
+    let edits = edits::read(loaded, "spec", header_mutation.as_ref(), body_mutation.as_ref(), problems);
     let upstream = upstreams.resolve(loaded, backend_ref, problems);
     if let Err(expected) = &upstream {
         problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));

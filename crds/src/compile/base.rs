@@ -115,7 +115,7 @@ fn compile_routing(
     let mcp_routes = attach::routes(index, &index.mcp_routes, &gateways, problems);
 
     let upstreams = UpstreamResolver::new(index, problems);
-    let prepared = backends::prepare((index, &upstreams), problems);
+    let prepared = backends::prepare(index, &upstreams, problems);
     let mut egress_by_backend = egress::by_backend(&routes, &prepared, problems);
     let usable = prepared.into_iter().map(|(name, prepared)| {
         let egress = egress_by_backend.remove(&name).unwrap_or_default();
@@ -139,13 +139,13 @@ fn compile_routing(
     let context = http_routes::Context { index, upstreams: &upstreams, access_policies: &access_policies };
     let mut http = HttpTableBuilder::default();
     for route in &http_routes {
-        http_routes::compile(&context, route, (&mut table, &mut http), problems);
+        http_routes::compile(&context, route, &mut table, &mut http, problems);
     }
     for route in &mcp_routes {
-        mcp_routes::compile(&context, route, (&mut table, &mut http), problems);
+        mcp_routes::compile(&context, route, &mut table, &mut http, problems);
     }
 
-    tenants::routes::remove_conflicts(index, (&mut table.entries, &mut http.entries), problems);
+    tenants::routes::remove_conflicts(index, &mut table.entries, &mut http.entries, problems);
     let table = table.build();
     let (http, http_backends) = http.finish();
     let backends = usable.values().map(|usable| Arc::clone(&usable.backend));

@@ -98,7 +98,7 @@ fn account(
         name: loaded.name.clone(),
         provider: *provider,
         url: url.trim_end_matches('/').trim_end_matches("/v1").to_owned(),
-        admin_key: key_values::local_secret(index, (loaded, "spec.adminKeyRef"), admin_key_ref, problems)?,
+        admin_key: key_values::local_secret(index, loaded, "spec.adminKeyRef", admin_key_ref, problems)?,
         scope,
         daily,
     })

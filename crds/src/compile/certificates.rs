@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error, RootCertStore};
 
-use super::grants;
+use super::grants::{self, Referrer};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt, report_once};
@@ -23,7 +23,8 @@ const KEY: &str = "tls.key";
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
-    (path, tls): (&str, &ListenerTls),
+    path: &str,
+    tls: &ListenerTls,
     problems: &mut Vec<Problem>,
 ) -> Option<Vec<Arc<CertifiedKey>>> {
     let ListenerTls { mode, certificate_refs, options, frontend_validation: _ } = tls;
@@ -56,7 +57,7 @@ fn certificate(
     reference: &SecretReference,
     problems: &mut Vec<Problem>,
 ) -> Result<Arc<CertifiedKey>, String> {
-    let from = (GATEWAY_GROUP, "Gateway", loaded.name.namespace.as_str());
+    let from = Referrer::new(GATEWAY_GROUP, "Gateway", loaded.name.namespace.as_str());
     let secret = secret(index, from, reference)?;
     if secret.spec.secret_type.as_deref() != Some("kubernetes.io/tls") {
         let expected = "a Secret of type kubernetes.io/tls".to_owned();
@@ -116,8 +117,10 @@ pub(super) fn are_ca_certificates(pem: &str) -> bool {
 /// Reads a key of a ConfigMap or a Secret. Returns that resource, the key's field and its text.
 pub(super) fn read_key<'a>(
     index: &Index<'a>,
-    (group, kind): (&str, &str),
-    (name, key): (&ResourceName, &str),
+    group: &str,
+    kind: &str,
+    name: &ResourceName,
+    key: &str,
     problems: &mut Vec<Problem>,
 ) -> Result<(&'a Loaded, String, String), String> {
     match (group, kind) {
@@ -178,20 +181,19 @@ pub(super) fn report_invalid(
     format!("a valid {kind} ({cause})")
 }
 
-/// Resolves a Secret reference. `from` is the group, kind and namespace of the referring object. A reference to another
-/// namespace needs a ReferenceGrant.
+/// Resolves a Secret reference. A reference to another namespace needs a ReferenceGrant.
 pub(super) fn secret<'a>(
     index: &Index<'a>,
-    from: (&str, &str, &str),
+    from: Referrer<'_>,
     reference: &SecretReference,
 ) -> Result<Entry<'a, SecretContent>, String> {
     let SecretReference { group, kind, name, namespace } = reference;
     if !group.is_empty() || &**kind != "Secret" {
         return Err("a Secret of the core group".to_owned());
     }
-    let (_, _, own_namespace) = from;
-    let target = ResourceName::new(namespace.as_ref().map_or(own_namespace, |namespace| namespace), &**name);
-    grants::check(index, from, ("", "Secret"), &target)?;
+
+    let target = ResourceName::new(namespace.as_ref().map_or(from.namespace, |namespace| namespace), &**name);
+    grants::check(index, from, "", "Secret", &target)?;
     index.secret(&target)
 }
 

@@ -10,8 +10,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 
+use super::certificates;
+use super::grants::{self, Referrer};
 use super::index::Index;
-use super::{certificates, grants};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt, report_once};
 use crate::resources::{
@@ -36,7 +37,8 @@ pub(super) struct Reader<'a, 'i> {
 /// The validation that a Gateway sets for its listener number `i`, with the path of that field.
 pub(super) fn find<'s>(
     gateway: &'s GatewaySpec,
-    (i, listener): (usize, &'s GatewayListener),
+    i: usize,
+    listener: &'s GatewayListener,
 ) -> Option<(String, &'s FrontendValidation)> {
     if let Some(own) = &listener.tls.as_ref()?.frontend_validation {
         return Some((format!("spec.listeners[{i}].tls.frontendValidation"), own));
@@ -159,9 +161,10 @@ impl Reader<'_, '_> {
         let SecretReference { group, kind, name, namespace } = reference;
         let own = &self.loaded.name.namespace;
         let target = ResourceName::new(namespace.as_deref().unwrap_or(own), &**name);
-        grants::check(self.index, (self.loaded.group(), self.loaded.kind, own), (group, kind), &target)?;
+        let from = Referrer::new(self.loaded.group(), self.loaded.kind, own);
+        grants::check(self.index, from, group, kind, &target)?;
         let (holder, field, text) =
-            certificates::read_key(self.index, (group, kind), (&target, key), self.problems)?;
+            certificates::read_key(self.index, group, kind, &target, key, self.problems)?;
 
         match T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>() {
             Ok(objects) if !objects.is_empty() => Ok(objects),

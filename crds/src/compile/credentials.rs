@@ -9,6 +9,7 @@ use http::HeaderName;
 use tollgate_api::endpoint::Schema;
 
 use super::certificates::secret;
+use super::grants::Referrer;
 use super::index::{self, Index, pool_name};
 use super::{aws, azure, google, keys, openai};
 use crate::load::Loaded;
@@ -75,14 +76,13 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
 
 /// The credential for the `apiKey` of a backend's short form, in the header that its API expects.
 pub(super) fn inline_key(schema: Schema, key: &Sensitive) -> BackendAuth {
-    let own_headers = [
-        (Schema::Anthropic, CredentialKind::AnthropicApiKey),
-        (Schema::AzureOpenAi, CredentialKind::AzureApiKey),
-    ];
-    let kind = own_headers
-        .into_iter()
-        .find(|(own, _)| *own == schema)
-        .map_or(CredentialKind::ApiKey, |(_, kind)| kind);
+    let kind = if schema == Schema::Anthropic {
+        CredentialKind::AnthropicApiKey
+    } else if schema == Schema::AzureOpenAi {
+        CredentialKind::AzureApiKey
+    } else {
+        CredentialKind::ApiKey
+    };
     let credential = Credential { kind, keys: vec![ApiKey { number: 1, secret: key.clone() }] };
     BackendAuth::Usable {
         configured: Box::new(ConfiguredCredential::Key(credential)),
@@ -110,7 +110,7 @@ fn compile_policy(
     let loaded = policy.loaded;
     let mut read_key = |kind: CredentialKind, field: &str, key: Option<&SecretKey>| {
         let field = format!("spec.{field}.secretRef");
-        let keys = read_secret(index, loaded, (&field, &key?.secret_ref), problems, keys::read)?;
+        let keys = read_secret(index, loaded, &field, &key?.secret_ref, problems, keys::read)?;
         Some(ConfiguredCredential::Key(Credential { kind, keys }))
     };
     let configured = match policy_type {
@@ -146,13 +146,20 @@ fn compile_policy(
 pub(super) fn read_secret<T>(
     index: &Index<'_>,
     loaded: &Loaded,
-    (field, reference): (&str, &SecretReference),
+    field: &str,
+    reference: &SecretReference,
     problems: &mut Vec<Problem>,
     read: impl FnOnce(index::Entry<'_, SecretContent>, &mut Vec<Problem>) -> Result<T, String>,
 ) -> Option<T> {
-    let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
+    let from = Referrer::new(AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
     let value = secret(index, from, reference).and_then(|secret| read(secret, problems));
-    value.map_err(|expected| problems.push(loaded.problem(field, excerpt(&reference.name), expected))).ok()
+    match value {
+        Ok(value) => Some(value),
+        Err(expected) => {
+            problems.push(loaded.problem(field, excerpt(&reference.name), expected));
+            None
+        }
+    }
 }
 
 /// The default request header for a credential that overrides the configured one.

@@ -22,7 +22,8 @@ pub(super) struct Edits {
 pub(super) fn read(
     loaded: &Loaded,
     path: &str,
-    (headers, body): (Option<&HeaderMutation>, Option<&BodyMutation>),
+    headers: Option<&HeaderMutation>,
+    body: Option<&BodyMutation>,
     problems: &mut Vec<Problem>,
 ) -> Option<Edits> {
     let before = problems.len();

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::attach::AttachedRoute;
 use super::backends::{PreparedBackend, target};
 use super::certificates::{self, secret};
+use super::grants::Referrer;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
@@ -43,20 +44,27 @@ pub(super) fn config_proxy(
         problems.push(loaded.problem("spec.forwardProxy.address", excerpt(address), expected));
         return Err(());
     }
-    let login = name.map(|name| {
-        login(index, loaded, name, problems)
-            .map_err(|expected| problems.push(loaded.problem(&field, excerpt(name), expected)))
-    });
-    Ok(Some(Proxy { address: address.clone(), credentials: login.transpose()? }))
+    let mut credentials = None;
+    if let Some(name) = name {
+        match read_credentials(index, loaded, name, problems) {
+            Ok(read) => credentials = Some(read),
+            Err(expected) => {
+                problems.push(loaded.problem(&field, excerpt(name), expected));
+                return Err(());
+            }
+        }
+    }
+    Ok(Some(Proxy { address: address.clone(), credentials }))
 }
 
-fn login(
+/// Reads the proxy's user name and password from the Secret `name`. An error is the `expected` text for the reference.
+fn read_credentials(
     index: &Index<'_>,
     loaded: &Loaded,
     name: &str,
     problems: &mut Vec<Problem>,
 ) -> Result<ProxyCredentials, String> {
-    let from = (AI_GROUP, "GatewayConfig", loaded.name.namespace.as_str());
+    let from = Referrer::new(AI_GROUP, "GatewayConfig", loaded.name.namespace.as_str());
     let secret = secret(index, from, &SecretReference::local(name))?;
     let user = certificates::text(secret, "username", problems)?;
     let password = certificates::text(secret, "password", problems)?;

@@ -5,9 +5,10 @@ use std::net::IpAddr;
 
 use tollgate_api::endpoint::Schema;
 
+use super::grants::{self, Referrer};
 use super::index::{Entry, Index};
 use super::tls::{self, CompiledTls, Target};
-use super::{grants, pools, services};
+use super::{pools, services};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -101,7 +102,8 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let group = &**group;
         let kind = &**kind;
         if group != TOLLGATE_GROUP {
-            grants::check(self.index, (AI_GROUP, "AIServiceBackend", own_ns), (group, kind), &target)?;
+            let from = Referrer::new(AI_GROUP, "AIServiceBackend", own_ns);
+            grants::check(self.index, from, group, kind, &target)?;
         }
         match (group, kind) {
             (ENVOY_GROUP, "Backend") => {
@@ -111,7 +113,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
                 }
                 self.resolve_backend(&target)
             }
-            ("", "Service") => self.resolve_service(&target, (*port, loaded)),
+            ("", "Service") => self.resolve_service(&target, *port, loaded),
             (TOLLGATE_GROUP, "Host") => parse_host(name, loaded.inline().is_https),
             _ => Err(format!(
                 "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {TOLLGATE_GROUP}"
@@ -130,13 +132,15 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let group = &*reference.group;
         let kind = &*reference.kind;
         let own_ns = loaded.name.namespace.as_str();
-        grants::check(self.index, (GATEWAY_GROUP, "HTTPRoute", own_ns), (group, kind), target)?;
+        let from = Referrer::new(GATEWAY_GROUP, "HTTPRoute", own_ns);
+        grants::check(self.index, from, group, kind, target)?;
+
         match (group, kind) {
-            ("", "Service") => self.resolve_service(target, (reference.port, loaded)),
+            ("", "Service") => self.resolve_service(target, reference.port, loaded),
             (ENVOY_GROUP, "Backend") => self.resolve_backend(target),
             (POOL_GROUP, "InferencePool") => {
                 let pool = self.index.pools.find(target).ok_or_else(|| self.index.missing(kind, target))?;
-                pools::resolve((self.index, self), pool, problems)
+                pools::resolve(self.index, self, pool, problems)
                     .ok_or_else(|| format!("a valid InferencePool (see the problems reported for {target})"))
             }
             _ => Err(format!(
@@ -148,12 +152,14 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
     /// Resolves a backend reference of an MCPRoute.
     pub(super) fn resolve_mcp(
         &self,
-        (group, kind): (&str, &str),
+        group: &str,
+        kind: &str,
         target: &ResourceName,
-        service: (Option<u16>, &Loaded),
+        port: Option<u16>,
+        referrer: &Loaded,
     ) -> Result<Upstream, String> {
         match (group, kind) {
-            ("", "Service") => self.resolve_service(target, service),
+            ("", "Service") => self.resolve_service(target, port, referrer),
             (ENVOY_GROUP, "Backend") => self.resolve_backend(target),
             _ => Err(format!("a Service of the core group, or a Backend of group {ENVOY_GROUP}")),
         }
@@ -182,35 +188,38 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
             }
             outcome = Some(tls);
         }
-        self.apply_tls(("Backend", name), outcome, upstream)
+        self.apply_tls("Backend", name, outcome, upstream)
     }
 
     /// Resolves a Service port and applies its BackendTLSPolicy.
     pub(super) fn resolve_service(
         &self,
         name: &ResourceName,
-        (port, referrer): (Option<u16>, &Loaded),
+        port: Option<u16>,
+        referrer: &Loaded,
     ) -> Result<Upstream, String> {
         let port = port.ok_or("a port in the reference to a Service")?;
-        let (upstream, section) = services::resolve(self.index, name, (port, referrer))?;
+        let (upstream, section) = services::resolve(self.index, name, port, referrer)?;
         // Policies for other ports do not apply.
         let sections = [Some(section), Some(port.to_string()), None];
         let outcome =
             sections.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
-        self.apply_tls(("Service", name), outcome, upstream)
+        self.apply_tls("Service", name, outcome, upstream)
     }
 
     /// Applies a policy's TLS settings. An upstream whose policy is invalid is not used.
     fn apply_tls(
         &self,
-        (kind, name): (&'static str, &ResourceName),
+        kind: &'static str,
+        name: &ResourceName,
         outcome: Option<&CompiledTls>,
         upstream: Upstream,
     ) -> Result<Upstream, String> {
+        if self.index.without_tls.contains(&(kind.to_owned(), name.clone())) {
+            return Err(format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)"));
+        }
+
         match outcome {
-            _ if self.index.without_tls.contains(&(kind.to_owned(), name.clone())) => {
-                Err(format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)"))
-            }
             None => Ok(upstream),
             Some(Ok(tls)) => Ok(Upstream { tls: Some(tls.clone()), ..upstream }),
             Some(Err(())) => Err(format!(
@@ -261,7 +270,7 @@ fn compile_backend(
     let mut found = Vec::new();
     let mut localities = Vec::new();
     for (i, endpoint) in endpoints.iter().flatten().enumerate() {
-        let Some(address) = address(loaded, (i, endpoint), problems) else { continue };
+        let Some(address) = address(loaded, i, endpoint, problems) else { continue };
         found.push(address);
         let own = Locality { zone: endpoint.zone.clone().unwrap_or_default(), ..Locality::default() };
         localities.push(own.or_from_labels(&loaded.metadata().labels));
@@ -292,7 +301,8 @@ fn compile_backend(
 
 fn address(
     loaded: &Loaded,
-    (i, endpoint): (usize, &BackendEndpoint),
+    i: usize,
+    endpoint: &BackendEndpoint,
     problems: &mut Vec<Problem>,
 ) -> Option<Endpoint> {
     let BackendEndpoint { fqdn, ip, unix, zone: _, hostname } = endpoint;

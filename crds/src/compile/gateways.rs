@@ -68,7 +68,7 @@ struct CompiledConfig {
 
 impl CompiledListener {
     /// Whether routes of a kind may attach. Allowing HTTPRoute also allows the AI route kinds.
-    pub(super) fn allows_kind(&self, (group, kind): (&str, &str)) -> bool {
+    pub(super) fn allows_kind(&self, group: &str, kind: &str) -> bool {
         let is_allowed = |(allowed_group, allowed_kind): &(String, String)| {
             (allowed_group == group && allowed_kind == kind)
                 || (allowed_group == GATEWAY_GROUP && allowed_kind == "HTTPRoute")
@@ -109,7 +109,7 @@ pub(super) fn compile(
             let mut own_claims = PortClaims::default();
             let claims =
                 if own_ports(index, gateway.loaded).is_some() { &mut own_claims } else { &mut claims };
-            compiled.entries.retain(|entry| claims.claim((index, gateway.loaded), &entry.listener, problems));
+            compiled.entries.retain(|entry| claims.claim(index, gateway.loaded, &entry.listener, problems));
             for CompiledListener { listener, id, .. } in &mut compiled.entries {
                 client_policies.apply(listener);
                 *id = next_id;
@@ -188,7 +188,7 @@ fn compile_gateway(
     let CompiledConfig { costs, forward_proxy } = find_config(loaded, configs, problems)?;
     let mut entries = Vec::new();
     for (i, listener) in listeners.iter().enumerate() {
-        entries.extend(compile_listener(index, gateway, (i, listener), problems));
+        entries.extend(compile_listener(index, gateway, i, listener, problems));
     }
     for entry in &mut entries {
         entry.listener.forward_proxy.clone_from(&forward_proxy);
@@ -275,7 +275,8 @@ fn find_config(
 fn compile_listener(
     index: &Index<'_>,
     Entry { loaded, spec: gateway }: Entry<'_, GatewaySpec>,
-    (i, spec): (usize, &GatewayListener),
+    i: usize,
+    spec: &GatewayListener,
     problems: &mut Vec<Problem>,
 ) -> Option<CompiledListener> {
     let GatewayListener { name, hostname, port, protocol, tls, allowed_routes } = spec;
@@ -295,9 +296,9 @@ fn compile_listener(
             problems.push(loaded.problem(&format!("{path}.tls"), "", expected));
             return None;
         }
-        (Protocol::Https, Some(tls)) => certificates::read(index, loaded, (&path, tls), problems)?,
+        (Protocol::Https, Some(tls)) => certificates::read(index, loaded, &path, tls, problems)?,
     };
-    let validation = client_validation::find(gateway, (i, spec));
+    let validation = client_validation::find(gateway, i, spec);
     let validation =
         validation.map(|(path, spec)| Reader { index, loaded, path, problems }.read_gateway(spec));
     let client_validation = validation.transpose().ok()?;

@@ -44,13 +44,13 @@ pub(super) fn read(
     let account = match (credentials_file, workload_identity_federation_config) {
         (Some(GcpCredentialsFile { secret_ref }), _) => {
             let field = "spec.gcpCredentials.credentialsFile.secretRef";
-            let key = read_secret(index, loaded, (field, secret_ref), problems, |secret, problems| {
+            let key = read_secret(index, loaded, field, secret_ref, problems, |secret, problems| {
                 certificates::parse_text(secret, SECRET_KEY, problems, account)
             });
             GoogleAccount::Key(key?)
         }
         (None, Some(config)) => {
-            let federation = federation(index, loaded, (project_name, config), problems)?;
+            let federation = federation(index, loaded, project_name, config, problems)?;
             GoogleAccount::Federated(Box::new(federation))
         }
         (None, None) if index.is_tenant(loaded) => {
@@ -65,7 +65,8 @@ pub(super) fn read(
 fn federation(
     index: &Index<'_>,
     loaded: &Loaded,
-    (project, config): (&str, &WorkloadIdentityFederation),
+    project: &str,
+    config: &WorkloadIdentityFederation,
     problems: &mut Vec<Problem>,
 ) -> Option<GoogleFederation> {
     let WorkloadIdentityFederation {
@@ -77,7 +78,7 @@ fn federation(
     } = config;
     let path = "spec.gcpCredentials.workloadIdentityFederationConfig";
     let exchange = format!("{path}.oidcExchangeToken");
-    let client = oidc::read(index, loaded, (&exchange, oidc_exchange_token), problems)?;
+    let client = oidc::read(index, loaded, &exchange, oidc_exchange_token, problems)?;
     let service_account = match service_account_impersonation {
         None => None,
         Some(ServiceAccountImpersonation { service_account_name: name }) => {

@@ -4,25 +4,42 @@ use super::index::Index;
 use crate::resources::ReferenceGrantSpec;
 use crate::snapshot::ResourceName;
 
+/// The kind and namespace of the object that holds a reference.
+#[derive(Clone, Copy)]
+pub(super) struct Referrer<'a> {
+    group: &'a str,
+    kind: &'a str,
+    pub(super) namespace: &'a str,
+}
+
+impl<'a> Referrer<'a> {
+    pub(super) const fn new(group: &'a str, kind: &'a str, namespace: &'a str) -> Self {
+        Self { group, kind, namespace }
+    }
+}
+
 /// Checks that a reference stays in one namespace, or that a grant in the target's namespace allows it. An error is the
 /// `expected` text that describes the missing grant.
-///
-/// `from` is the group, kind and namespace of the referring object, and `to` is the group and kind of the target.
 pub(super) fn check(
     index: &Index<'_>,
-    from: (&str, &str, &str),
-    to: (&str, &str),
+    from: Referrer<'_>,
+    target_group: &str,
+    target_kind: &str,
     target: &ResourceName,
 ) -> Result<(), String> {
+    let Referrer { group, kind, namespace } = from;
     let allows = |ReferenceGrantSpec { from: sources, to: targets }: &ReferenceGrantSpec| {
-        sources.iter().any(|source| (&*source.group, &*source.kind, &*source.namespace) == from)
-            && targets.iter().any(|allowed| {
-                (&*allowed.group, &*allowed.kind) == to
-                    && allowed.name.as_deref().is_none_or(|name| name == target.name)
-            })
+        let allows_source = sources.iter().any(|source| {
+            &*source.group == group && &*source.kind == kind && &*source.namespace == namespace
+        });
+        let allows_target = targets.iter().any(|allowed| {
+            &*allowed.group == target_group
+                && &*allowed.kind == target_kind
+                && allowed.name.as_deref().is_none_or(|name| name == target.name)
+        });
+        allows_source && allows_target
     };
-    let (_, kind, namespace) = from;
-    let (_, target_kind) = to;
+
     let mut grants = index.grants.iter().filter(|grant| grant.loaded.name.namespace == target.namespace);
     if namespace == target.namespace || grants.any(|grant| allows(grant.spec)) {
         return Ok(());

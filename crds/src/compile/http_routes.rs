@@ -70,7 +70,8 @@ impl HttpTableBuilder {
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, HttpRouteSpec>,
-    (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
+    table: &mut TableBuilder,
+    http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
 ) {
     let loaded = route.loaded;
@@ -85,8 +86,8 @@ pub(super) fn compile(
             let expected = "no value (HTTPRoutes support neither retries nor session persistence)";
             problems.push(loaded.ignored(&format!("{path}.{field}"), expected));
         }
-        let conditions = read_matches(loaded, (&path, matches), problems);
-        let rule_filters = Filters::read(loaded, (&path, filters), problems);
+        let conditions = read_matches(loaded, &path, matches, problems);
+        let rule_filters = Filters::read(loaded, &path, filters, problems);
         let mut candidates = Vec::new();
         let mut candidate_changes = Vec::new();
         let mut invalid_weight = 0;
@@ -94,8 +95,7 @@ pub(super) fn compile(
         let backend_refs = if rule_filters.is_some() { backend_refs.as_slice() } else { &[] };
         for (number, reference) in backend_refs.iter().enumerate() {
             let path = format!("{path}.backendRefs[{number}]");
-            if let Some((candidate, changes)) = candidate(context, loaded, (&path, reference), http, problems)
-            {
+            if let Some((candidate, changes)) = candidate(context, loaded, &path, reference, http, problems) {
                 candidates.push(candidate);
                 candidate_changes.push(changes);
             } else {
@@ -109,7 +109,7 @@ pub(super) fn compile(
         let Filters { changes, host, path, redirect } = rule_filters.unwrap_or_default();
         for parent in &route.parents {
             for (access, attachments) in
-                context.access_policies.group_by_policy((&loaded.name, name.as_deref()), parent)
+                context.access_policies.group_by_policy(&loaded.name, name.as_deref(), parent)
             {
                 let rule = Arc::new(Rule {
                     route: loaded.name.clone(),
@@ -152,7 +152,8 @@ pub(super) fn compile(
 fn candidate(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    (path, reference): (&str, &HttpBackendRef),
+    path: &str,
+    reference: &HttpBackendRef,
     http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
 ) -> Option<(Candidate, HttpChanges)> {
@@ -162,7 +163,7 @@ fn candidate(
     let found = context.upstreams.resolve_http(loaded, reference, &target, problems);
     let upstream = found
         .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)));
-    let filters = Filters::read(loaded, (path, filters), problems);
+    let filters = Filters::read(loaded, path, filters, problems);
     let upstream = upstream.ok()?;
     let Filters { changes, host, path: other_path, redirect } = filters?;
     if host.is_some() || other_path.is_some() || redirect.is_some() {
@@ -184,7 +185,8 @@ fn candidate(
 /// Compiles the valid matches. A rule without matches applies to every request.
 fn read_matches(
     loaded: &Loaded,
-    (path, matches): (&str, &[HttpRouteMatch]),
+    path: &str,
+    matches: &[HttpRouteMatch],
     problems: &mut Vec<Problem>,
 ) -> Vec<HttpMatch> {
     if matches.is_empty() {

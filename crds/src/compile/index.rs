@@ -278,9 +278,13 @@ impl<'a> Index<'a> {
         if self.rejected.contains(&(kind, name)) {
             expected_valid(kind, name)
         } else {
-            let key = PROVIDERS.iter().find(|(known, _)| kind == "AIServiceBackend" && name.name == *known);
-            let hint = key.map(|(_, key)| format!("; set {key} in the node's environment to create it"));
-            format!("an existing {kind} ({name} was not found{})", hint.unwrap_or_default())
+            let provider =
+                PROVIDERS.iter().find(|(known, _)| kind == "AIServiceBackend" && name.name == *known);
+            let hint = match provider {
+                Some((_, variable)) => format!("; set {variable} in the node's environment to create it"),
+                None => String::new(),
+            };
+            format!("an existing {kind} ({name} was not found{hint})")
         }
     }
 

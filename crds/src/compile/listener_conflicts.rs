@@ -24,7 +24,8 @@ impl PortClaims {
     /// Accepts the listener, or reports its conflict and returns false.
     pub(super) fn claim(
         &mut self,
-        (index, loaded): (&Index<'_>, &Loaded),
+        index: &Index<'_>,
+        loaded: &Loaded,
         listener: &Listener,
         problems: &mut Vec<Problem>,
     ) -> bool {
@@ -49,7 +50,7 @@ impl PortClaims {
             ));
             return false;
         }
-        if let Some((other, reason)) = self.owner((index, loaded), listener) {
+        if let Some((other, reason)) = self.owner(index, loaded, listener) {
             let owner = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
             let expected = format!(
                 "another port or hostname because an earlier listener{owner} {reason} listener {name}"
@@ -66,7 +67,8 @@ impl PortClaims {
     /// The Gateway whose clients the listener would take, and how.
     fn owner(
         &self,
-        (index, loaded): (&Index<'_>, &Loaded),
+        index: &Index<'_>,
+        loaded: &Loaded,
         listener: &Listener,
     ) -> Option<(&ResourceName, &'static str)> {
         if let Some(other) = self.hosts.get(&(listener.port, listener.hostname.clone())) {

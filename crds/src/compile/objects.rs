@@ -10,20 +10,15 @@ const AFFINITY: &str = "tollgate.dev/session-affinity";
 
 /// Reads the settings. An invalid value is reported, and the route is served with the most restrictive one.
 pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> ObjectPolicy {
-    let is_similar =
-        |name: &&String| name.starts_with("tollgate.dev/object") || name.starts_with("tollgate.dev/session");
-    for name in route
-        .metadata()
-        .annotations
-        .keys()
-        .filter(is_similar)
-        .filter(|name| ![IDS, SHARING, AFFINITY].contains(&name.as_str()))
-    {
-        problems.push(
-            route
-                .ignored(&format!("metadata.annotations[{name}]"), format!("{IDS}, {SHARING} or {AFFINITY}")),
-        );
+    for name in route.metadata().annotations.keys() {
+        let is_similar = name.starts_with("tollgate.dev/object") || name.starts_with("tollgate.dev/session");
+        let is_known = [IDS, SHARING, AFFINITY].contains(&name.as_str());
+        if is_similar && !is_known {
+            let field = format!("metadata.annotations[{name}]");
+            problems.push(route.ignored(&field, format!("{IDS}, {SHARING} or {AFFINITY}")));
+        }
     }
+
     let ids = [
         ("gateway-only", ObjectIds::GatewayOnly),
         ("gateway", ObjectIds::Gateway),

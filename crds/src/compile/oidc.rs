@@ -19,7 +19,8 @@ const GRANT_TYPE: &str = "client_credentials";
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
-    (path, exchange): (&str, &OidcExchangeToken),
+    path: &str,
+    exchange: &OidcExchangeToken,
     problems: &mut Vec<Problem>,
 ) -> Option<OidcClient> {
     let OidcExchangeToken { oidc, grant_type, aud } = exchange;
@@ -43,7 +44,7 @@ pub(super) fn read(
         problems.push(loaded.problem(&format!("{path}.oidc.clientID"), "", expected));
     }
     let field = format!("{path}.oidc.clientSecret");
-    let secret = read_secret(index, loaded, (&field, client_secret), problems, |secret, problems| {
+    let secret = read_secret(index, loaded, &field, client_secret, problems, |secret, problems| {
         certificates::text(secret, SECRET_KEY, problems)
     });
     if problems.len() != before {

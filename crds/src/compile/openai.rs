@@ -49,12 +49,7 @@ pub(super) fn read(
         token_url: token_url.as_deref().unwrap_or(TOKEN_URL).to_owned(),
         identity_provider_id: identity_provider_id.clone(),
         service_account_id: service_account_id.clone(),
-        client: oidc::read(
-            index,
-            loaded,
-            (&format!("{SUBJECT_TOKEN}.oidcExchangeToken"), exchange),
-            problems,
-        )?,
+        client: oidc::read(index, loaded, &format!("{SUBJECT_TOKEN}.oidcExchangeToken"), exchange, problems)?,
         headers,
     })
 }

@@ -10,7 +10,8 @@ use crate::snapshot::{Endpoint, LoadBalancing, Locality, Picker, PickerFailureMo
 /// Resolves a pool to one endpoint for each port of each ready pod. Returns `None` and reports a problem if the pool is
 /// invalid.
 pub(super) fn resolve(
-    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
+    index: &Index<'_>,
+    upstreams: &UpstreamResolver<'_, '_>,
     pool: Entry<'_, InferencePoolSpec>,
     problems: &mut Vec<Problem>,
 ) -> Option<Upstream> {
@@ -27,13 +28,14 @@ pub(super) fn resolve(
         }
     };
     let pods = index.ready_pods(&loaded.name.namespace, match_labels);
-    let pairs = pods.iter().flat_map(|(address, labels)| {
-        let ports = target_ports.iter().map(|PortNumber { number }| *number);
-        ports.map(|port| {
-            (Endpoint::Host { host: (*address).to_owned(), port }, Locality::default().or_from_labels(labels))
-        })
-    });
-    let (endpoints, localities) = pairs.unzip();
+    let mut endpoints = Vec::new();
+    let mut localities = Vec::new();
+    for (address, labels) in pods {
+        for PortNumber { number } in target_ports {
+            endpoints.push(Endpoint::Host { host: address.to_owned(), port: *number });
+            localities.push(Locality::default().or_from_labels(labels));
+        }
+    }
     let load_balancing = match endpoint_picker_ref {
         None => LoadBalancing::ByLoad,
         Some(reference) => match picker(upstreams, loaded, reference) {
@@ -71,7 +73,7 @@ fn picker(
     let service = ResourceName::new(&*pool.name.namespace, &**name);
     let port = port.as_ref().map(|PortNumber { number }| *number);
     let upstream = upstreams
-        .resolve_service(&service, (port, pool))
+        .resolve_service(&service, port, pool)
         .map_err(|expected| (".name", name.to_string(), expected))?;
     let failure_mode = match failure_mode {
         FailureMode::FailClose => PickerFailureMode::FailClose,

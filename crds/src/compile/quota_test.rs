@@ -18,11 +18,7 @@ fn snapshot(case: &str) -> Snapshot {
 }
 
 /// Returns `name=key` for each budget that covers a request to the given rule and candidate.
-fn covering(
-    snapshot: &Snapshot,
-    (rule, at): (usize, usize),
-    headers: &[(&'static str, &str)],
-) -> Vec<String> {
+fn covering(snapshot: &Snapshot, rule: usize, at: usize, headers: &[(&'static str, &str)]) -> Vec<String> {
     let rule = &snapshot.routes.rules()[rule];
     let headers: HeaderMap =
         headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
@@ -49,14 +45,14 @@ fn covering(
 #[test]
 fn five_rules_for_every_tenant_are_five_budgets() {
     let snapshot = snapshot("traffic_limits");
-    let tokens = covering(&snapshot, (0, 0), &[("x-tenant-id", "t1")]);
+    let tokens = covering(&snapshot, 0, 0, &[("x-tenant-id", "t1")]);
     let want: Vec<String> =
         (0..5).map(|at| format!("BackendTrafficPolicy/default/tokens/{at}/route/chat=t1")).collect();
     assert_eq!(tokens, want);
-    assert_eq!(covering(&snapshot, (0, 0), &[]), [""; 0], "no tenant, no descriptor");
-    let special = covering(&snapshot, (2, 0), &[("x-tenant-id", "t1")]);
+    assert_eq!(covering(&snapshot, 0, 0, &[]), [""; 0], "no tenant, no descriptor");
+    let special = covering(&snapshot, 2, 0, &[("x-tenant-id", "t1")]);
     assert_eq!(special, ["BackendTrafficPolicy/default/of-a-rule/0/shared="], "a rule's own policy alone");
-    let usual = covering(&snapshot, (3, 0), &[]);
+    let usual = covering(&snapshot, 3, 0, &[]);
     assert_eq!(
         usual,
         ["BackendTrafficPolicy/default/by-gateway/1/gateway/front=default%2Fother"],
@@ -77,8 +73,8 @@ fn buckets_of_a_model_are_alternatives() {
         ((0, 0), vec![("x-tier", "gold")],    vec![format!("{a}/gpt-5/1="), format!("{a}/gpt-5/default="), format!("{a}/service=")], "in shadow"),
         ((0, 1), vec![("x-user-id", "u1")],   vec!["QuotaPolicy/default/third/b/house/0=".to_owned()], "another backend, asked for the model itself"),
     ];
-    for (indexes, headers, want, why) in rows {
-        assert_eq!(covering(&snapshot, indexes, &headers), want, "{why}");
+    for ((rule, at), headers, want, why) in rows {
+        assert_eq!(covering(&snapshot, rule, at, &headers), want, "{why}");
     }
     let group = |name: &str| {
         let all = &snapshot.quota.budgets;
@@ -114,7 +110,7 @@ spec:
         let (loaded, _) = crate::load::parse("in.yaml", &(base.clone() + grant), &variables);
         let (snapshot, problems) = compile(&loaded);
         let name = "QuotaPolicy/ops/central/default/b/service=".to_owned();
-        assert_eq!(covering(&snapshot, (0, 1), &[]).contains(&name), is_enforced, "{problems:?}");
+        assert_eq!(covering(&snapshot, 0, 1, &[]).contains(&name), is_enforced, "{problems:?}");
         assert!(problems.iter().any(|one| one.expected.contains(problem)), "{problems:?}");
     }
 }

@@ -67,9 +67,9 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
             "at least spec.tokenLifetime, which defaults to 1h",
         ));
     }
-    let client_secret = client_secret_ref.as_ref().and_then(|secret| {
-        key_values::local_secret(index, (loaded, "spec.clientSecretRef"), secret, problems)
-    });
+    let client_secret = client_secret_ref
+        .as_ref()
+        .and_then(|secret| key_values::local_secret(index, loaded, "spec.clientSecretRef", secret, problems));
     let ClaimNames { user, team, organization, groups } = claims;
     let rules = roles.iter().enumerate().filter_map(|(i, spec)| {
         let report = |expected| problems.push(loaded.problem(&format!("spec.roles[{i}].team"), "", expected));
@@ -142,8 +142,9 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
         if !may_grant_roles(index, loaded, problems) || problems.len() > before {
             continue;
         }
-        let value = (hash.as_deref(), secret_ref.as_ref());
-        let Some(digest) = key_values::digest(index, (loaded, "spec"), value, problems) else { continue };
+        let digest =
+            key_values::digest(index, loaded, "spec", hash.as_deref(), secret_ref.as_ref(), problems);
+        let Some(digest) = digest else { continue };
         let token = AdminToken {
             name: loaded.name.clone(),
             grant: Grant {

@@ -9,11 +9,12 @@ use http::HeaderName;
 use super::annotations::choice;
 use super::attach::AttachedRoute;
 use super::backends::{self, UsableBackend};
+use super::grants::{self, Referrer};
 use super::index::Index;
 use super::quota::{exact_models, matches_any_model};
 use super::security::AccessPolicies;
 use super::traffic_policies::TrafficPolicies;
-use super::{costs, edits, grants, timeouts};
+use super::{costs, edits, timeouts};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -74,20 +75,20 @@ pub(super) fn compile(
             read_timeouts(route.loaded, &path, timeouts, problems); // Only to report problems.
         }
         let on_full = super::quota::on_full(route.loaded, name.as_deref(), problems);
-        let conditions = read_matches(route, (&path, matches), problems);
-        let candidates = candidates(context, route, (&path, backend_refs), &conditions, problems);
+        let conditions = read_matches(route, &path, matches, problems);
+        let candidates = candidates(context, route, &path, backend_refs, &conditions, problems);
         let created_at_s = models_created_at.as_deref().and_then(parse_unix_seconds);
         let listing = (!exclude_from_models_endpoint).then(|| Listing {
             owned_by: models_owned_by.clone().unwrap_or_else(|| DEFAULT_MODEL_OWNER.to_owned()),
             created_at_s: created_at_s.unwrap_or(route.loaded.created_at_s),
         });
         let groups =
-            |parent| context.access_policies.group_by_policy((&route.loaded.name, name.as_deref()), parent);
+            |parent| context.access_policies.group_by_policy(&route.loaded.name, name.as_deref(), parent);
         let groups = route.parents.iter().flat_map(|parent| {
             groups(parent).into_iter().map(move |(access, attachments)| (parent.gateway, access, attachments))
         });
         for (gateway, access, attachments) in groups {
-            let policy = context.policies.for_rule((&route.loaded.name, name.as_deref()), &gateway.name);
+            let policy = context.policies.for_rule(&route.loaded.name, name.as_deref(), &gateway.name);
             let timeouts = timeouts::resolve(rule, &policy);
             let compiled = Arc::new(Rule {
                 access,
@@ -150,7 +151,8 @@ pub(super) fn timeout_limit(duration: &GatewayDuration) -> Option<Duration> {
 /// Returns the conditions of each valid match. A rule without matches gets one empty list, which matches everything.
 fn read_matches(
     route: &AttachedRoute<'_>,
-    (path, matches): (&str, &[RouteMatch]),
+    path: &str,
+    matches: &[RouteMatch],
     problems: &mut Vec<Problem>,
 ) -> Vec<Vec<HeaderMatch>> {
     if matches.is_empty() {
@@ -199,14 +201,15 @@ pub(super) fn read_header(header: &HttpHeaderMatch) -> Result<HeaderMatch, (&'st
 fn candidates(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,
-    (path, references): (&str, &[BackendRef]),
+    path: &str,
+    references: &[BackendRef],
     conditions: &[Vec<HeaderMatch>],
     problems: &mut Vec<Problem>,
 ) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     for (i, reference) in references.iter().enumerate() {
         let path = format!("{path}.backendRefs[{i}]");
-        candidates.extend(candidate(context, route, (&path, reference), conditions, problems));
+        candidates.extend(candidate(context, route, &path, reference, conditions, problems));
     }
     if !references.is_empty()
         && references.iter().all(|reference| reference.context_window_fallback == Some(true))
@@ -222,7 +225,8 @@ fn candidates(
 fn candidate(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,
-    (path, reference): (&str, &BackendRef),
+    path: &str,
+    reference: &BackendRef,
     conditions: &[Vec<HeaderMatch>],
     problems: &mut Vec<Problem>,
 ) -> Option<Candidate> {
@@ -245,16 +249,16 @@ fn candidate(
         Some(_) => ((POOL_GROUP, "InferencePool"), context.index.pools.find(&target).is_some()),
         None => ((AI_GROUP, "AIServiceBackend"), context.index.service_backends.find(&target).is_some()),
     };
-    let (_, target_kind) = to;
-    let found =
-        grants::check(context.index, (AI_GROUP, "AIGatewayRoute", own_ns), to, &target).and_then(|()| {
-            if !exists {
-                return Err(context.index.missing(target_kind, &target));
-            }
-            let usable = context.backends.get(&backends::backend_name(loaded, reference));
-            usable.ok_or_else(|| format!("a valid {target_kind} (see the problems reported for {target})"))
-        });
-    let edits = edits::read(loaded, path, (header_mutation.as_ref(), body_mutation.as_ref()), problems);
+    let (target_group, target_kind) = to;
+    let from = Referrer::new(AI_GROUP, "AIGatewayRoute", own_ns);
+    let found = grants::check(context.index, from, target_group, target_kind, &target).and_then(|()| {
+        if !exists {
+            return Err(context.index.missing(target_kind, &target));
+        }
+        let usable = context.backends.get(&backends::backend_name(loaded, reference));
+        usable.ok_or_else(|| format!("a valid {target_kind} (see the problems reported for {target})"))
+    });
+    let edits = edits::read(loaded, path, header_mutation.as_ref(), body_mutation.as_ref(), problems);
     let usable = found
         .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)))
         .ok()?;

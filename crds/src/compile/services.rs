@@ -12,7 +12,8 @@ use crate::snapshot::{Endpoint, ResourceName};
 pub(super) fn resolve(
     index: &Index<'_>,
     name: &ResourceName,
-    (port, referrer): (u16, &Loaded),
+    port: u16,
+    referrer: &Loaded,
 ) -> Result<(Upstream, String), String> {
     let upstream = |endpoints: Vec<Endpoint>, h2: bool| Upstream { endpoints, h2, ..Upstream::default() };
     let by_name = |host: String, h2| upstream(vec![Endpoint::Host { host, port }], h2);

@@ -91,19 +91,14 @@ impl Targets<'_> {
 impl TargetSelector {
     fn find(&self, index: &Index<'_>, namespace: &str) -> Vec<PolicyTarget> {
         match &*self.kind {
-            "Gateway" => self.select((GATEWAY_GROUP, "Gateway"), &index.gateways, namespace),
-            "HTTPRoute" => self.select((GATEWAY_GROUP, "HTTPRoute"), &index.http_routes, namespace),
-            "AIGatewayRoute" => self.select((AI_GROUP, "AIGatewayRoute"), &index.routes, namespace),
+            "Gateway" => self.select(GATEWAY_GROUP, "Gateway", &index.gateways, namespace),
+            "HTTPRoute" => self.select(GATEWAY_GROUP, "HTTPRoute", &index.http_routes, namespace),
+            "AIGatewayRoute" => self.select(AI_GROUP, "AIGatewayRoute", &index.routes, namespace),
             _ => Vec::new(),
         }
     }
 
-    fn select<T>(
-        &self,
-        (group, kind): (&str, &str),
-        all: &Entries<'_, T>,
-        namespace: &str,
-    ) -> Vec<PolicyTarget> {
+    fn select<T>(&self, group: &str, kind: &str, all: &Entries<'_, T>, namespace: &str) -> Vec<PolicyTarget> {
         let is_selected = |loaded: &Loaded| loaded.name.namespace == namespace && self.matches_labels(loaded);
         let target = |loaded: &Loaded| PolicyTarget {
             group: Group(group.to_owned()),

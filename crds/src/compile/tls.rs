@@ -84,7 +84,7 @@ fn read_validation(
     let Validation { ca_certificate_refs, well_known_ca_certificates, hostname, subject_alt_names } =
         validation;
     let refs = (!ca_certificate_refs.is_empty()).then_some(ca_certificate_refs.as_slice());
-    let roots = roots(index, loaded, ("spec.validation", refs, *well_known_ca_certificates), problems)?;
+    let roots = roots(index, loaded, "spec.validation", refs, *well_known_ca_certificates, problems)?;
     let mut alt_names = Vec::new();
     for (i, name) in subject_alt_names.iter().enumerate() {
         let AltName { name_type: _, hostname, uri } = name;
@@ -134,8 +134,11 @@ pub(super) fn read_backend_tls(
         ("ecdhCurves", ecdh_curves.is_some(), not_configurable),
         ("signatureAlgorithms", signature_algorithms.is_some(), not_configurable),
     ];
-    let set = unsupported.into_iter().filter(|(_, set, _)| *set);
-    problems.extend(set.map(|(name, _, expected)| loaded.ignored(&format!("spec.tls.{name}"), expected)));
+    for (name, is_set, expected) in unsupported {
+        if is_set {
+            problems.push(loaded.ignored(&format!("spec.tls.{name}"), expected));
+        }
+    }
     let offers_h2 = alpn_protocols.as_ref().is_none_or(|offered| offered.iter().any(|name| name == H2));
     let known = |name: &String| [H1, H2].contains(&name.as_str());
     if let Some(offered) = alpn_protocols
@@ -154,7 +157,7 @@ pub(super) fn read_backend_tls(
             None => Some(WellKnownCaCertificates::System),
             Some(_) => *well_known_ca_certificates,
         };
-        roots(index, loaded, ("spec.tls", ca_certificate_refs.as_deref(), authorities), problems)?
+        roots(index, loaded, "spec.tls", ca_certificate_refs.as_deref(), authorities, problems)?
     };
     let server_name = sni.as_ref().map(|sni| sni.to_string());
     Ok(UpstreamTls { server_name, roots, alt_names: Vec::new(), skip_verify, offers_h2 })
@@ -163,7 +166,9 @@ pub(super) fn read_backend_tls(
 fn roots(
     index: &Index<'_>,
     loaded: &Loaded,
-    (path, refs, well_known): (&str, Option<&[LocalReference]>, Option<WellKnownCaCertificates>),
+    path: &str,
+    refs: Option<&[LocalReference]>,
+    well_known: Option<WellKnownCaCertificates>,
     problems: &mut Vec<Problem>,
 ) -> Result<Roots, ()> {
     if refs.is_none() && matches!(well_known, Some(WellKnownCaCertificates::System)) {
@@ -199,7 +204,7 @@ fn ca_certificates(
 ) -> Result<String, String> {
     let LocalReference { group, kind, name } = reference;
     let name = ResourceName::new(namespace, &**name);
-    let (loaded, field, text) = certificates::read_key(index, (group, kind), (&name, CA_KEY), problems)?;
+    let (loaded, field, text) = certificates::read_key(index, group, kind, &name, CA_KEY, problems)?;
     if certificates::are_ca_certificates(&text) {
         return Ok(text);
     }

@@ -41,7 +41,8 @@ impl TrafficPolicies {
     /// The settings that apply to a rule at a Gateway.
     pub(super) fn for_rule(
         &self,
-        (route, rule): (&ResourceName, Option<&str>),
+        route: &ResourceName,
+        rule: Option<&str>,
         gateway: &ResourceName,
     ) -> TrafficSettings {
         let targets = Target::covering(route, rule, gateway);
@@ -66,8 +67,13 @@ fn read(BackendTrafficPolicySpec { retry, timeout, .. }: &BackendTrafficPolicySp
     }
 }
 
-/// The triggers are those of Envoy's `x-envoy-retry-on`.
+/// Returns the statuses to retry, or `None` if the policy names none. The triggers are those of Envoy's
+/// `x-envoy-retry-on`.
 fn statuses(RetryOn { http_status_codes, triggers }: RetryOn) -> Option<Box<[RangeInclusive<u16>]>> {
+    if triggers.is_empty() && http_status_codes.is_empty() {
+        return None;
+    }
+
     let classes = triggers.iter().filter_map(|trigger| match &**trigger {
         "5xx" => Some(500..=599),
         "gateway-error" => Some(502..=504),
@@ -76,5 +82,5 @@ fn statuses(RetryOn { http_status_codes, triggers }: RetryOn) -> Option<Box<[Ran
         _ => None,
     });
     let codes = http_status_codes.iter().map(|code| *code..=*code);
-    (!triggers.is_empty() || !http_status_codes.is_empty()).then(|| classes.chain(codes).collect())
+    Some(classes.chain(codes).collect())
 }

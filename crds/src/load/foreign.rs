@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{split, yaml};
 
-/// Each repair parses the text again.
+/// The max number of lines whose indentation is repaired. Each repair parses the whole text again.
 const MAX_REPAIRS: usize = 2_000;
 
 /// A parsed file.
@@ -39,8 +39,9 @@ pub fn parse_foreign(text: &str) -> Result<ForeignYaml, String> {
             let line = first_line + at;
             return Err(format!("line {line}: expected {}, got {}", error.expected, error.value));
         }
-        let width =
-            lines[..at].iter().map(|line| line.len() - line.trim_start_matches([' ', '-']).len()).max();
+        // Indent the line further than any line before it.
+        let indentation = |line: &String| line.len() - line.trim_start_matches([' ', '-']).len();
+        let width = lines[..at].iter().map(indentation).max();
         lines[at] = " ".repeat(width.unwrap_or(0) + 1) + lines[at].trim_start();
         repaired.push(at);
     }

@@ -32,12 +32,18 @@ pub(super) fn expand(spec: &mut Map<String, Value>, lines: &Lines) -> Result<Inl
         value: String::new(),
         expected: expected.to_owned(),
     };
-    let api_key = spec.remove("apiKey").map(|key| read_key(&key, lines)).transpose();
-    let is_https = spec.remove("url").map(|url| expand_url(&url, spec)).transpose();
-    Ok(InlineBackend {
-        is_https: is_https.map_err(|expected| error("url", expected))?,
-        api_key: api_key.map_err(|expected| error("apiKey", expected))?,
-    })
+    // Both fields are removed even if one is invalid.
+    let api_key = spec.remove("apiKey");
+    let url = spec.remove("url");
+
+    let mut inline = InlineBackend::default();
+    if let Some(url) = url {
+        inline.is_https = Some(expand_url(&url, spec).map_err(|expected| error("url", expected))?);
+    }
+    if let Some(key) = api_key {
+        inline.api_key = Some(read_key(&key, lines).map_err(|expected| error("apiKey", expected))?);
+    }
+    Ok(inline)
 }
 
 /// Whether a field of the spec, before variables are substituted, is safe to display.
@@ -66,7 +72,7 @@ fn read_key(value: &Value, lines: &Lines) -> Result<Sensitive, &'static str> {
     }
 }
 
-/// Returns whether the URL is an HTTPS URL.
+/// Adds the `backendRef` and `schema` that the URL stands for. Returns whether it is an HTTPS URL.
 fn expand_url(url: &Value, spec: &mut Map<String, Value>) -> Result<bool, &'static str> {
     const EXPECTED: &str = "an http:// or https:// URL without a user name, query or fragment";
     if spec.contains_key("backendRef") {
@@ -95,14 +101,18 @@ fn expand_url(url: &Value, spec: &mut Map<String, Value>) -> Result<bool, &'stat
     let has_fixed_paths = FIXED_PATHS.iter().any(|fixed| name == fixed);
     let segments: Vec<&str> = uri.path().split('/').filter(|segment| !segment.is_empty()).collect();
     if segments.is_empty() {
-        Ok(is_https)
-    } else if has_fixed_paths {
-        Err("a URL without a path (this schema has fixed paths)")
-    } else if schema.insert("prefix".to_owned(), format!("/{}", segments.join("/")).into()).is_some() {
-        Err("either a path in url or schema.prefix, not both")
-    } else {
-        Ok(is_https)
+        return Ok(is_https);
     }
+    if has_fixed_paths {
+        return Err("a URL without a path (this schema has fixed paths)");
+    }
+
+    let prefix = format!("/{}", segments.join("/"));
+    let previous = schema.insert("prefix".to_owned(), prefix.into());
+    if previous.is_some() {
+        return Err("either a path in url or schema.prefix, not both");
+    }
+    Ok(is_https)
 }
 
 #[cfg(test)]

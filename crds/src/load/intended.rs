@@ -37,7 +37,13 @@ pub(super) fn group(object: &Value) -> Option<&str> {
 /// Guesses the kind from fields that only one kind has.
 fn by_fields(spec: &Value) -> Option<&'static str> {
     let has = |field: &str| spec.get(field).is_some();
-    if has("limit") && has("window") { Some("Budget") } else { has("apiKeys").then_some("Consumer") }
+    if has("limit") && has("window") {
+        Some("Budget")
+    } else if has("apiKeys") {
+        Some("Consumer")
+    } else {
+        None
+    }
 }
 
 fn is_near(actual: &str, known: &str, max_edits: usize) -> bool {

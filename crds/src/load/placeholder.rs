@@ -26,7 +26,11 @@ pub(super) fn for_object(
     lines: Lines,
     models: Vec<Vec<String>>,
 ) -> Option<Loaded> {
-    let kind = intended::kind(json).map(|intended| intended.kind).or(is_consumer(json).then_some(CONSUMER))?;
+    let kind = match intended::kind(json) {
+        Some(intended) => intended.kind,
+        None if is_consumer(json) => CONSUMER,
+        None => return None,
+    };
     let resource = match kind {
         CONSUMER | BUDGET | GUARDRAIL | SIGN_IN | "AIGatewayRoute" => Resource::Rejected,
         _ => Resource::RejectedPolicy(Box::new(RejectedPolicy::read(kind, json)?)),

@@ -182,18 +182,18 @@ fn hide_inline_backend(value: &mut Value) {
 
 /// The fields that not even admins see, each as the last two names on its path.
 pub fn secret_fields() -> BTreeSet<String> {
-    fn collect((parent, name): (&str, &str), shape: &Shape, all: &mut BTreeSet<String>) {
+    fn collect(parent: &str, name: &str, shape: &Shape, all: &mut BTreeSet<String>) {
         if shape.secrecy.is_some_and(|secrecy| secrecy != Secrecy::AdminOnly) {
             all.insert(format!("{parent}.{name}"));
         } else if let ShapeKind::Object(object) = &shape.kind {
-            object.fields.iter().for_each(|(child, shape)| collect((name, child), shape, all));
+            object.fields.iter().for_each(|(child, shape)| collect(name, child, shape, all));
         } else if let Some(item) = shape.child("") {
-            collect((parent, name), item, all);
+            collect(parent, name, item, all);
         }
     }
     let mut all = BTreeSet::new();
     for shape in crate::kinds().iter().filter_map(|known| object::shape_of(known.kind)) {
-        collect(("", ""), shape, &mut all);
+        collect("", "", shape, &mut all);
     }
     all
 }
@@ -238,7 +238,7 @@ impl Loaded {
         let stored = stored.map(Self::to_json).unwrap_or_default();
         let restorer = Restorer { has_variables: self.source.variables.is_some() };
         restorer
-            .restore(String::new(), (&mut value, &stored), (shape, None))
+            .restore(String::new(), &mut value, &stored, shape, None)
             .map_err(|field| not_stored(&field))?;
         Ok((value != before).then(|| self.source.with_text(&value.to_string())))
     }
@@ -268,8 +268,10 @@ impl Restorer {
     fn restore(
         self,
         path: String,
-        (value, stored): (&mut Value, &Value),
-        (shape, inherited): (&Shape, Option<Secrecy>),
+        value: &mut Value,
+        stored: &Value,
+        shape: &Shape,
+        inherited: Option<Secrecy>,
     ) -> Result<(), String> {
         let secrecy = shape.secrecy.or(inherited);
         match value {
@@ -277,14 +279,14 @@ impl Restorer {
                 let Some(child) = shape.child(name) else { return Ok(()) };
                 let mut path = path.clone();
                 push_key(&mut path, name);
-                self.restore(path, (field, &stored[name]), (child, secrecy))
+                self.restore(path, field, &stored[name], child, secrecy)
             }),
             Value::Array(items) => items.iter_mut().enumerate().try_for_each(|(i, item)| {
                 let Some(child) = shape.child("") else { return Ok(()) };
                 let mut path = path.clone();
                 push_index(&mut path, i);
                 let stored = counterpart(item, i, stored);
-                self.restore(path, (item, stored), (child, secrecy))
+                self.restore(path, item, stored, child, secrecy)
             }),
             Value::String(text)
                 if let Some(secrecy) = secrecy

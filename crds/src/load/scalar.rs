@@ -94,8 +94,11 @@ pub(super) fn plain(text: &str) -> Value {
 fn number(text: &str) -> Option<Number> {
     let radix = |prefix: &str, radix| {
         let digits = text.strip_prefix(prefix)?;
-        let is_alphanumeric = digits.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        is_alphanumeric.then(|| u64::from_str_radix(digits, radix).ok())?.map(Number::from)
+        // `from_str_radix` would also accept a sign.
+        if !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return None;
+        }
+        u64::from_str_radix(digits, radix).ok().map(Number::from)
     };
     if let Some(number) = radix("0x", 16).or_else(|| radix("0o", 8)) {
         return Some(number);
@@ -115,8 +118,11 @@ fn number(text: &str) -> Option<Number> {
             return Some(number.into());
         }
     }
-    let float = unsigned.bytes().all(|byte| byte.is_ascii_digit() || b".eE+-".contains(&byte));
-    float.then(|| text.parse().ok())?.and_then(Number::from_f64)
+    let is_float = unsigned.bytes().all(|byte| byte.is_ascii_digit() || b".eE+-".contains(&byte));
+    if !is_float {
+        return None;
+    }
+    Number::from_f64(text.parse().ok()?)
 }
 
 #[cfg(test)]

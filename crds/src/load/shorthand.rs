@@ -72,11 +72,12 @@ fn expand_rule(rule: &mut Map<String, Value>) {
             backend.insert("modelNameOverride".to_owned(), model);
         }
     }
-    let models = rule.get("models").map(as_list);
-    let texts: Option<Vec<&str>> = models.and_then(|models| models.iter().map(Value::as_str).collect());
-    let Some(texts) = texts.filter(|texts| !texts.is_empty() && !rule.contains_key("matches")) else {
+    let Some(models) = rule.get("models") else { return };
+    let texts: Option<Vec<&str>> = as_list(models).iter().map(Value::as_str).collect();
+    let Some(texts) = texts else { return };
+    if texts.is_empty() || rule.contains_key("matches") {
         return;
-    };
+    }
     let matches: Vec<Value> = texts.into_iter().map(|model| json!({"headers": [header(model)]})).collect();
     rule.remove("models");
     rule.insert("matches".to_owned(), matches.into());
@@ -117,9 +118,10 @@ fn hash_key(key: &mut Map<String, Value>, i: usize, lines: &Lines) {
         Value::Number(number) => Some(number.to_string()),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
     });
-    let hash = text
-        .filter(|text| !text.is_empty())
-        .map_or_else(String::new, |text| format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes()))));
+    let hash = match text {
+        Some(text) if !text.is_empty() => format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes()))),
+        Some(_) | None => String::new(),
+    };
     key.insert("hash".to_owned(), hash.into());
     key.entry("name").or_insert_with(|| format!("key-{}", i + 1).into());
 }

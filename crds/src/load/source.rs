@@ -57,7 +57,9 @@ impl ResourceSource {
 
     /// The text, if it is a whole document of a file that uses no variables, and so always loads the same resource.
     pub fn constant_document(&self) -> Option<&str> {
-        (self.item.is_none() && self.variables.as_ref().is_some_and(BTreeMap::is_empty)).then_some(&self.text)
+        let is_whole_document = self.item.is_none();
+        let uses_no_variables = self.variables.as_ref().is_some_and(BTreeMap::is_empty);
+        if is_whole_document && uses_no_variables { Some(&self.text) } else { None }
     }
 
     /// Creates a source without variable substitution.
@@ -77,7 +79,9 @@ impl ResourceSource {
     /// Parses the text without substituting variables, or returns `None` if it is invalid. The result may contain
     /// secrets.
     pub fn to_raw_json(&self) -> Option<Value> {
-        super::yaml::read(&self.text, self.line, None).ok().and_then(|(tree, _)| tree).map(|(value, _)| value)
+        let (tree, _) = super::yaml::read(&self.text, self.line, None).ok()?;
+        let (value, _lines) = tree?;
+        Some(value)
     }
 
     /// Whether the source text equals `text`.

@@ -30,6 +30,7 @@ pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
             start = begin;
             first_line = number;
         } else if begin > offset && !text[start..offset].lines().any(has_content) {
+            // A byte order mark comes before the document's content, so the document starts after the mark.
             start = begin;
             first_line = number;
         } else if is_marker(line, "...") {

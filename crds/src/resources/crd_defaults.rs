@@ -31,11 +31,17 @@ const DEFAULTS: [(&str, &[&str], &str, &str); 17] = [
 
 /// Adds the defaults to the schema of a kind.
 pub(super) fn add(kind: &str, mut schema: Value) -> Value {
-    for (_, parents, field, default) in DEFAULTS.iter().filter(|(own, ..)| *own == kind) {
+    for &(own_kind, parents, field, default) in &DEFAULTS {
+        if own_kind != kind {
+            continue;
+        }
+
+        let mut path = vec!["spec"];
+        path.extend(parents.iter().flat_map(|parent| parent.split('.')));
+        path.push(field);
+
         let mut at = &mut schema;
-        for name in
-            ["spec"].into_iter().chain(parents.iter().flat_map(|path| path.split('.'))).chain([*field])
-        {
+        for name in path {
             let parent = if at.get("items").is_some() { &mut at["items"] } else { at };
             at = parent["properties"].get_mut(name).expect("the table names existing fields");
         }

@@ -61,7 +61,10 @@ impl EndpointSliceContent {
     pub(crate) fn ready_addresses(&self, port: &str) -> impl Iterator<Item = (&str, u16)> {
         let port = self.ports.iter().find(|entry| entry.name == port).and_then(|entry| entry.port);
         let ready = self.endpoints.iter().filter(|entry| entry.conditions.ready != Some(false));
-        ready.filter_map(move |entry| Some((entry.addresses.first()?.as_str(), port?)))
+        ready.filter_map(move |entry| {
+            let address = entry.addresses.first()?;
+            Some((address.as_str(), port?))
+        })
     }
 }
 

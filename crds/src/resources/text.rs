@@ -128,7 +128,10 @@ impl QuantityText {
     pub(crate) fn bytes(&self) -> Option<u64> {
         let digits = self.0.find(|c: char| !c.is_ascii_digit()).unwrap_or(self.0.len());
         let (number, unit) = self.0.split_at(digits);
-        let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1_000), |prefix| (prefix, 1_024_u64));
+        let (prefix, base) = match unit.strip_suffix('i') {
+            Some(prefix) => (prefix, 1_024_u64),
+            None => (unit, 1_000),
+        };
         let power = match prefix {
             "" => 0,
             "k" | "K" => 1,

@@ -27,7 +27,10 @@ pub(crate) fn parse_unix_seconds(text: &str) -> Option<u64> {
 
 /// Parses a date such as `2026-01-31` into days since 1970-01-01. Returns `None` if it is invalid or before 1970.
 pub(crate) fn parse_unix_day(text: &str) -> Option<u32> {
-    let midnight_s = (text.len() == 10).then(|| parse_unix_seconds(&format!("{text}T00:00:00Z")))??;
+    if text.len() != "YYYY-MM-DD".len() {
+        return None;
+    }
+    let midnight_s = parse_unix_seconds(&format!("{text}T00:00:00Z"))?;
     u32::try_from(midnight_s / 86_400).ok()
 }
 

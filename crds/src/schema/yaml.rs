@@ -5,6 +5,9 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
+/// The words that a YAML 1.1 parser reads as a boolean or as null.
+const KEYWORDS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
+
 /// Returns `value` as one block YAML document, without a leading `---`.
 pub fn write(value: &Value) -> String {
     let mut out = String::new();
@@ -61,12 +64,12 @@ fn pad(out: &mut String, indent: usize) {
 
 /// Writes a plain scalar if that is unambiguous, and otherwise a JSON string, which is valid YAML 1.2.
 fn write_string(out: &mut String, text: &str) {
-    let plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
+    let is_keyword = KEYWORDS.iter().any(|keyword| text.eq_ignore_ascii_case(keyword));
+    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./ ".contains(c))
         && !text.ends_with(' ')
-        && !["true", "false", "null", "yes", "no", "on", "off", "y", "n"]
-            .contains(&text.to_ascii_lowercase().as_str());
-    if plain {
+        && !is_keyword;
+    if is_plain {
         out.push_str(text);
     } else {
         out.push_str(&Value::String(text.to_owned()).to_string());

@@ -143,6 +143,17 @@ struct Entry {
 /// A match to insert into the table. Entries are ordered by route, rule and match.
 pub(crate) type NewHttpEntry = (HttpMatch, Arc<HttpRule>, Arc<[Attachment]>);
 
+/// The precedence of a match. The fields are compared in order, and the greater rank wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MatchRank {
+    /// 2 for an exact path, 1 for a pattern and 0 for a prefix.
+    path_kind: u8,
+    path_length: usize,
+    has_method: bool,
+    header_count: usize,
+    query_count: usize,
+}
+
 impl HttpTable {
     pub(crate) fn new(mut entries: Vec<NewHttpEntry>) -> Self {
         entries.sort_by_key(|(matches, ..)| Reverse(matches.rank()));
@@ -199,13 +210,19 @@ impl HttpMatch {
         Self { path, method: None, headers: Vec::new(), query: Vec::new() }
     }
 
-    fn rank(&self) -> (u8, usize, bool, usize, usize) {
-        let (kind, length) = match &self.path {
+    fn rank(&self) -> MatchRank {
+        let (path_kind, path_length) = match &self.path {
             PathCondition::Exact(path) => (2, path.len()),
             PathCondition::Pattern(pattern) => (1, pattern.as_str().len()),
             PathCondition::Prefix(prefix) => (0, prefix.len()),
         };
-        (kind, length, self.method.is_some(), self.headers.len(), self.query.len())
+        MatchRank {
+            path_kind,
+            path_length,
+            has_method: self.method.is_some(),
+            header_count: self.headers.len(),
+            query_count: self.query.len(),
+        }
     }
 
     /// Returns the length of the matched path prefix, or `None` if the request does not match.

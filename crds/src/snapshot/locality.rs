@@ -38,11 +38,17 @@ impl Locality {
 
     /// Returns the distance to `other`. Zones with the same name in different regions are different zones.
     pub fn distance(&self, other: &Self) -> Distance {
-        let same = |one: &str, other: &str| (!one.is_empty() && !other.is_empty()).then(|| one == other);
-        match (same(&self.region, &other.region), same(&self.zone, &other.zone)) {
-            (Some(true) | None, Some(true)) => Distance::Zone,
-            (Some(true), _) => Distance::Region,
-            (Some(false) | None, _) => Distance::Far,
+        let are_regions_known = !self.region.is_empty() && !other.region.is_empty();
+        if are_regions_known && self.region != other.region {
+            return Distance::Far;
+        }
+
+        if !self.zone.is_empty() && self.zone == other.zone {
+            Distance::Zone
+        } else if are_regions_known {
+            Distance::Region
+        } else {
+            Distance::Far
         }
     }
 }

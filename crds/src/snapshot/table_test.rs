@@ -8,7 +8,7 @@ use super::*;
 use crate::snapshot::ResourceName;
 
 /// Adds a rule for a host (`-` is any) and listener, with conditions `name=value` or `name~pattern`.
-fn add(table: &mut TableBuilder, name: &str, (host, listener_id): (&str, ListenerId), conditions: &[&str]) {
+fn add(table: &mut TableBuilder, name: &str, host: &str, listener_id: ListenerId, conditions: &[&str]) {
     let rule = Arc::new(Rule {
         models: Vec::new(),
         any_model: true,
@@ -53,14 +53,14 @@ fn add(table: &mut TableBuilder, name: &str, (host, listener_id): (&str, Listene
 
 fn sample() -> RouteTable {
     let mut table = TableBuilder::default();
-    add(&mut table, "any", ("-", 0), &[]);
-    add(&mut table, "any-m", ("-", 0), &["x-ai-eg-model=m"]);
-    add(&mut table, "any-pattern", ("-", 0), &["x-ai-eg-model~m.*"]);
-    add(&mut table, "any-m-gold", ("-", 0), &["x-ai-eg-model=m", "X-Tier=gold"]);
-    add(&mut table, "wide", ("*.x.com", 0), &["x-ai-eg-model=w"]);
-    add(&mut table, "narrow", ("*.a.x.com", 0), &["x-ai-eg-model=w"]);
-    add(&mut table, "exact", ("b.a.x.com", 0), &["x-ai-eg-model=w"]);
-    add(&mut table, "exact-other", ("b.a.x.com", 1), &["x-ai-eg-model=w", "x-tier=gold"]);
+    add(&mut table, "any", "-", 0, &[]);
+    add(&mut table, "any-m", "-", 0, &["x-ai-eg-model=m"]);
+    add(&mut table, "any-pattern", "-", 0, &["x-ai-eg-model~m.*"]);
+    add(&mut table, "any-m-gold", "-", 0, &["x-ai-eg-model=m", "X-Tier=gold"]);
+    add(&mut table, "wide", "*.x.com", 0, &["x-ai-eg-model=w"]);
+    add(&mut table, "narrow", "*.a.x.com", 0, &["x-ai-eg-model=w"]);
+    add(&mut table, "exact", "b.a.x.com", 0, &["x-ai-eg-model=w"]);
+    add(&mut table, "exact-other", "b.a.x.com", 1, &["x-ai-eg-model=w", "x-tier=gold"]);
     table.build()
 }
 
@@ -118,9 +118,9 @@ fn a_lookup_among_20_000_routes_checks_one_entry() {
     for number in 0..20_000 {
         let model = format!("x-ai-eg-model=m{number}");
         let host = format!("h{}.example.com", number % 7);
-        add(&mut table, &format!("r{number}"), (&host, 0), &[&model]);
+        add(&mut table, &format!("r{number}"), &host, 0, &[&model]);
     }
-    add(&mut table, "rest", ("-", 0), &[]);
+    add(&mut table, "rest", "-", 0, &[]);
     let table = table.build();
     let headers = HeaderMap::new();
     for (host, model, want) in [("h2.example.com", "m19999", "rest"), ("h0.example.com", "m19999", "r19999")]

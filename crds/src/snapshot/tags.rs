@@ -33,7 +33,10 @@ impl Tags {
             let sent = header.as_ref().and_then(|name| headers.get(name)).filter(|sent| !sent.is_empty());
             let from_header = sent.map(|sent| String::from_utf8_lossy(sent.as_bytes()));
             let Some(value) = from_header.as_deref().or(value.as_deref()) else { continue };
-            text.extend([if text.is_empty() { "{\"" } else { ",\"" }, name, "\":\""]);
+            text.push(if text.is_empty() { '{' } else { ',' });
+            text.push('"');
+            text.push_str(name);
+            text.push_str("\":\"");
             let chars = value[..value.floor_char_boundary(MAX_VALUE_BYTES)].chars();
             text.extend(chars.map(|c| if c.is_control() || "\"\\".contains(c) { '_' } else { c }));
             text.push('"');

@@ -9,11 +9,11 @@ use super::{Consumer, Forbidden, Issuer, ListenerId, ResourceName, Snapshot};
 #[derive(Debug, Default)]
 pub struct TenantTable {
     pub(crate) routes: HashSet<ResourceName>,
-    /// By [`Issuer::name`].
+    /// The [`Issuer::name`] of each issuer that a tenant defines.
     pub(crate) issuers: HashSet<String>,
     /// The tenants that have a Consumer, even an invalid one.
     pub(crate) with_consumers: HashSet<String>,
-    /// By listener, those of `with_consumers` that its `allowedRoutes` accept.
+    /// For each listener, the tenants in `with_consumers` that its `allowedRoutes` accept.
     pub(crate) admitted: Vec<HashSet<String>>,
 }
 
@@ -54,10 +54,14 @@ impl TenantTable {
 
     /// A tenant's Consumer may use the tenant's routes, and the platform's routes on listeners that accept the tenant.
     pub fn check(&self, consumer: &Consumer, scope: RequestScope<'_>) -> Result<(), Forbidden> {
+        if !consumer.is_tenant {
+            return Ok(());
+        }
+
         let namespace = &consumer.name.namespace;
         match self.tenant_route(scope) {
-            _ if !consumer.is_tenant => Ok(()),
-            Some(route) => (route.namespace == *namespace).then_some(()).ok_or(Forbidden::Route),
+            Some(route) if route.namespace == *namespace => Ok(()),
+            Some(_) => Err(Forbidden::Route),
             None if self.admitted_at(scope).is_some_and(|tenants| tenants.contains(namespace)) => Ok(()),
             None => Err(Forbidden::Gateway),
         }

@@ -45,8 +45,8 @@ impl AudioFormat {
         if self != Self::Wav {
             return Bytes::new();
         }
-        let data = u32::try_from(tokens * TOKEN_MS).unwrap_or(u32::MAX / BYTES_PER_SECOND)
-            * (BYTES_PER_SECOND / 1_000);
+        let length_ms = u32::try_from(tokens * TOKEN_MS).unwrap_or(u32::MAX / BYTES_PER_SECOND);
+        let data = length_ms * (BYTES_PER_SECOND / 1_000);
         // PCM format and one channel, then bytes per sample and bits per sample.
         let format = 0x0001_0001_u32;
         let sample = (16 << 16) | SAMPLE_BYTES;
@@ -76,6 +76,7 @@ impl AudioFormat {
             return Bytes::from(frame.repeat(frames));
         }
         let samples = tokens * TOKEN_MS * u64::from(RATE_HZ) / 1_000;
+        // A sawtooth wave with a period of 120 samples, which is 200 Hz.
         let sample = |at: u64| i16::try_from(at % 120).unwrap_or(0) * 50 - 3_000;
         Bytes::from((0..samples).flat_map(|at| sample(at).to_le_bytes()).collect::<Vec<u8>>())
     }
@@ -83,9 +84,9 @@ impl AudioFormat {
 
 /// Estimates a recording's duration from its size, using the byte rate in its WAV header or else a typical rate.
 pub(crate) fn length_ms(recording: &[u8]) -> u64 {
-    let number =
-        |at: usize| recording.get(at..at + 4).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);
-    let bytes_per_second = match number(28) {
+    // A WAV header has the byte rate at offset 28.
+    let rate_bytes = recording.get(28..32).and_then(|bytes| bytes.try_into().ok());
+    let bytes_per_second = match rate_bytes.map(u32::from_le_bytes) {
         Some(rate) if recording.starts_with(b"RIFF") && rate > 0 => u64::from(rate),
         Some(_) | None => COMPRESSED_BYTES_PER_SECOND,
     };

@@ -77,15 +77,15 @@ impl AwsKey {
 fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Vec<&str>)> {
     let rest = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?;
     let field = |name: &str| rest.split(", ").find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
-    Some((field("Credential")?.split('/').collect(), field("SignedHeaders")?.split(';').collect()))
+    let credential = field("Credential")?.split('/').collect();
+    let signed_headers = field("SignedHeaders")?.split(';').collect();
+    Some((credential, signed_headers))
 }
 
 fn read_date(text: &str) -> Option<Timestamp> {
-    jiff::civil::DateTime::strptime("%Y%m%dT%H%M%SZ", text)
-        .ok()?
-        .to_zoned(jiff::tz::TimeZone::UTC)
-        .ok()
-        .map(|at| at.timestamp())
+    let civil = jiff::civil::DateTime::strptime("%Y%m%dT%H%M%SZ", text).ok()?;
+    let utc = civil.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
+    Some(utc.timestamp())
 }
 
 fn forbidden(message: &str) -> ApiError {

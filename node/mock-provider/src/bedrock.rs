@@ -101,10 +101,10 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     request.output_cap = optional_count(config, "maxTokens")?;
     request.stop_sequences = strings(config, "stopSequences")?;
     let schema = body["outputConfig"]["textFormat"]["structure"]["jsonSchema"]["schema"].as_str();
-    request.schema = schema
-        .map(serde_json::from_str)
-        .transpose()
-        .map_err(|_| ApiError::field("outputConfig", "a schema as a JSON-encoded string"))?;
+    if let Some(schema) = schema {
+        let invalid = |_| ApiError::field("outputConfig", "a schema as a JSON-encoded string");
+        request.schema = Some(serde_json::from_str(schema).map_err(invalid)?);
+    }
     let thinking = &body["additionalModelRequestFields"]["thinking"];
     request.reasoning = match (thinking["type"].as_str(), thinking["budget_tokens"].as_u64()) {
         (Some("enabled"), Some(budget)) => budget.min(THINKING_TOKENS),

@@ -128,8 +128,10 @@ fn cohere(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     Ok(json_reply(&response, sum))
 }
 
+/// Returns the vector of a text, and its token count.
 fn embed(context: &HandlerContext<'_>, text: &str, dimensions: Option<u64>) -> (Vec<f32>, u64) {
-    (vector(context, &Value::from(text), dimensions.unwrap_or(DEFAULT_DIMENSIONS)), tokens::count(text))
+    let dimensions = dimensions.unwrap_or(DEFAULT_DIMENSIONS);
+    (vector(context, &Value::from(text), dimensions), tokens::count(text))
 }
 
 fn content(request: &Value) -> Result<&str, ApiError> {
@@ -138,10 +140,11 @@ fn content(request: &Value) -> Result<&str, ApiError> {
 }
 
 fn bounded_list<'a>(body: &'a Value, param: &'static str, max: usize) -> Result<&'a [Value], ApiError> {
-    match list(body, param)? {
-        items if items.len() <= max => Ok(items),
-        _ => Err(ApiError::field(param, &format!("at most {max}"))),
+    let items = list(body, param)?;
+    if items.len() > max {
+        return Err(ApiError::field(param, &format!("at most {max}")));
     }
+    Ok(items)
 }
 
 fn json_reply(response: &Value, input: u64) -> Reply {

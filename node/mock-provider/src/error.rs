@@ -45,6 +45,15 @@ impl ApiError {
         }
     }
 
+    /// The `code` in OpenAI's format, in which a 429 always has one.
+    fn openai_code(&self) -> Option<&str> {
+        match &self.code {
+            Some(code) => Some(code),
+            None if self.status == StatusCode::TOO_MANY_REQUESTS => Some("rate_limit_exceeded"),
+            None => None,
+        }
+    }
+
     pub(crate) fn body(&self, dialect: Dialect, request_id: &str) -> Bytes {
         let status = self.status.as_u16();
         let body = match dialect {
@@ -52,7 +61,7 @@ impl ApiError {
                 "message": self.message,
                 "type": openai_type(status, self.code.as_deref()),
                 "param": self.param,
-                "code": self.code.as_deref().or((status == 429).then_some("rate_limit_exceeded")),
+                "code": self.openai_code(),
             }}),
             Dialect::Anthropic => json!({
                 "type": "error",

@@ -67,7 +67,7 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     let mut open_calls = 0;
     for content in list(body, "contents")? {
         request.prompt.add_fixed(MESSAGE_TOKENS);
-        read_content(&mut request, (context.model, content), &mut open_calls)?;
+        read_content(&mut request, context.model, content, &mut open_calls)?;
     }
     request.prompt.add_fixed(PRIMING_TOKENS);
     let config = &body["generationConfig"];
@@ -92,7 +92,8 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
 /// `open_calls` is the number of function calls in the previous content, which all need a response.
 fn read_content(
     request: &mut ModelRequest,
-    (model, content): (&str, &Value),
+    model: &str,
+    content: &Value,
     open_calls: &mut usize,
 ) -> Result<(), ApiError> {
     let parts = list(content, "parts")?;

@@ -41,7 +41,8 @@ impl HiddenWork {
             return ToolUsage::default();
         };
         let at_most = |wanted: u64, limit: &Value| limit.as_u64().map_or(wanted, |limit| limit.min(wanted));
-        let uses = at_most(at_most(self.tool_uses, &tool["max_uses"]), &body["max_tool_calls"]);
+        let uses = at_most(self.tool_uses, &tool["max_uses"]);
+        let uses = at_most(uses, &body["max_tool_calls"]);
         ToolUsage {
             input_tokens: uses * at_most(self.tool_tokens, &tool["max_content_tokens"]),
             searches: if is_a(tool, "web_search") { uses } else { 0 },

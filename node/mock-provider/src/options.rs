@@ -215,9 +215,10 @@ impl From<&Options> for Behaviour {
                 ..DEFAULT_GENERATION
             },
             latency: options.latency,
-            token_interval: match options.rate {
-                rate if rate > 0.0 => Duration::from_secs_f64(1.0 / rate),
-                _ => Duration::ZERO,
+            token_interval: if options.rate > 0.0 {
+                Duration::from_secs_f64(1.0 / options.rate)
+            } else {
+                Duration::ZERO
             },
             script: options.fail.clone(),
             rate_limit: options.rate_limit,

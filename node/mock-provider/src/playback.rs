@@ -84,8 +84,10 @@ impl Playback {
         config.tracker.record_output(usage);
         let first = body.slice(..body.len() / 2);
         let second = body.slice(body.len() / 2..);
-        let frames: Arc<[Frame]> =
-            [first, second].map(|bytes| Frame { bytes, token_count: TokenCount::Zero }).into();
+        let frames: Arc<[Frame]> = Arc::new([
+            Frame { bytes: first, token_count: TokenCount::Zero },
+            Frame { bytes: second, token_count: TokenCount::Zero },
+        ]);
         let fault = config.fault.map(|fault| (1, fault.kind));
         Self::new(frames, fault, Bytes::new(), config)
     }

@@ -179,9 +179,11 @@ impl RequestTracker {
         if self.state == State::Streaming {
             self.counts.open_streams.fetch_sub(1, Relaxed);
         }
-        if std::mem::replace(&mut self.state, State::Ended) == State::Ended {
+        if self.state == State::Ended {
             return;
         }
+        self.state = State::Ended;
+
         let counter = match outcome {
             Outcome::Completed => &self.counts.completed,
             Outcome::Failed => &self.counts.failed,

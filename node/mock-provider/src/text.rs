@@ -32,9 +32,11 @@ pub(crate) fn mix(a: u64, b: u64) -> u64 {
 
 /// The FNV-1a hash. Unlike the standard hasher, it is stable across builds and machines.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
-    bytes
-        .iter()
-        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    for byte in bytes {
+        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    }
+    hash
 }
 
 /// Generates `tokens` tokens of filler text. A token is a word with its leading space, or a period.

@@ -36,8 +36,13 @@ pub(crate) fn split(text: &str) -> Vec<String> {
     if let Some(last) = ends.last_mut() {
         *last = text.len();
     }
+    let mut tokens = Vec::with_capacity(ends.len());
     let mut start = 0;
-    ends.into_iter().map(|end| text[std::mem::replace(&mut start, end)..end].to_owned()).collect()
+    for end in ends {
+        tokens.push(text[start..end].to_owned());
+        start = end;
+    }
+    tokens
 }
 
 /// A prompt's token count, and the rolling hash of its prefix at the end of each block.

@@ -18,8 +18,11 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let mut prompt = Prompt::new(context.model);
     prompt.add_text(&body["state"].to_string());
     prompt.add_text(&body["questions"].to_string());
-    let answers = questions.iter().map(|(name, question)| Ok((name.clone(), answer(question)?)));
-    let answers = Value::Object(answers.collect::<Result<Map<_, _>, ApiError>>()?);
+    let mut answers = Map::new();
+    for (name, question) in questions {
+        answers.insert(name.clone(), answer(question)?);
+    }
+    let answers = Value::Object(answers);
     let usage = Usage { input: prompt.tokens(), output: count(&answers.to_string()), ..Usage::default() };
     let response = json!({
         "model": context.model,

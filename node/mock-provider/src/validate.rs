@@ -14,6 +14,7 @@ const VERSIONS: [&str; 2] = ["2023-06-01", "2026-10-21"];
 /// Sampling parameters that the newer version has removed.
 const REMOVED_PARAMS: [&str; 3] = ["temperature", "top_p", "top_k"];
 
+/// Checks the API key and, for Anthropic, the `anthropic-version` header.
 pub(crate) fn check(
     auth: Authentication,
     route: &Route,
@@ -49,7 +50,7 @@ pub(crate) fn check(
 
 /// Rejects the sampling parameters that Anthropic's newer API version has removed.
 pub(crate) fn check_sampling(headers: &HeaderMap, body: &Value) -> Result<(), ApiError> {
-    let version = VERSIONS[1];
+    let [_, version] = VERSIONS;
     if header_value(headers, "anthropic-version") == Some(version)
         && let Some(name) = REMOVED_PARAMS.iter().find(|name| body.get(**name).is_some())
     {

@@ -92,9 +92,11 @@ pub(in crate::compile) fn prepare(
     let mut keys = Vec::new();
     for (position, key) in api_keys.iter().enumerate() {
         let ApiKey { name, secret_ref, hash, not_after, limited_to } = key;
-        let value = (hash.as_deref(), secret_ref.as_ref());
+
         let field = format!("spec.apiKeys[{position}]");
-        let Some(digest) = key_values::digest(index, (loaded, &field), value, problems) else { continue };
+        let digest =
+            key_values::digest(index, loaded, &field, hash.as_deref(), secret_ref.as_ref(), problems);
+        let Some(digest) = digest else { continue };
 
         let allowlist = allowed(loaded, &field, limited_to, problems);
         let record = KeyRecord {
@@ -182,7 +184,7 @@ impl Prepared {
         }
 
         if let Some(Subject { issuer, name }) = self.certificate
-            && let Err(DuplicateCredential { owner }) = table.add_subject((&issuer, &name), &self.consumer)
+            && let Err(DuplicateCredential { owner }) = table.add_subject(&issuer, &name, &self.consumer)
         {
             let expected = format!("a unique name (this certificate already belongs to {owner})");
             problems.push(loaded.problem("spec.certificate.name", excerpt(&name), expected));
@@ -195,7 +197,7 @@ impl Prepared {
                 "the issuer of a JWT provider in a SecurityPolicy (no route accepts tokens from this issuer)";
             problems.push(loaded.problem("spec.jwt.issuer", excerpt(issuer), expected));
         }
-        if let Err(DuplicateCredential { owner }) = table.add_subject((issuer, subject), &self.consumer) {
+        if let Err(DuplicateCredential { owner }) = table.add_subject(issuer, subject, &self.consumer) {
             let expected = format!("a unique subject (this subject already belongs to {owner})");
             problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
             taken.push(Credential::Subject(Box::new(Subject {
@@ -255,7 +257,7 @@ pub(super) fn concurrency_limits(
             reservation_mode: ReservationMode::Concurrency,
             ..budgets::with_defaults(loaded, budget, None)
         };
-        budgets::add((loaded, "spec.limitedTo"), compiled, (&mut budgets, problems));
+        budgets::add(loaded, "spec.limitedTo", compiled, &mut budgets, problems);
     }
     budgets
 }

@@ -56,7 +56,7 @@ pub(super) fn read(
 
     let api_key = spec.api_key_ref.as_ref().map(|reference| {
         let field = format!("spec.rules[{rule}].service.apiKeyRef");
-        let key = key_values::local_secret(context.index, (loaded, &field), reference, problems);
+        let key = key_values::local_secret(context.index, loaded, &field, reference, problems);
         key.filter(|key| HeaderValue::from_str(key.expose().trim()).is_ok())
             .ok_or_else(|| invalid(".apiKeyRef", "a key that is a valid HTTP header value"))
     });
@@ -117,10 +117,10 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
             threshold: f64::from(threshold.unwrap_or(DEFAULT_THRESHOLD_PERCENT)) / 100.0,
         },
         ServiceApi::Bedrock => {
-            let both = identifier.clone().zip(version.clone());
-            let (identifier, version) =
-                both.ok_or_else(|| invalid("", "guardrailIdentifier and guardrailVersion"))?;
-            Protocol::Bedrock { identifier, version }
+            let (Some(identifier), Some(version)) = (identifier, version) else {
+                return Err(invalid("", "guardrailIdentifier and guardrailVersion"));
+            };
+            Protocol::Bedrock { identifier: identifier.clone(), version: version.clone() }
         }
         ServiceApi::Moderation => Protocol::Moderation {
             model: model.as_deref().unwrap_or("omni-moderation-latest").to_owned(),

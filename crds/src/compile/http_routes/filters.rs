@@ -27,7 +27,8 @@ impl Filters {
     /// Returns `None` if a filter is invalid or unsupported. Requests must not be proxied without it.
     pub(super) fn read(
         loaded: &Loaded,
-        (path, filters): (&str, &[HttpRouteFilter]),
+        path: &str,
+        filters: &[HttpRouteFilter],
         problems: &mut Vec<Problem>,
     ) -> Option<Self> {
         let mut compiled = Self::default();

@@ -24,17 +24,17 @@ pub(super) fn headers(
     index: &Index<'_>,
     backend: Option<&Loaded>,
 ) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
-    let name = backend.and_then(|backend| {
-        let name = backend.metadata().annotations.get(MCP_HEADERS_ANNOTATION)?;
-        Some(ResourceName::new(backend.name.namespace.as_str(), name.as_str()))
-    });
-    let Some(name) = name else { return Ok(Vec::new()) };
+    let Some(backend) = backend else { return Ok(Vec::new()) };
+    let Some(name) = backend.metadata().annotations.get(MCP_HEADERS_ANNOTATION) else {
+        return Ok(Vec::new());
+    };
+    let name = ResourceName::new(backend.name.namespace.as_str(), name.as_str());
     let secret = index.secret(&name)?;
     let header = |key: &str| {
         let text = certificates::text(secret, key, &mut Vec::new())?;
-        let header = HeaderName::try_from(key).ok().zip(HeaderValue::from_str(text.expose()).ok());
-        let (header, mut value) =
-            header.ok_or_else(|| format!("a valid header in key {key} of Secret {name}"))?;
+        let invalid = || format!("a valid header in key {key} of Secret {name}");
+        let header = HeaderName::try_from(key).map_err(|_| invalid())?;
+        let mut value = HeaderValue::from_str(text.expose()).map_err(|_| invalid())?;
         value.set_sensitive(true);
         Ok((header, value))
     };

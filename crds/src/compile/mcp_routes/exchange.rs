@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::compile::endpoints::Upstream;
+use crate::compile::grants::Referrer;
 use crate::compile::index::Index;
 use crate::compile::{aws, certificates};
 use crate::load::Loaded;
@@ -20,7 +21,8 @@ const DEFAULT_LIFETIME_S: u32 = 300;
 /// Compiles the OAuth token exchange (RFC 8693) for an MCP server.
 pub(super) fn read(
     index: &Index<'_>,
-    (loaded, spec): (&Loaded, &McpRouteSpec),
+    loaded: &Loaded,
+    spec: &McpRouteSpec,
     exchange: &McpTokenExchange,
 ) -> Result<TokenExchange, FieldError> {
     let path = ".securityPolicy.tokenExchange";
@@ -40,7 +42,7 @@ pub(super) fn read(
         cache,
     } = exchange;
     let secret = |field: &str, reference: &SecretReference, key: &str| -> Result<Sensitive, FieldError> {
-        let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
+        let from = Referrer::new(AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
         let found = certificates::secret(index, from, reference);
         let text = found.and_then(|found| certificates::text(found, key, &mut Vec::new()));
         text.map_err(|expected| {
@@ -93,7 +95,8 @@ pub(super) fn read(
 pub(super) fn aws_signing(
     index: &Index<'_>,
     loaded: &Loaded,
-    (credentials, upstream): (&McpAwsCredentials, &Upstream),
+    credentials: &McpAwsCredentials,
+    upstream: &Upstream,
 ) -> Result<Aws, FieldError> {
     let McpAwsCredentials { region, service, credentials_file, .. } = credentials;
     let path = ".securityPolicy.awsCredentials";

@@ -8,10 +8,11 @@ mod servers;
 
 use std::sync::Arc;
 
-use super::attach::{AttachedParent, AttachedRoute};
+use super::attach::AttachedRoute;
 use super::http_routes::{Context, HttpTableBuilder};
 use super::rules::read_header;
 use super::security;
+use crate::ResourceName;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{McpOauth, McpRouteSpec};
 use crate::snapshot::{
@@ -39,20 +40,29 @@ struct RouteSettings<'a> {
     access: Option<Access>,
 }
 
+/// The listeners of one Gateway at which a route has the same access policy.
+struct ListenerGroup<'a> {
+    gateway: &'a ResourceName,
+    access: Option<Arc<Access>>,
+    attachments: Arc<[Attachment]>,
+}
+
 /// Compiles a route. The route is not served if one of its access checks cannot be enforced.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, McpRouteSpec>,
-    (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
+    table: &mut TableBuilder,
+    http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
 ) {
     let Some(settings) = read(context, route, problems) else { return };
     for parent in &route.parents {
         for (inherited, attachments) in
-            context.access_policies.group_by_policy((&route.loaded.name, None), parent)
+            context.access_policies.group_by_policy(&route.loaded.name, None, parent)
         {
             let access = effective_access(route.spec, settings.access.clone(), inherited);
-            add_entries(context, (route, parent), (&settings, access, &attachments), (table, http), problems);
+            let group = ListenerGroup { gateway: &parent.gateway.name, access, attachments };
+            add_entries(context, route, &settings, group, table, http, problems);
         }
     }
 }
@@ -84,7 +94,7 @@ fn read<'a>(
     }
     let policy = spec.security_policy.as_ref();
     let access = policy
-        .map(|policy| security::oauth::access((context.index, context.upstreams), loaded, policy, problems));
+        .map(|policy| security::oauth::access(context.index, context.upstreams, loaded, policy, problems));
     let authorization = policy.and_then(|policy| policy.authorization.as_ref());
     let authorization = authorization.map(|rules| permissions::authorization(loaded, rules, problems));
     let selector = spec.backend_selector.as_ref();
@@ -110,22 +120,25 @@ fn read<'a>(
     })
 }
 
-/// Adds the route's rules and paths for the listeners in `attachments`, which share one access policy.
+/// Adds the route's rules and paths for one group of listeners.
 fn add_entries(
     context: &Context<'_, '_>,
-    (route, parent): (&AttachedRoute<'_, McpRouteSpec>, &AttachedParent<'_>),
-    (settings, access, attachments): (&RouteSettings<'_>, Option<Arc<Access>>, &Arc<[Attachment]>),
-    (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
+    route: &AttachedRoute<'_, McpRouteSpec>,
+    settings: &RouteSettings<'_>,
+    group: ListenerGroup<'_>,
+    table: &mut TableBuilder,
+    http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
 ) {
     let loaded = route.loaded;
+    let ListenerGroup { gateway, access, attachments } = group;
     let RouteSettings { path, conditions, selector, authorization, oauth, access: _ } = settings;
     let tags = super::tags::read(loaded, problems);
     let mut rule = |candidates: Vec<Candidate>, name: Option<String>, access: Option<Arc<Access>>| {
         let rule = Arc::new(Rule {
             route: loaded.name.clone(),
             name,
-            gateway: parent.gateway.name.clone(),
+            gateway: gateway.clone(),
             models: Vec::new(),
             any_model: false,
             access,
@@ -181,7 +194,7 @@ fn add_entries(
         let headers = if matches!(target, McpEndpoint::Servers(_)) { conditions.clone() } else { Vec::new() };
         let matches =
             HttpMatch { path: PathCondition::Exact(path), method: None, headers, query: Vec::new() };
-        http.add((matches, http_rule(rule, target), Arc::clone(attachments)));
+        http.add((matches, http_rule(rule, target), Arc::clone(&attachments)));
     }
 }
 

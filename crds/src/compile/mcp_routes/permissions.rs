@@ -18,7 +18,8 @@ pub(super) fn backend_selector(
     let BackendSelector { default_action, rules } = selector;
     let mut compiled = Vec::new();
     for (i, SelectorRule { cel, action }) in rules.iter().enumerate() {
-        let condition = condition(loaded, (&format!("spec.backendSelector.rules[{i}]"), cel), problems)?;
+        let condition =
+            condition(loaded, &format!("spec.backendSelector.rules[{i}]"), cel.as_deref(), problems)?;
         let verdict = verdict(*action, Verdict::Allow);
         compiled.push(McpRule { scopes: vec![], claims: vec![], tools: vec![], condition, verdict });
     }
@@ -35,7 +36,7 @@ pub(super) fn authorization(
     let mut compiled = Vec::new();
     for (i, McpRuleSpec { source, target, cel, action }) in rules.iter().enumerate() {
         let path = format!("spec.securityPolicy.authorization.rules[{i}]");
-        let condition = condition(loaded, (&path, cel), problems)?;
+        let condition = condition(loaded, &path, cel.as_deref(), problems)?;
         let token = source.as_ref().map(|source| &source.jwt);
         let claims = token
             .and_then(|token| token.claims.as_ref())
@@ -65,7 +66,8 @@ fn verdict(spec: Option<ActionSpec>, default: Verdict) -> Verdict {
 
 fn condition(
     loaded: &Loaded,
-    (path, cel): (&str, &Option<String>),
+    path: &str,
+    cel: Option<&str>,
     problems: &mut Vec<Problem>,
 ) -> Result<Option<McpCondition>, InvalidRule> {
     let Some(text) = cel else { return Ok(None) };

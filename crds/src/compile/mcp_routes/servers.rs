@@ -4,9 +4,10 @@ use http::HeaderName;
 use regex::Regex;
 
 use super::{annotations, exchange};
+use crate::compile::certificates;
+use crate::compile::grants::{self, Referrer};
 use crate::compile::http_routes::{Context, HttpTableBuilder};
 use crate::compile::index::Index;
-use crate::compile::{certificates, grants};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt, report_once};
 use crate::resources::{
@@ -37,7 +38,7 @@ pub(super) fn compile(
     let mut servers: Vec<ServerEntry> = Vec::new();
     for (i, reference) in spec.backend_refs.iter().enumerate() {
         let path = format!("spec.backendRefs[{i}]");
-        match read_server(context, loaded, (spec, reference), http) {
+        match read_server(context, loaded, spec, reference, http) {
             Ok(server) => servers.push(server),
             Err(FieldError { field, value, expected }) => {
                 report_once(problems, loaded.problem(&format!("{path}{field}"), value, expected));
@@ -59,7 +60,8 @@ pub(super) fn compile(
 fn read_server(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    (spec, reference): (&McpRouteSpec, &McpBackendRef),
+    spec: &McpRouteSpec,
+    reference: &McpBackendRef,
     http: &mut HttpTableBuilder,
 ) -> Result<ServerEntry, FieldError> {
     let McpBackendRef {
@@ -79,8 +81,9 @@ fn read_server(
     let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
     let group = group.as_deref().unwrap_or_default();
     let kind = kind.as_deref().unwrap_or("Service");
-    let upstream = grants::check(context.index, (AI_GROUP, "MCPRoute", own_ns), (group, kind), &target)
-        .and_then(|()| context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded)))
+    let from = Referrer::new(AI_GROUP, "MCPRoute", own_ns);
+    let upstream = grants::check(context.index, from, group, kind, &target)
+        .and_then(|()| context.upstreams.resolve_mcp(group, kind, &target, *port, loaded))
         .map_err(|expected| FieldError::new(".name", excerpt(name), expected))?;
 
     let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
@@ -89,7 +92,7 @@ fn read_server(
         None => id,
     };
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
-    let aws = aws.map(|aws| exchange::aws_signing(context.index, loaded, (aws, &upstream))).transpose()?;
+    let aws = aws.map(|aws| exchange::aws_signing(context.index, loaded, aws, &upstream)).transpose()?;
     // A different signing region needs a separate backend.
     let id = match &aws {
         Some(aws) => format!("{id}@{}", aws.region),
@@ -108,7 +111,7 @@ fn read_server(
     let key = security_policy.as_ref().and_then(|McpBackendSecurity { api_key, .. }| api_key.as_ref());
     let key = key.map(|key| read_key(context.index, loaded, key));
     let exchange = security_policy.as_ref().and_then(|policy| policy.token_exchange.as_ref());
-    let exchange = exchange.map(|exchange| exchange::read(context.index, (loaded, spec), exchange));
+    let exchange = exchange.map(|exchange| exchange::read(context.index, loaded, spec, exchange));
 
     let backend = if kind == "Backend" { context.index.backends.find(&target) } else { None };
     let backend = backend.map(|backend| backend.loaded);
@@ -147,7 +150,7 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
     let key_field = |field: &str| format!(".securityPolicy.apiKey.{field}");
     let value = match (secret_ref, inline) {
         (Some(reference), _) => {
-            let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
+            let from = Referrer::new(AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
             let error =
                 |expected| FieldError::new(key_field("secretRef"), excerpt(&reference.name), expected);
             let found = certificates::secret(index, from, reference).map_err(error)?;

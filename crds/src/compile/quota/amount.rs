@@ -6,9 +6,12 @@ use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
 /// Parses an amount in the given unit. An error describes what was expected.
 pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
     if *unit == Unit::Cost {
-        return parse_usd(&in_usd(text)?)
-            .map_err(|error| error.to_string().trim_start_matches("expected ").to_owned())
-            .map_err(|message| message.split(", not ").next().unwrap_or_default().to_owned());
+        return parse_usd(&in_usd(text)?).map_err(|error| {
+            // The message is "expected X, not Y", and the caller needs only X.
+            let message = error.to_string();
+            let rest = message.trim_start_matches("expected ");
+            rest.split(", not ").next().unwrap_or_default().to_owned()
+        });
     }
     if is_money(text) {
         return Err("an integer (an amount of money requires unit: cost)".to_owned());
@@ -16,7 +19,7 @@ pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
     count(&without_groups(text, &[',', '_']).unwrap_or_else(|| text.to_owned()))
 }
 
-/// Whether an amount has a currency. Any counts, so that a wrong one is reported instead of a missing unit.
+/// Whether an amount has a currency. Any currency counts, so that a wrong one is not reported as a missing unit.
 pub(crate) fn is_money(text: &str) -> bool {
     let is_code = |word: &str| word.len() == 3 && word.bytes().all(|byte| byte.is_ascii_uppercase());
     let mut words = text.split(|c: char| !c.is_alphabetic());

@@ -66,7 +66,7 @@ pub(super) fn compile(
             report_single_priority(context, loaded, &compiled, problems);
             let unpriced = unpriced(context, loaded, &compiled);
             let before = problems.len();
-            add((loaded, "spec"), compiled, (&mut budgets, problems));
+            add(loaded, "spec", compiled, &mut budgets, problems);
             if problems.len() == before {
                 problems.extend(unpriced);
             }
@@ -128,9 +128,11 @@ pub(in crate::compile) fn with_defaults(
 
 /// Validates a budget and adds it. `path` is its field in the resource.
 pub(in crate::compile) fn add(
-    (loaded, path): (&Loaded, &str),
+    loaded: &Loaded,
+    path: &str,
     compiled: CompiledBudget,
-    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+    budgets: &mut BudgetBuilder,
+    problems: &mut Vec<Problem>,
 ) {
     // Validation does not depend on the window boundaries, so any time will do.
     let checked = compiled.definition(Timestamp(0), 2).map(|budget| budget.check());
@@ -191,7 +193,7 @@ fn read(
         unit,
     };
     let reserved = read_reserved(reserved, &budget)?;
-    let overrides = overrides::read((context.index, loaded), overrides, &budget, reserved.values().sum())?;
+    let overrides = overrides::read(context.index, loaded, overrides, &budget, reserved.values().sum())?;
     let compiled = CompiledBudget {
         reserved,
         overrides: Arc::new(overrides),

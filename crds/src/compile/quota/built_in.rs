@@ -11,9 +11,14 @@ use crate::snapshot::PriceRows;
 /// Returns the rows of a vendor, or with `None` those that apply to all vendors.
 pub(super) fn rows(vendor: Option<Vendor>) -> &'static PriceRows {
     static ROWS: [OnceLock<PriceRows>; Vendor::ALL.len() + 1] = [const { OnceLock::new() }; _];
-    ROWS[vendor.map_or(0, |vendor| vendor as usize + 1)].get_or_init(|| {
-        let start = vendor
-            .map_or_else(|| r#"{"models""#.to_owned(), |vendor| format!(r#"{{"vendor":"{}""#, vendor.name()));
+    // Slot 0 holds the rows for all vendors.
+    let slot = vendor.map_or(0, |vendor| vendor as usize + 1);
+    ROWS[slot].get_or_init(|| {
+        // Each line is a JSON object. Its first field is the vendor, if it has one.
+        let start = match vendor {
+            Some(vendor) => format!(r#"{{"vendor":"{}""#, vendor.name()),
+            None => r#"{"models""#.to_owned(),
+        };
         let source = MODELS.lines().find_map(|line| line.strip_prefix("source ")).unwrap_or_default();
         let lines = RULES.lines().chain(MODELS.lines()).filter(|line| line.starts_with(&start));
         let rows = lines.flat_map(|line| {

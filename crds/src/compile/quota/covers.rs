@@ -10,7 +10,7 @@ use crate::problem::{Problem, excerpt};
 use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
 use crate::snapshot::MODEL_HEADER;
 
-/// Longer than the pauses of an agent that waits for a build or for its user.
+/// The default idle timeout of a session. It is longer than an agent's pauses while it waits for a build or its user.
 const DEFAULT_IDLE_MS: u64 = 3_600_000;
 
 /// Compiles `match` into the set of requests that a budget covers.
@@ -54,11 +54,14 @@ pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &
     for (name, pattern) in labels {
         matchers.push(matcher(Dimension::Label(name.clone()), own(pattern)));
     }
-    let lists = [(Dimension::Route, routes), (Dimension::Backend, backends)];
+
     if !models.is_empty() {
         matchers.push(matcher(Dimension::Model, models.iter().map(|model| model.to_string()).collect()));
     }
-    for (dimension, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+    for (dimension, names) in [(Dimension::Route, routes), (Dimension::Backend, backends)] {
+        if names.is_empty() {
+            continue;
+        }
         let patterns = names.iter().map(|name| qualified(namespace, name)).collect();
         matchers.push(matcher(dimension, patterns));
     }
@@ -138,10 +141,12 @@ fn report_unmatched(
             | Dimension::EndUser => continue,
         };
         for (i, pattern) in patterns.iter().enumerate() {
-            let is_known = names.map_or_else(
-                || context.consumers.has_match(dimension, pattern),
-                |names| names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name)),
-            );
+            let is_known = match names {
+                Some(names) => {
+                    names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name))
+                }
+                None => context.consumers.has_match(dimension, pattern),
+            };
             if is_known {
                 continue;
             }

@@ -15,7 +15,8 @@ use crate::resources::BudgetOverride;
 
 /// Compiles the overrides of `budget`, whose regional reserves total `reserved`. An error's field is below `spec`.
 pub(super) fn read(
-    (index, loaded): (&Index<'_>, &Loaded),
+    index: &Index<'_>,
+    loaded: &Loaded,
     specs: &[BudgetOverride],
     budget: &Budget,
     reserved: Amount,
@@ -31,7 +32,7 @@ pub(super) fn read(
         let named =
             bucket.iter().map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>().join(", ");
         let key =
-            key((index, loaded), spec, &budget.per).map_err(|expected| invalid("for", &named, expected))?;
+            key(index, loaded, spec, &budget.per).map_err(|expected| invalid("for", &named, expected))?;
         let read =
             |field, text: &str| amount::read(text, &budget.unit).map_err(|error| invalid(field, text, error));
         let limit = read("limit", limit_text)?;
@@ -69,11 +70,7 @@ fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
 }
 
 /// The key that requests with the override's values have. An error describes what was expected.
-fn key(
-    (index, loaded): (&Index<'_>, &Loaded),
-    spec: &BudgetOverride,
-    per: &[Dimension],
-) -> Result<Key, String> {
+fn key(index: &Index<'_>, loaded: &Loaded, spec: &BudgetOverride, per: &[Dimension]) -> Result<Key, String> {
     let value_of = |dimension: &Dimension| {
         let is_named =
             |name: &str| covers::parse_dimension(name).is_some_and(|named| named.is_same(dimension));

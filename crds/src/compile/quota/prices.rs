@@ -52,7 +52,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
             let backends = entry
                 .backends
                 .as_ref()
-                .map(|backends| backend_patterns(index, loaded, (i, backends), problems));
+                .map(|backends| backend_patterns(index, loaded, i, backends, problems));
             let version =
                 |content: &dyn Fn() -> String| format!("{}#{i}@{}", loaded.name, fingerprint(&content()));
             match read(entry, backends, *layer, version) {
@@ -168,7 +168,7 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
         tiers: long_input_tiers("", tiers)?,
     };
     prices.check().map_err(|error| invalid("", &error.to_string()))?;
-    let overrides = service_tiers.iter().enumerate().map(|tier| service_tier(&prices, tier));
+    let overrides = service_tiers.iter().enumerate().map(|(i, tier)| service_tier(&prices, i, tier));
     Ok(Price {
         version: String::new(),
         origin: match layer {
@@ -180,7 +180,11 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
             .as_ref()
             .map(|price| nano_usd(".perAudioMinute", price))
             .transpose()?,
-        off_peak: off_peak.iter().enumerate().map(off_peak_period).collect::<Result<_, _>>()?,
+        off_peak: off_peak
+            .iter()
+            .enumerate()
+            .map(|(i, period)| off_peak_period(i, period))
+            .collect::<Result<_, _>>()?,
         overrides: overrides.collect::<Result<_, _>>()?,
         prices,
     })
@@ -227,7 +231,7 @@ fn discount(entry: &PriceEntry) -> Result<Option<Factor>, FieldError> {
     factor.map(Some).ok_or_else(|| FieldError::new(".discountPercent", excerpt(text), "at most 100"))
 }
 
-fn off_peak_period((i, period): (usize, &OffPeakPeriod)) -> Result<OffPeak, FieldError> {
+fn off_peak_period(i: usize, period: &OffPeakPeriod) -> Result<OffPeak, FieldError> {
     let OffPeakPeriod { weekdays, from_hour, until_hour, factor: text } = period;
     let hours = *from_hour..*until_hour;
     let factor = nano_usd(&format!(".offPeak[{i}].factor"), text)?;
@@ -286,7 +290,8 @@ pub(super) fn fingerprint(content: &str) -> String {
 fn backend_patterns(
     index: &Index<'_>,
     loaded: &Loaded,
-    (i, backends): (usize, &[Pattern]),
+    i: usize,
+    backends: &[Pattern],
     problems: &mut Vec<Problem>,
 ) -> Vec<(String, String)> {
     let mut patterns = Vec::new();
@@ -317,7 +322,8 @@ fn searches(prices: Option<&CallPrices>) -> Result<SearchPrices, FieldError> {
 /// Compiles the price of a non-default service tier.
 fn service_tier(
     standard: &Prices,
-    (i, tier): (usize, &ServiceTier),
+    i: usize,
+    tier: &ServiceTier,
 ) -> Result<(TermValue, PriceOverride), FieldError> {
     let ServiceTier { name, factor, per_million_tokens, tiers } = tier;
     let path = format!(".serviceTiers[{i}]");

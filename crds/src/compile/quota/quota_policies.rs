@@ -13,7 +13,7 @@ use super::budgets::{add, with_defaults};
 use super::measures::{self, CostUnit};
 use super::selectors::{self, Selection};
 use crate::compile::context::Context;
-use crate::compile::grants;
+use crate::compile::grants::{self, Referrer};
 use crate::compile::index::Entry;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
@@ -64,11 +64,10 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             let backend =
                 ResourceName::new(target.namespace.as_deref().unwrap_or(own_namespace), &*target.name);
             let index = context.index;
-            let kind = (&*target.group, &*target.kind);
-            let found = grants::check(index, (AI_GROUP, "QuotaPolicy", own_namespace), kind, &backend)
-                .and_then(|()| {
-                    index.service_backends.find(&backend).ok_or_else(|| index.missing(&target.kind, &backend))
-                });
+            let from = Referrer::new(AI_GROUP, "QuotaPolicy", own_namespace);
+            let found = grants::check(index, from, &target.group, &target.kind, &backend).and_then(|()| {
+                index.service_backends.find(&backend).ok_or_else(|| index.missing(&target.kind, &backend))
+            });
             if let Err(expected) = found {
                 let field = format!("spec.targetRefs[{i}]");
                 problems.push(loaded.problem(&field, excerpt(&target.name), expected));
@@ -76,18 +75,18 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             }
             let scope = QuotaTarget { loaded, backend };
             let mut claim = |model: &str, path: &str, problems: &mut Vec<Problem>| {
-                claim(&mut owners, &scope, (model, path), problems)
+                claim(&mut owners, &scope, model, path, problems)
             };
             if let Some(quota) = service_quota
                 && claim(ALL_MODELS, "spec.serviceQuota", problems)
             {
-                add_service_quota(&scope, quota, (budgets, problems));
+                add_service_quota(&scope, quota, budgets, problems);
             }
             for (number, PerModelQuota { model_name, quota }) in per_model_quotas.iter().enumerate() {
                 let path = format!("spec.perModelQuotas[{number}]");
                 if claim(model_name, &format!("{path}.modelName"), problems) {
-                    report_unused_model(context, &scope, (&path, model_name), problems);
-                    add_model_quota(&scope, (&path, model_name, quota), (budgets, problems));
+                    report_unused_model(context, &scope, &path, model_name, problems);
+                    add_model_quota(&scope, &path, model_name, quota, budgets, problems);
                 }
             }
         }
@@ -98,7 +97,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
 fn claim(
     owners: &mut BTreeMap<(ResourceName, String), ResourceName>,
     scope: &QuotaTarget<'_>,
-    (model, path): (&str, &str),
+    model: &str,
+    path: &str,
     problems: &mut Vec<Problem>,
 ) -> bool {
     let key = (scope.backend.clone(), model.to_owned());
@@ -118,7 +118,8 @@ fn claim(
 fn report_unused_model(
     context: &Context<'_, '_>,
     scope: &QuotaTarget<'_>,
-    (path, model): (&str, &str),
+    path: &str,
+    model: &str,
     problems: &mut Vec<Problem>,
 ) {
     let requested = context.rules.iter().any(|rule| {
@@ -146,10 +147,11 @@ fn report_unused_model(
 fn add_service_quota(
     scope: &QuotaTarget<'_>,
     ServiceQuota { cost_expression, quota }: &ServiceQuota,
-    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+    budgets: &mut BudgetBuilder,
+    problems: &mut Vec<Problem>,
 ) {
     let path = "spec.serviceQuota";
-    let Some(unit) = cost_unit(scope, (path, cost_expression.as_deref()), problems) else { return };
+    let Some(unit) = cost_unit(scope, path, cost_expression.as_deref(), problems) else { return };
     let bucket = Bucket {
         path,
         name: "service".to_owned(),
@@ -160,17 +162,20 @@ fn add_service_quota(
         enforcement: Enforcement::Strict,
         alternatives: None,
     };
-    add((scope.loaded, path), bucket_budget(scope, bucket, problems), (budgets, problems));
+    add(scope.loaded, path, bucket_budget(scope, bucket, problems), budgets, problems);
 }
 
 fn add_model_quota(
     scope: &QuotaTarget<'_>,
-    (path, model, quota): (&str, &str, &ModelQuota),
-    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+    path: &str,
+    model: &str,
+    quota: &ModelQuota,
+    budgets: &mut BudgetBuilder,
+    problems: &mut Vec<Problem>,
 ) {
     let ModelQuota { cost_expression, mode: QuotaMode::Shared, default_bucket, bucket_rules } = quota;
     let path = format!("{path}.quota");
-    let Some(unit) = cost_unit(scope, (&path, cost_expression.as_deref()), problems) else { return };
+    let Some(unit) = cost_unit(scope, &path, cost_expression.as_deref(), problems) else { return };
     if default_bucket.is_none() && bucket_rules.is_empty() {
         problems.push(scope.loaded.problem(&path, "", "defaultBucket or bucketRules"));
     }
@@ -179,7 +184,7 @@ fn add_model_quota(
     let alternatives = several.then(|| budgets.next_alternative_group());
     let mut add_bucket = |bucket: Bucket<'_>, problems: &mut Vec<Problem>| {
         let path = bucket.path;
-        add((scope.loaded, path), bucket_budget(scope, bucket, problems), (&mut *budgets, problems));
+        add(scope.loaded, path, bucket_budget(scope, bucket, problems), &mut *budgets, problems);
     };
     if let Some(value) = default_bucket {
         let bucket = Bucket {
@@ -215,15 +220,18 @@ fn add_model_quota(
 
 fn cost_unit(
     scope: &QuotaTarget<'_>,
-    (path, expression): (&str, Option<&str>),
+    path: &str,
+    expression: Option<&str>,
     problems: &mut Vec<Problem>,
 ) -> Option<CostUnit> {
     let source = expression.unwrap_or(DEFAULT_EXPRESSION);
-    let read = measures::from_source(source);
-    read.map_err(|expected| {
-        problems.push(scope.loaded.problem(&format!("{path}.costExpression"), excerpt(source), expected));
-    })
-    .ok()
+    match measures::from_source(source) {
+        Ok(unit) => Some(unit),
+        Err(expected) => {
+            problems.push(scope.loaded.problem(&format!("{path}.costExpression"), excerpt(source), expected));
+            None
+        }
+    }
 }
 
 fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec<Problem>) -> CompiledBudget {

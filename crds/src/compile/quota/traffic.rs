@@ -73,7 +73,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
         }
         let max = spec.circuit_breaker.as_ref().and_then(|breaker| breaker.max_parallel_requests);
         if let Some(max) = max.filter(|max| *max > 0) {
-            concurrency_limit(loaded, (max, &claims), (budgets, problems));
+            concurrency_limit(loaded, max, &claims, budgets, problems);
         }
         report_retries(context, Entry { loaded, spec }, &claims, problems);
         for (place, rule) in rules(spec) {
@@ -173,8 +173,10 @@ fn unsupported_fields(json: &Value, path: &str) -> Vec<String> {
 /// Compiles `maxParallelRequests` into a concurrency budget per backend.
 fn concurrency_limit(
     loaded: &Loaded,
-    (max, claims): (Amount, &[&Claim]),
-    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+    max: Amount,
+    claims: &[&Claim],
+    budgets: &mut BudgetBuilder,
+    problems: &mut Vec<Problem>,
 ) {
     for Claim { label, rules, .. } in claims.iter().filter(|claimed| !claimed.rules.is_empty()) {
         let budget = Budget {
@@ -190,7 +192,7 @@ fn concurrency_limit(
         let rules = Some(rules.clone().into());
         let defaults = with_defaults(loaded, budget, None);
         let compiled = CompiledBudget { rules, reservation_mode: ReservationMode::Concurrency, ..defaults };
-        add((loaded, "spec.circuitBreaker"), compiled, (budgets, problems));
+        add(loaded, "spec.circuitBreaker", compiled, budgets, problems);
     }
 }
 
@@ -258,7 +260,7 @@ fn compile_rule(
         claims.iter().map(|claimed| (claimed.label.clone(), claimed.rules.clone())).collect()
     };
     for (label, rules) in claimed.into_iter().filter(|(_, rules)| !rules.is_empty()) {
-        let groups = match group_by_cost(context, (label, &rules), cost.as_ref()) {
+        let groups = match group_by_cost(context, &label, &rules, cost.as_ref()) {
             Ok(groups) => groups,
             Err(FieldError { field, value, expected }) => {
                 problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
@@ -271,7 +273,7 @@ fn compile_rule(
         }
         for group in groups {
             match rule_budget(rule, group) {
-                Ok(compiled) => add((loaded, path), compiled, (budgets, problems)),
+                Ok(compiled) => add(loaded, path, compiled, budgets, problems),
                 Err(expected) => problems.push(loaded.problem(&format!("{path}.cost"), "", expected)),
             }
         }
@@ -281,7 +283,8 @@ fn compile_rule(
 /// Groups the rules by their cost expression.
 fn group_by_cost(
     context: &Context<'_, '_>,
-    (label, rules): (String, &[usize]),
+    label: &str,
+    rules: &[usize],
     cost: Option<&RateLimitCost>,
 ) -> Result<Vec<CostGroup>, FieldError> {
     let mut by_source: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -290,7 +293,7 @@ fn group_by_cost(
     }
     let several = by_source.len() > 1;
     let group = |(source, rules): (String, Vec<usize>)| CostGroup {
-        label: if several { format!("{label}/{}", fingerprint(&source)) } else { label.clone() },
+        label: if several { format!("{label}/{}", fingerprint(&source)) } else { label.to_owned() },
         rules,
         source,
     };

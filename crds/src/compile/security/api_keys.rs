@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::{HeaderName, header};
 
 use crate::compile::certificates::{self, secret};
+use crate::compile::grants::Referrer;
 use crate::compile::index::Index;
 use crate::compile::tenants;
 use crate::load::Loaded;
@@ -27,7 +28,7 @@ pub(super) fn compile(
     problems: &mut Vec<Problem>,
 ) -> Option<ApiKeyAccess> {
     let ApiKeyAuth { credential_refs, extract_from, forward_client_id_header, sanitize } = auth;
-    let from = (ENVOY_GROUP, "SecurityPolicy", loaded.name.namespace.as_str());
+    let from = Referrer::new(ENVOY_GROUP, "SecurityPolicy", loaded.name.namespace.as_str());
     let mut clients = ConsumerTable::default();
     let mut seen: BTreeSet<&str> = BTreeSet::new();
     for (i, reference) in credential_refs.iter().enumerate() {

@@ -7,9 +7,10 @@ use std::time::Duration;
 use http::uri::PathAndQuery;
 use http::{HeaderName, StatusCode};
 
+use crate::compile::certificates;
 use crate::compile::endpoints::UpstreamResolver;
+use crate::compile::grants::{self, Referrer};
 use crate::compile::index::Index;
-use crate::compile::{certificates, grants};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::Untyped;
@@ -21,21 +22,23 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns `None` and reports a problem if the check cannot be enforced. `path` is the field of `spec` in `loaded`.
 pub(in crate::compile) fn compile(
-    context: (&Index<'_>, &UpstreamResolver<'_, '_>),
-    (loaded, path): (&Loaded, &str),
+    index: &Index<'_>,
+    upstreams: &UpstreamResolver<'_, '_>,
+    loaded: &Loaded,
+    path: &str,
     spec: &ExtAuthSpec,
     problems: &mut Vec<Problem>,
 ) -> Option<Arc<ExtAuth>> {
     let has_settings =
         [&spec.grpc, &spec.http].into_iter().flatten().any(|one| one.backend_settings.is_some());
-    let unsupported = [
-        (has_settings, "no backendSettings (the default connection settings apply)"),
-        (spec.include_route_metadata, "no includeRouteMetadata (routes have no Envoy metadata)"),
-    ];
-    problems.extend(
-        unsupported.iter().filter(|(is_set, _)| *is_set).map(|(_, text)| loaded.ignored(path, *text)),
-    );
-    let compiled = read(context, loaded, spec, problems);
+    if has_settings {
+        problems.push(loaded.ignored(path, "no backendSettings (the default connection settings apply)"));
+    }
+    if spec.include_route_metadata {
+        problems.push(loaded.ignored(path, "no includeRouteMetadata (routes have no Envoy metadata)"));
+    }
+
+    let compiled = read(index, upstreams, loaded, spec, problems);
     let report = |FieldError { field, value, expected }| {
         problems.push(loaded.problem(
             &format!("{path}{field}"),
@@ -55,7 +58,8 @@ pub(in crate::compile) fn backends(rules: &[Arc<Rule>]) -> impl Iterator<Item = 
 }
 
 fn read(
-    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
+    index: &Index<'_>,
+    upstreams: &UpstreamResolver<'_, '_>,
     loaded: &Loaded,
     spec: &ExtAuthSpec,
     problems: &mut Vec<Problem>,
@@ -77,7 +81,7 @@ fn read(
     let references = service.backend_ref.iter().chain(&service.backend_refs).filter(|one| one.weight > 0);
     let backends = references.enumerate().map(|(number, reference)| {
         let name = format!("extauth/{}/{}/{number}", loaded.kind.to_ascii_lowercase(), loaded.name.name);
-        let mut backend = backend((index, upstreams), loaded, (reference, name)).map_err(|expected| {
+        let mut backend = backend(index, upstreams, loaded, reference, name).map_err(|expected| {
             FieldError::new(format!("{field}.backendRefs"), excerpt(&reference.name), expected)
         })?;
         if spec.grpc.is_some() {
@@ -125,16 +129,19 @@ fn http_protocol(service: &ExtAuthService) -> Result<ExtAuthProtocol, FieldError
 }
 
 fn backend(
-    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
+    index: &Index<'_>,
+    upstreams: &UpstreamResolver<'_, '_>,
     loaded: &Loaded,
-    (reference, name): (&HttpBackendRef, String),
+    reference: &HttpBackendRef,
+    name: String,
 ) -> Result<Backend, String> {
     let namespace = loaded.name.namespace.as_str();
     let kind = (&*reference.group, &*reference.kind);
     let target = ResourceName::new(reference.namespace.as_deref().unwrap_or(namespace), &*reference.name);
-    grants::check(index, (loaded.group(), loaded.kind, namespace), kind, &target)?;
+    let from = Referrer::new(loaded.group(), loaded.kind, namespace);
+    grants::check(index, from, &reference.group, &reference.kind, &target)?;
     let upstream = match kind {
-        ("", "Service") => upstreams.resolve_service(&target, (reference.port, loaded)),
+        ("", "Service") => upstreams.resolve_service(&target, reference.port, loaded),
         (ENVOY_GROUP, "Backend") => upstreams.resolve_backend(&target),
         _ => Err(format!("a Service of the core group or a Backend of group {ENVOY_GROUP}")),
     };

@@ -53,9 +53,8 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
     let upstreams = LazyCell::new(|| UpstreamResolver::new(index_ref, &mut Vec::new()));
     for policy in index.access_policies.oldest_first() {
         let external = policy.spec.ext_auth.as_ref();
-        let external = external.map(|spec| {
-            ext_auth::compile((index, &upstreams), (policy.loaded, "spec.extAuth"), spec, problems)
-        });
+        let external = external
+            .map(|spec| ext_auth::compile(index, &upstreams, policy.loaded, "spec.extAuth", spec, problems));
         let is_ext_auth_invalid = matches!(external, Some(None));
         let is_enforced = match access(index, policy, external.flatten(), problems) {
             // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
@@ -80,7 +79,8 @@ impl AccessPolicies {
     /// listener, Gateway. With a `mergeType`, a rule's or route's policy is merged with the listener's or Gateway's.
     pub(super) fn group_by_policy(
         &self,
-        (route, rule): (&ResourceName, Option<&str>),
+        route: &ResourceName,
+        rule: Option<&str>,
         AttachedParent { gateway, attachments }: &AttachedParent<'_>,
     ) -> Vec<AccessGroup> {
         let [rule, route, whole_gateway] = Target::covering(route, rule, &gateway.name);

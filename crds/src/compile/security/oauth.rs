@@ -17,15 +17,16 @@ pub(in crate::compile) struct Unenforceable;
 
 /// Compiles the route's authentication, if it has any. On an error, the route must not be served.
 pub(in crate::compile) fn access(
-    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
+    index: &Index<'_>,
+    upstreams: &UpstreamResolver<'_, '_>,
     loaded: &Loaded,
     policy: &McpSecurityPolicy,
     problems: &mut Vec<Problem>,
 ) -> Result<Option<Access>, Unenforceable> {
     let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type: _ } = policy;
     let external = ext_auth.as_ref().map(|spec| {
-        let at = (loaded, "spec.securityPolicy.extAuth");
-        super::ext_auth::compile((index, upstreams), at, spec, problems).ok_or(Unenforceable)
+        let path = "spec.securityPolicy.extAuth";
+        super::ext_auth::compile(index, upstreams, loaded, path, spec, problems).ok_or(Unenforceable)
     });
     let external = external.transpose()?;
     let issuer = oauth.as_ref().map(|oauth| issuer(index, loaded, oauth, problems).ok_or(Unenforceable));
@@ -64,7 +65,7 @@ fn issuer(
     let path = "spec.securityPolicy.oauth";
     let jwks = match jwks {
         Some(McpJwks { remote_jwks: Some(remote), .. }) => {
-            tokens::read_remote_jwks(loaded, (path, remote), problems)
+            tokens::read_remote_jwks(loaded, path, remote, problems)
         }
         Some(McpJwks { local_jwks: Some(local), .. }) => {
             let read = tokens::read_local_jwks(index, loaded, local);

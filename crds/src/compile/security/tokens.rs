@@ -30,7 +30,7 @@ pub(super) fn compile(
     let mut issuers = Vec::new();
     for (i, provider) in providers.iter().enumerate() {
         let path = format!("spec.jwt.providers[{i}]");
-        match issuer(index, loaded, (&path, provider), problems) {
+        match issuer(index, loaded, &path, provider, problems) {
             Ok(issuer) => issuers.push(Arc::new(issuer)),
             Err(FieldError { field, value, expected }) => {
                 problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
@@ -43,7 +43,8 @@ pub(super) fn compile(
 fn issuer(
     index: &Index<'_>,
     loaded: &Loaded,
-    (path, provider): (&str, &JwtProvider),
+    path: &str,
+    provider: &JwtProvider,
     problems: &mut Vec<Problem>,
 ) -> Result<Issuer, FieldError> {
     let JwtProvider {
@@ -57,7 +58,7 @@ fn issuer(
         extract_from,
     } = provider;
     let jwks = match (remote_jwks, local_jwks) {
-        (Some(remote), _) => read_remote_jwks(loaded, (path, remote), problems),
+        (Some(remote), _) => read_remote_jwks(loaded, path, remote, problems),
         (None, Some(spec)) => read_local_jwks(index, loaded, spec)?,
         (None, None) => return Err(no_key_set()),
     };
@@ -105,7 +106,8 @@ pub(super) fn claims(specs: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldE
 
 pub(super) fn read_remote_jwks(
     loaded: &Loaded,
-    (path, remote): (&str, &RemoteJwks),
+    path: &str,
+    remote: &RemoteJwks,
     problems: &mut Vec<Problem>,
 ) -> Jwks {
     let RemoteJwks {

@@ -42,11 +42,15 @@ pub(super) fn table(
     let mut table = TenantTable { with_consumers, ..TenantTable::default() };
     let mut policies = HashSet::new();
     for loaded in index.all().filter(|loaded| index.is_tenant(loaded)) {
-        policies
-            .extend(["SecurityPolicy", "MCPRoute"].contains(&loaded.kind).then(|| loaded.name.to_string()));
-        table.routes.extend(ROUTE_KINDS.contains(&loaded.kind).then(|| loaded.name.clone()));
+        if ["SecurityPolicy", "MCPRoute"].contains(&loaded.kind) {
+            policies.insert(loaded.name.to_string());
+        }
+        if ROUTE_KINDS.contains(&loaded.kind) {
+            table.routes.insert(loaded.name.clone());
+        }
     }
     let is_tenant = |name: &&String| {
+        // An issuer's name is `namespace/policy/provider`.
         let policy = name.match_indices('/').nth(1).map(|(end, _)| &name[..end]);
         policy.is_some_and(|policy| policies.contains(policy))
     };

@@ -33,7 +33,8 @@ enum Subject<'a> {
 /// Removes the conflicting entries, and reports them on their routes.
 pub(in crate::compile) fn remove_conflicts(
     index: &Index<'_>,
-    (models, paths): (&mut Vec<NewEntry>, &mut Vec<NewHttpEntry>),
+    models: &mut Vec<NewEntry>,
+    paths: &mut Vec<NewHttpEntry>,
     problems: &mut Vec<Problem>,
 ) {
     if index.settings.platform_namespaces.is_empty() {

@@ -151,8 +151,7 @@ impl McpRule {
 /// Returns the scopes in `scope` or `scp`: a space-separated string (RFC 8693, section 4.2) or, from some issuers, a
 /// list.
 pub(in crate::snapshot) fn scopes(claims: &Value) -> Vec<&str> {
-    let claim = [&claims["scope"], &claims["scp"]].into_iter().find(|value| !value.is_null());
-    let Some(claim) = claim else { return Vec::new() };
+    let claim = if claims["scope"].is_null() { &claims["scp"] } else { &claims["scope"] };
     match claim.as_str() {
         Some(text) => text.split_ascii_whitespace().collect(),
         None => claim.as_array().into_iter().flatten().filter_map(Value::as_str).collect(),

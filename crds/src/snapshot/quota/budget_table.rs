@@ -97,7 +97,7 @@ impl BudgetTable {
         let address = AddressText::new(request.source);
         let label = |name: &str| request.label(name);
         let header = |name: &str| request.header(name);
-        read(&to_limiter_attributes(request, self.names(request, &address), (&label, &header)))
+        read(&to_limiter_attributes(request, self.names(request, &address), &label, &header))
     }
 
     /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with

@@ -136,7 +136,8 @@ impl Display for PriceRow {
                 return write!(f, " {} times ({version})", format_factor(*factor));
             }
             (Some(PriceChange::Patch(patch)), _) => {
-                f.write_str(" inherited, except").map(|()| &patch.price)?
+                f.write_str(" inherited, except")?;
+                &patch.price
             }
             (None, Some(price)) => price,
             (None, None) => return Ok(()),
@@ -209,8 +210,10 @@ fn write_rates(f: &mut fmt::Formatter<'_>, rates: &Rates) -> fmt::Result {
         ("cached images", images.cached_input),
         ("images out", images.output),
     ];
-    others.iter().try_for_each(|(name, price)| match price {
-        Some(price) => write!(f, ", {} {name}", format_usd(*price)),
-        None => Ok(()),
-    })
+    for (name, price) in others {
+        if let Some(price) = price {
+            write!(f, ", {} {name}", format_usd(price))?;
+        }
+    }
+    Ok(())
 }

@@ -17,7 +17,7 @@ pub struct Price {
     pub origin: PriceOrigin,
     /// The standard prices.
     pub prices: Prices,
-    /// In nano-dollars, in addition to `prices`.
+    /// The price of a minute of audio in nano-dollars, charged in addition to `prices`.
     pub per_audio_minute: Option<Amount>,
     pub(crate) off_peak: Vec<OffPeak>,
     /// Overrides for responses that report one of these billing terms. Other terms use the standard prices.
@@ -41,7 +41,7 @@ pub enum PriceOrigin {
 /// The hours in which token prices are multiplied by `factor`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OffPeak {
-    /// From 1 for Monday. Empty for all days.
+    /// The days of the week, with Monday as 1. Empty for all days.
     pub(crate) weekdays: Vec<u8>,
     pub(crate) hours: Range<u8>,
     pub(crate) factor: Factor,

@@ -101,7 +101,7 @@ impl PriceTable {
     /// Returns the price of the upstream model name `model` at `backend` on `day` (days since 1970-01-01, UTC). `None`
     /// means that the price is unknown, and a cost budget must refuse the request.
     pub fn find(&self, backend: &Backend, model: &str, day: u32) -> Option<Arc<Price>> {
-        self.find_any(backend, (&[model], &[model]), OwnPrices::Use, Some(day)).map(|found| found.price)
+        self.find_any(backend, &[model], &[model], OwnPrices::Use, Some(day)).map(|found| found.price)
     }
 
     /// Like `find`, for a response that names the model `served`. The operator's price for either name comes first, and
@@ -115,12 +115,12 @@ impl PriceTable {
     ) -> Option<FoundPrice<'m>> {
         let in_catalog =
             if vendors::is_more_exact(backend, model, served) { [model, served] } else { [served, model] };
-        self.find_any(backend, (&[model, served], &in_catalog), own, Some(day))
+        self.find_any(backend, &[model, served], &in_catalog, own, Some(day))
     }
 
     /// Whether the model has a price at `backend` on any day.
     pub(crate) fn has_price(&self, backend: &Backend, model: &str) -> bool {
-        self.find_any(backend, (&[model], &[model]), OwnPrices::Use, None).is_some()
+        self.find_any(backend, &[model], &[model], OwnPrices::Use, None).is_some()
     }
 
     /// Returns the limits and capabilities of a model. Each comes from the most specific row that has it.
@@ -182,7 +182,8 @@ impl PriceTable {
     fn find_any<'m>(
         &self,
         backend: &Backend,
-        (names, catalog_names): (&[&'m str], &[&'m str]),
+        names: &[&'m str],
+        catalog_names: &[&'m str],
         own: OwnPrices,
         day: Option<u32>,
     ) -> Option<FoundPrice<'m>> {

@@ -79,7 +79,8 @@ pub(super) struct FormattedValues<'a> {
 pub(super) fn to_limiter_attributes<'f>(
     request: &'f BudgetRequest<'f>,
     names: FormattedValues<'f>,
-    (label, header): (&'f Lookup<'f>, &'f Lookup<'f>),
+    label: &'f Lookup<'f>,
+    header: &'f Lookup<'f>,
 ) -> RequestAttributes<'f> {
     let identity = request.consumer;
     RequestAttributes {

@@ -83,7 +83,7 @@ impl AccessRule {
         }
 
         let Some(condition) = &self.token else { return true };
-        request.token.is_some_and(|token| condition.matches(token, self.verdict))
+        request.token.is_some_and(|(issuer, claims)| condition.matches(issuer, claims, self.verdict))
     }
 
     /// By repeating a header, a client can neither meet a rule that allows nor avoid one that denies.
@@ -103,7 +103,7 @@ impl AccessRule {
 }
 
 impl TokenCondition {
-    fn matches(&self, (issuer, claims): (&str, &Value), verdict: Verdict) -> bool {
+    fn matches(&self, issuer: &str, claims: &Value, verdict: Verdict) -> bool {
         // A route can inherit the rules and replace their issuers. That must not switch off a rule that denies.
         let is_replaced = !self.policy_issuers.iter().any(|known| known == issuer);
         (issuer == self.issuer || (is_replaced && verdict == Verdict::Deny))
@@ -137,11 +137,7 @@ mod tests {
         ];
         for (issuer, scope, verdict, matches) in rows {
             let claims = json!({"scope": scope});
-            assert_eq!(
-                condition.matches((issuer, &claims), verdict),
-                matches,
-                "{issuer} {scope} {verdict:?}"
-            );
+            assert_eq!(condition.matches(issuer, &claims, verdict), matches, "{issuer} {scope} {verdict:?}");
         }
     }
 }

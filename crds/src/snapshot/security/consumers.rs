@@ -276,7 +276,8 @@ impl ConsumerTable {
     /// Adds a token subject. If the subject is already registered, the first owner keeps it.
     pub(crate) fn add_subject(
         &mut self,
-        (issuer, subject): (&str, &str),
+        issuer: &str,
+        subject: &str,
         consumer: &Arc<Consumer>,
     ) -> Result<(), DuplicateCredential> {
         let subjects = self.by_subject.entry(issuer.to_owned()).or_default();
@@ -375,9 +376,9 @@ mod tests {
     #[test]
     fn subjects_are_scoped_to_their_issuer() {
         let mut builder = ConsumerTable::default();
-        builder.add_subject(("https://a", "1"), &consumer("alice")).unwrap();
-        builder.add_subject(("https://b", "1"), &consumer("bob")).unwrap();
-        let taken = builder.add_subject(("https://a", "1"), &consumer("eve"));
+        builder.add_subject("https://a", "1", &consumer("alice")).unwrap();
+        builder.add_subject("https://b", "1", &consumer("bob")).unwrap();
+        let taken = builder.add_subject("https://a", "1", &consumer("eve"));
         assert_eq!(taken, Err(DuplicateCredential { owner: "default/alice".into() }));
         let table = builder;
         let name =

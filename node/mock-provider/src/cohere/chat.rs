@@ -39,7 +39,9 @@ fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
             message["role"].as_str().ok_or_else(|| ApiError::field("messages", "a role in each message"))?;
         request.prompt.add_fixed(MESSAGE_TOKENS);
         let blocks = content::read(&mut request.prompt, &message["content"])?;
-        request.prompt.add_text(message.get("tool_calls").map_or(String::new(), Value::to_string).as_str());
+        if let Some(calls) = message.get("tool_calls") {
+            request.prompt.add_text(&calls.to_string());
+        }
         request.after_tool_result = role == "tool";
         if role == "user" {
             request.user_message = blocks.text;
@@ -52,8 +54,10 @@ fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
     request.output_cap = optional_count(body, "max_tokens")?;
     request.stop_sequences = strings(body, "stop_sequences")?;
     let format = &body["response_format"];
-    request.schema = (format["type"] == "json_object")
-        .then(|| format.get("json_schema").cloned().unwrap_or_else(|| json!({"type": "object"})));
+    if format["type"] == "json_object" {
+        let schema = format.get("json_schema").cloned();
+        request.schema = Some(schema.unwrap_or_else(|| json!({"type": "object"})));
+    }
     request.reasoning = match (body["thinking"]["type"].as_str(), body["thinking"]["token_budget"].as_u64()) {
         (Some("enabled"), budget) => budget.unwrap_or(THINKING_TOKENS).min(THINKING_TOKENS),
         (Some(_) | None, _) => 0,

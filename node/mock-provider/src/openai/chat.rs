@@ -60,7 +60,8 @@ fn read_message(request: &mut ModelRequest, message: &Value) -> Result<(), ApiEr
 }
 
 fn full_response(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usage) -> Payload {
-    let choices: Vec<Value> = completions.iter().enumerate().map(choice_json).collect();
+    let choices: Vec<Value> =
+        completions.iter().enumerate().map(|(index, completion)| choice_json(index, completion)).collect();
     Payload::json(&json!({
         "id": context.meta.id("chatcmpl-"),
         "object": "chat.completion",
@@ -75,10 +76,13 @@ fn full_response(context: &HandlerContext<'_>, completions: &[Completion], usage
 
 /// The requested service tier is always granted.
 fn tier(body: &Value) -> &str {
-    body["service_tier"].as_str().filter(|tier| *tier != "auto").unwrap_or("default")
+    match body["service_tier"].as_str() {
+        None | Some("auto") => "default",
+        Some(tier) => tier,
+    }
 }
 
-fn choice_json((index, completion): (usize, &Completion)) -> Value {
+fn choice_json(index: usize, completion: &Completion) -> Value {
     let calls: Vec<Value> = completion
         .calls()
         .map(|call| {
@@ -105,7 +109,9 @@ fn choice_json((index, completion): (usize, &Completion)) -> Value {
 /// Writes the chunks of one stream. The chunks differ only in `choices` and `usage`.
 struct ChunkWriter {
     frames: Frames,
+    /// The JSON text of a chunk up to the value of `choices`.
     prefix: String,
+    /// The JSON text after the value of `choices`.
     suffix: &'static str,
 }
 

@@ -33,7 +33,11 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         stream(context, &completions, usage.as_ref())
     } else {
         let mut response = envelope(context);
-        response["choices"] = completions.iter().enumerate().map(choice_json).collect();
+        response["choices"] = completions
+            .iter()
+            .enumerate()
+            .map(|(index, completion)| choice_json(index, completion))
+            .collect();
         response["usage"] = super::usage_json(&usage);
         Payload::json(&response)
     };
@@ -76,7 +80,7 @@ fn envelope(context: &HandlerContext<'_>) -> Value {
     })
 }
 
-fn choice_json((index, completion): (usize, &Completion)) -> Value {
+fn choice_json(index: usize, completion: &Completion) -> Value {
     json!({
         "index": index,
         "text": completion.text(),
@@ -87,6 +91,7 @@ fn choice_json((index, completion): (usize, &Completion)) -> Value {
 
 fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: Option<&Value>) -> Payload {
     let mut frames = Frames::default();
+    // Without its closing brace, the envelope is the start of every chunk.
     let mut head = envelope(context).to_string();
     head.pop();
     let tail = if usage.is_some() { r#","usage":null}"# } else { "}" };

@@ -18,10 +18,10 @@ const MAX_INPUTS: usize = 2048;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let body = context.body;
-    let dimensions = match optional_count(body, "dimensions")?.unwrap_or(DEFAULT_DIMENSIONS) {
-        dimensions if dimensions <= MAX_DIMENSIONS => dimensions,
-        _ => return Err(ApiError::field("dimensions", "at most 8192")),
-    };
+    let dimensions = optional_count(body, "dimensions")?.unwrap_or(DEFAULT_DIMENSIONS);
+    if dimensions > MAX_DIMENSIONS {
+        return Err(ApiError::field("dimensions", "at most 8192"));
+    }
     let render: fn(&[f32]) -> Value = match body["encoding_format"].as_str() {
         None | Some("float") => |vector| json!(vector),
         Some("base64") => |vector| {
@@ -64,7 +64,8 @@ fn inputs(input: &Value) -> Option<(&[Value], u64)> {
     if inputs.len() > MAX_INPUTS {
         return None;
     }
-    Some((inputs, inputs.iter().map(count_tokens).sum::<Option<u64>>()?))
+    let tokens = inputs.iter().map(count_tokens).sum::<Option<u64>>()?;
+    Some((inputs, tokens))
 }
 
 fn count_tokens(input: &Value) -> Option<u64> {

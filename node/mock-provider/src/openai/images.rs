@@ -15,15 +15,15 @@ const OUTPUT_IMAGE_TOKENS: u64 = 272;
 const MAX_IMAGES: u64 = 10;
 
 pub(crate) fn generation(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    reply(context, "image_generation", (prompt(context)?, &[]))
+    reply(context, "image_generation", prompt(context)?, &[])
 }
 
 pub(crate) fn edit(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    reply(context, "image_edit", (prompt(context)?, &input_images(context)?))
+    reply(context, "image_edit", prompt(context)?, &input_images(context)?)
 }
 
 pub(crate) fn variation(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    reply(context, "image_variation", ("", &input_images(context)?))
+    reply(context, "image_variation", "", &input_images(context)?)
 }
 
 fn prompt<'a>(context: &HandlerContext<'a>) -> Result<&'a str, ApiError> {
@@ -32,12 +32,12 @@ fn prompt<'a>(context: &HandlerContext<'a>) -> Result<&'a str, ApiError> {
 
 /// Returns the input images: one or a list, uploaded as files or referenced by URL in a JSON body.
 fn input_images<'a>(context: &HandlerContext<'a>) -> Result<Vec<&'a Value>, ApiError> {
-    let one_or_more =
-        [&context.body["image"], &context.body["images"]].into_iter().find(|images| !images.is_null());
-    let images = match one_or_more {
-        Some(Value::Array(images)) => images.iter().collect(),
-        Some(image) => vec![image],
-        None => Vec::new(),
+    let body = context.body;
+    let given = if body["image"].is_null() { &body["images"] } else { &body["image"] };
+    let images: Vec<&Value> = match given.as_array() {
+        Some(images) => images.iter().collect(),
+        None if given.is_null() => Vec::new(),
+        None => vec![given],
     };
     let is_image = |image: &&Value| image["is_png"] == true || image["image_url"].is_string();
     if images.is_empty() || !images.iter().all(is_image) {
@@ -49,16 +49,17 @@ fn input_images<'a>(context: &HandlerContext<'a>) -> Result<Vec<&'a Value>, ApiE
 fn reply(
     context: &HandlerContext<'_>,
     kind: &str,
-    (prompt, inputs): (&str, &[&Value]),
+    prompt: &str,
+    inputs: &[&Value],
 ) -> Result<Reply, ApiError> {
     // Multipart form fields are strings.
-    let count = context.body["n"].as_str().map_or_else(
-        || super::read_choices(context.body),
-        |n| n.parse().map_err(|_| ApiError::field("n", "a whole number")),
-    );
-    let count @ 1..=MAX_IMAGES = count? else {
-        return Err(ApiError::field("n", "1 to 10"));
+    let count: u64 = match context.body["n"].as_str() {
+        Some(text) => text.parse().map_err(|_| ApiError::field("n", "a whole number"))?,
+        None => super::read_choices(context.body)?,
     };
+    if !(1..=MAX_IMAGES).contains(&count) {
+        return Err(ApiError::field("n", "1 to 10"));
+    }
     let mut counted_prompt = Prompt::new(context.model);
     counted_prompt.add_text(prompt);
     let text = counted_prompt.tokens();

@@ -125,10 +125,11 @@ fn read_format(format: &Value, at: &str) -> Result<Option<Value>, ApiError> {
 fn read_choices(body: &Value) -> Result<u64, ApiError> {
     /// OpenAI's limit.
     const MAX_CHOICES: u64 = 128;
-    match super::request::optional_count(body, "n")?.unwrap_or(1) {
-        n if n <= MAX_CHOICES => Ok(n),
-        _ => Err(ApiError::field("n", "at most 128")),
+    let choices = super::request::optional_count(body, "n")?.unwrap_or(1);
+    if choices > MAX_CHOICES {
+        return Err(ApiError::field("n", "at most 128"));
     }
+    Ok(choices)
 }
 
 /// Generates `count` different completions, and updates the cache.

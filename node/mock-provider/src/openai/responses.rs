@@ -145,7 +145,11 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
 
 fn read_item(request: &mut ModelRequest, item: &Value) -> Result<(), ApiError> {
     request.prompt.add_fixed(MESSAGE_TOKENS);
-    request.after_tool_result &= item["role"] != "assistant" && item["type"] != "function_call";
+    let is_model_output = item["role"] == "assistant" || item["type"] == "function_call";
+    if is_model_output {
+        request.after_tool_result = false;
+    }
+
     match item["type"].as_str() {
         None | Some("message") => {
             let content = content::read(&mut request.prompt, &item["content"])?;

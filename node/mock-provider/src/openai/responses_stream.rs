@@ -32,9 +32,11 @@ pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usag
     out.frames.finish(event("error", &error.to_string()))
 }
 
+/// Collects events, and gives each its type and sequence number.
 #[derive(Default)]
 struct EventWriter {
     frames: Frames,
+    /// The sequence number of the next event.
     next: u64,
 }
 
@@ -47,6 +49,7 @@ impl EventWriter {
     }
 }
 
+/// Writes the events of one output item.
 struct ItemWriter<'a> {
     context: &'a HandlerContext<'a>,
     index: usize,

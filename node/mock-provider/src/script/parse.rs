@@ -146,10 +146,11 @@ fn number(text: &str) -> Result<u64, &'static str> {
 }
 
 fn tokens(text: &str) -> Result<u64, &'static str> {
-    match number(text)? {
-        tokens if tokens <= MAX_TOKENS => Ok(tokens),
-        _ => Err("at most 1,000,000 tokens"),
+    let tokens = number(text)?;
+    if tokens > MAX_TOKENS {
+        return Err("at most 1,000,000 tokens");
     }
+    Ok(tokens)
 }
 
 fn probability(text: &str) -> Result<f64, &'static str> {
