@@ -50,37 +50,56 @@ fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
     let variants = list(&model["price_variants"]);
     let dated = list(&model["prices"]).iter().chain(variants);
     let later: BTreeSet<&str> = dated.filter_map(start_date).filter(|day| *day > today).collect();
-    let entry = |day: &str| {
-        parse_unix_day(day)?;
-        let standard = prices_on(&model["prices"], day)?;
-        let per_audio_minute = per_audio_minute(standard);
-        let tokens = if per_audio_minute.is_some() {
-            TokenPrices::default()
-        } else {
-            token_prices(vendor, id, standard)?
-        };
-        let tiers: BTreeSet<&str> = variants.iter().filter_map(tier_name).collect();
-        let tiers = tiers.into_iter().filter_map(|name| {
-            let own = token_prices(vendor, id, &variant_prices(standard, variants, name, day))?;
-            (own != tokens).then(|| ServiceTier { name: name.to_owned(), factor: None, tokens: own })
-        });
-        let calls = CALL_KEYS
-            .into_iter()
-            .filter_map(|(key, name)| Some((name.to_owned(), decimal(number(standard.get(key)?)?)?)));
-        let entry = Entry {
-            not_before: (day != today).then(|| day.to_owned()),
-            service_tiers: tiers.collect(),
-            per_thousand_calls: calls.collect(),
-            per_request: standard.get("requests_kcount").and_then(|price| decimal(number(price)? / 1_000.0)),
-            context_window: super::limit(&model["context_window"]),
-            tokens,
-            per_audio_minute,
-            ..Entry::default()
-        };
-        Some(entry.for_vendor(vendor, id))
-    };
-    let entries = std::iter::once(today).chain(later).map(entry).collect::<Option<_>>()?;
+    let mut entries = vec![read_entry(vendor, id, model, today)?];
+    for day in later {
+        let entry = read_entry(vendor, id, model, day)?;
+        entries.push(Entry { not_before: Some(day.to_owned()), ..entry });
+    }
     Some(Model { vendor, patterns: patterns(&model["match"]), entries })
+}
+
+/// Reads the prices and limits that a model has on `day`. Returns `None` if the day or the standard prices are invalid.
+fn read_entry(vendor: Vendor, id: &str, model: &Value, day: &str) -> Option<Entry> {
+    parse_unix_day(day)?;
+    let standard = prices_on(&model["prices"], day)?;
+    let per_audio_minute = per_audio_minute(standard);
+    let tokens =
+        if per_audio_minute.is_some() { TokenPrices::default() } else { token_prices(vendor, id, standard)? };
+
+    let variants = list(&model["price_variants"]);
+    let tier_names: BTreeSet<&str> = variants.iter().filter_map(tier_name).collect();
+    let mut service_tiers = Vec::new();
+    for name in tier_names {
+        let prices = variant_prices(standard, variants, name, day);
+        if let Some(own) = token_prices(vendor, id, &prices)
+            && own != tokens
+        {
+            service_tiers.push(ServiceTier { name: name.to_owned(), factor: None, tokens: own });
+        }
+    }
+
+    let mut per_thousand_calls = PriceMap::new();
+    for (key, name) in CALL_KEYS {
+        if let Some(price) = standard.get(key).and_then(price_text) {
+            per_thousand_calls.insert(name.to_owned(), price);
+        }
+    }
+
+    let entry = Entry {
+        service_tiers,
+        per_thousand_calls,
+        per_request: standard.get("requests_kcount").and_then(|price| decimal(number(price)? / 1_000.0)),
+        context_window: super::limit(&model["context_window"]),
+        tokens,
+        per_audio_minute,
+        ..Entry::default()
+    };
+    Some(entry.for_vendor(vendor, id))
+}
+
+/// Converts a price to decimal text. Returns `None` if it is invalid.
+fn price_text(price: &Value) -> Option<String> {
+    decimal(number(price)?)
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -150,7 +169,10 @@ fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices
     if prices.values().all(Value::is_null) {
         // For resellers, missing prices usually mean that they are unknown.
         let is_free = id.ends_with(":free") || !matches!(vendor, Vendor::OpenRouter | Vendor::Together);
-        steps.entry(0).or_default().insert("input".to_owned(), is_free.then(|| "0".to_owned())?);
+        if !is_free {
+            return None;
+        }
+        steps.entry(0).or_default().insert("input".to_owned(), "0".to_owned());
     } else if !has("input_mtok")
         || has("output_video_mtok")
         || (id.contains("-audio") && !has("input_audio_mtok"))
@@ -159,15 +181,12 @@ fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices
     }
     for (key, name) in TOKEN_KEYS.into_iter().filter(|(key, _)| has(key)) {
         let price = &prices[key];
-        steps
-            .entry(0)
-            .or_default()
-            .insert(name.to_owned(), decimal(number(price.get("base").unwrap_or(price))?)?);
+        let base = price_text(price.get("base").unwrap_or(price))?;
+        steps.entry(0).or_default().insert(name.to_owned(), base);
+
         for tier in list(&price["tiers"]) {
-            steps
-                .entry(super::limit(&tier["start"])?)
-                .or_default()
-                .insert(name.to_owned(), decimal(number(&tier["price"])?)?);
+            let start = super::limit(&tier["start"])?;
+            steps.entry(start).or_default().insert(name.to_owned(), price_text(&tier["price"])?);
         }
     }
     Some(TokenPrices::from_steps(steps))
@@ -207,14 +226,15 @@ fn dated_patterns(regex: &str) -> Option<Vec<String>> {
     let (_, [name, optional, separators, digits]) = DATED.captures(regex)?.extract();
     let name = name.replace('\\', "");
     let starts: &[&str] = if digits == r"\d" { &["0", "20"] } else { &["20"] };
-    let suffixes = separators
-        .trim_matches(['[', ']'])
-        .chars()
-        .flat_map(|separator| starts.iter().map(move |start| format!("{separator}{start}*")));
-    Some(
-        suffixes
-            .chain((!optional.is_empty()).then(String::new))
-            .map(|suffix| format!("{name}{suffix}"))
-            .collect(),
-    )
+    let mut patterns = Vec::new();
+    for separator in separators.trim_matches(['[', ']']).chars() {
+        for start in starts {
+            patterns.push(format!("{name}{separator}{start}*"));
+        }
+    }
+    // If the suffix is optional, the name also matches by itself.
+    if !optional.is_empty() {
+        patterns.push(name);
+    }
+    Some(patterns)
 }

@@ -84,9 +84,11 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     let is_plain =
         !name.contains('/') || matches!(vendor, Vendor::Groq | Vendor::Together | Vendor::OpenRouter);
     if model["mode"] == "audio_transcription" && model["input_cost_per_token"].is_null() {
-        let per_audio_minute =
-            decimal(model["input_cost_per_second"].as_f64()? * 60.0).filter(|price| price != "0" && is_plain);
-        let entry = Entry { per_audio_minute: Some(per_audio_minute?), ..Entry::default() };
+        let price = decimal(model["input_cost_per_second"].as_f64()? * 60.0)?;
+        if price == "0" || !is_plain {
+            return None;
+        }
+        let entry = Entry { per_audio_minute: Some(price), ..Entry::default() };
         return Some(Model {
             vendor,
             patterns: vec![name.to_owned()],
@@ -110,7 +112,12 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     }
     let tiers =
         tiers.into_iter().map(|(name, tokens)| ServiceTier { name: name.to_owned(), factor: None, tokens });
-    let search = model["search_context_cost_per_query"]["search_context_size_medium"].as_f64();
+    let mut per_thousand_calls = PriceMap::new();
+    let per_search = model["search_context_cost_per_query"]["search_context_size_medium"].as_f64();
+    if let Some(price) = per_search.and_then(|price| decimal(price * 1_000.0)) {
+        per_thousand_calls.insert("webSearch".to_owned(), price);
+    }
+
     let can_reason =
         model["supports_reasoning"] == true || model.get("output_cost_per_reasoning_token").is_some();
     // `supports_reasoning` is often missing by mistake, so its absence is trusted only for `NON_REASONING` families.
@@ -119,14 +126,10 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
             && NON_REASONING.iter().any(|family| name.trim_start_matches("ft:").starts_with(family));
     let entry = Entry {
         service_tiers: tiers.collect(),
-        per_thousand_calls: search
-            .and_then(|price| decimal(price * 1_000.0))
-            .map(|price| ("webSearch".to_owned(), price))
-            .into_iter()
-            .collect(),
+        per_thousand_calls,
         context_window: super::limit(&model["max_input_tokens"]),
-        max_output_tokens: super::limit(&model["max_output_tokens"]).filter(|_| is_chat),
-        hidden_reasoning: (is_chat && (can_reason || is_flag_reliable)).then_some(can_reason),
+        max_output_tokens: if is_chat { super::limit(&model["max_output_tokens"]) } else { None },
+        hidden_reasoning: if is_chat && (can_reason || is_flag_reliable) { Some(can_reason) } else { None },
         off_peak: off_peak(model).unwrap_or_default(),
         tokens,
         ..Entry::default()

@@ -94,19 +94,27 @@ impl Import {
     }
 
     fn add(&mut self, vendor: Option<Vendor>, read: impl FnOnce(Vendor) -> Option<Model>) {
-        let Some(vendor) = vendor else { return self.other_vendors += 1 };
-        // Skip the models of the Live APIs, which Tollgate does not serve. Also skip OpenAI's open-weight models: other hosts
-        // serve them through the OpenAI API, at their own prices.
+        let Some(vendor) = vendor else {
+            self.other_vendors += 1;
+            return;
+        };
+
+        // Skip the models of the Live APIs, which Tollgate does not serve. Also skip OpenAI's open-weight models: other
+        // hosts serve them through the OpenAI API, at their own prices.
         let is_served = |name: &String| {
             let is_session = name.split(['-', '*']).any(|word| word == "live");
             !(is_session || (vendor == Vendor::OpenAi && name.starts_with("gpt-oss")))
         };
-        let model = read(vendor).filter(|model| model.entries.iter().all(Entry::is_within_limits));
-        let Some(mut model) =
-            model.filter(|model| !model.patterns.is_empty() && model.patterns.iter().all(is_served))
-        else {
-            return self.unsupported += 1;
+        let is_supported = |model: &Model| {
+            model.entries.iter().all(Entry::is_within_limits)
+                && !model.patterns.is_empty()
+                && model.patterns.iter().all(is_served)
         };
+        let Some(mut model) = read(vendor).filter(is_supported) else {
+            self.unsupported += 1;
+            return;
+        };
+
         model.patterns.iter_mut().for_each(|pattern| pattern.make_ascii_lowercase());
         let is_valid = |pattern: &str| {
             (1..=MAX_PATTERN_BYTES).contains(&pattern.len()) && !pattern.contains(char::is_control)
@@ -147,22 +155,7 @@ impl Catalog {
 
     /// The PriceList entries of each model, as JSON text that starts with the vendor.
     pub fn to_entries(&self) -> Vec<Vec<String>> {
-        let entries = |model: &Model| {
-            let all = model
-                .patterns
-                .chunks(MAX_PATTERNS)
-                .flat_map(|patterns| model.entries.iter().map(move |entry| (patterns, entry)));
-            let text = all.map(|(patterns, entry)| {
-                format!(
-                    r#"{{"vendor":"{}","models":{},{}"#,
-                    model.vendor.name(),
-                    json!(patterns),
-                    &json!(entry).to_string()[1..]
-                )
-            });
-            text.collect()
-        };
-        self.models.iter().map(entries).collect()
+        self.models.iter().map(Model::to_entries).collect()
     }
 
     /// Adds limits, capabilities, off-peak hours, missing service tiers and OpenAI's `hourCacheInput` price from
@@ -250,6 +243,20 @@ impl Catalog {
 }
 
 impl Model {
+    /// The model's PriceList entries as JSON text. A long list of patterns is split over several entries.
+    fn to_entries(&self) -> Vec<String> {
+        let vendor = self.vendor.name();
+        let mut texts = Vec::new();
+        for patterns in self.patterns.chunks(MAX_PATTERNS) {
+            for entry in &self.entries {
+                // The entry's own fields follow the vendor and the patterns, so its opening brace is dropped.
+                let fields = &json!(entry).to_string()[1..];
+                texts.push(format!(r#"{{"vendor":"{vendor}","models":{},{fields}"#, json!(patterns)));
+            }
+        }
+        texts
+    }
+
     /// Fills in missing values from the models in `other` that match any of this model's patterns.
     fn complete(&mut self, other: &Catalog) {
         let find = |pattern: &String| {
@@ -261,6 +268,7 @@ impl Model {
         };
         for known in self.patterns.iter().filter_map(find) {
             for entry in &mut self.entries {
+                // An entry without a date sorts before every dated entry.
                 if let Some(on_same_day) =
                     known.entries.iter().rfind(|known| known.not_before <= entry.not_before)
                 {
@@ -289,12 +297,11 @@ impl Model {
             Some(_) => format!("{path} {} -> {}", show(before.get(*path)), show(after.get(*path))),
             None => format!("{path} {}", show(after.get(*path))),
         };
-        let more = paths
-            .len()
-            .checked_sub(MAX_SHOWN_VALUES)
-            .filter(|more| *more > 0)
-            .map(|more| format!("and {more} more"));
-        paths.iter().take(MAX_SHOWN_VALUES).map(describe).chain(more).collect::<Vec<_>>().join(", ")
+        let mut shown: Vec<String> = paths.iter().take(MAX_SHOWN_VALUES).map(describe).collect();
+        if paths.len() > MAX_SHOWN_VALUES {
+            shown.push(format!("and {} more", paths.len() - MAX_SHOWN_VALUES));
+        }
+        shown.join(", ")
     }
 }
 

@@ -88,9 +88,10 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
         secret_access_key: Sensitive::new(secret.ok_or_else(|| missing("aws_secret_access_key"))?),
         session_token: token.map(Sensitive::new),
     };
-    let token = keys.session_token.iter().map(Sensitive::expose);
+
     let is_header_value = |text: &str| http::HeaderValue::from_str(text).is_ok();
-    if is_header_value(&keys.access_key_id) && token.into_iter().all(is_header_value) {
+    let is_token_valid = keys.session_token.as_ref().is_none_or(|token| is_header_value(token.expose()));
+    if is_header_value(&keys.access_key_id) && is_token_valid {
         Ok(keys)
     } else {
         Err(missing("keys that are valid HTTP header values"))

@@ -134,8 +134,10 @@ fn read(
         problems.push(loaded.problem(&path, "none", expected));
         return None;
     }
-    let validation =
-        validation.map(|spec| Reader { index, loaded, path, problems }.read_policy(spec)).transpose().ok()?;
+    let validation = match validation {
+        Some(spec) => Some(Reader { index, loaded, path, problems }.read_policy(spec).ok()?),
+        None => None,
+    };
     let address_detection = match client_ip_detection {
         Some(spec) => Some(address_detection(loaded, spec, problems)?),
         None => None,
@@ -210,11 +212,10 @@ fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) {
         ("spec.headers", &spec["headers"], &["earlyRequestHeaders"]),
         ("spec.tls", &spec["tls"], &["clientValidation"]),
     ] {
-        let fields = object.as_object().into_iter().flatten();
-        for (field, _) in
-            fields.filter(|(field, value)| !value.is_null() && !supported.contains(&field.as_str()))
-        {
-            problems.push(loaded.ignored(&format!("{path}.{field}"), expected));
+        for (field, value) in object.as_object().into_iter().flatten() {
+            if !value.is_null() && !supported.contains(&field.as_str()) {
+                problems.push(loaded.ignored(&format!("{path}.{field}"), expected));
+            }
         }
     }
 }

@@ -247,8 +247,10 @@ fn report_unsupported(index: &Index<'_>, gateway: Entry<'_, GatewaySpec>, proble
             "no client certificate (mTLS to upstreams is not supported)",
         ),
     ];
-    for (field, _, expected) in unsupported.into_iter().filter(|(_, is_set, _)| *is_set) {
-        problems.push(loaded.ignored(field, expected));
+    for (field, is_set, expected) in unsupported {
+        if is_set {
+            problems.push(loaded.ignored(field, expected));
+        }
     }
 }
 
@@ -298,17 +300,19 @@ fn compile_listener(
         }
         (Protocol::Https, Some(tls)) => certificates::read(index, loaded, &path, tls, problems)?,
     };
-    let validation = client_validation::find(gateway, i, spec);
-    let validation =
-        validation.map(|(path, spec)| Reader { index, loaded, path, problems }.read_gateway(spec));
-    let client_validation = validation.transpose().ok()?;
+    let client_validation = match client_validation::find(gateway, i, spec) {
+        Some((path, spec)) => Some(Reader { index, loaded, path, problems }.read_gateway(spec).ok()?),
+        None => None,
+    };
     let kinds = read_kinds(loaded, &path, spec, problems);
     let listener = Listener {
         gateway: loaded.name.clone(),
         name: name.to_string(),
         port: *port,
-        address: own_ports(index, loaded)
-            .map_or(ListenerAddress::Shared, |ports| ListenerAddress::Own(ports.find(&loaded.name, *port))),
+        address: match own_ports(index, loaded) {
+            Some(ports) => ListenerAddress::Own(ports.find(&loaded.name, *port)),
+            None => ListenerAddress::Shared,
+        },
         protocol,
         hostname: hostname.as_ref().map(|host| HostPattern::parse(host)),
         certificates,

@@ -33,8 +33,10 @@ pub(super) fn read(
         problems.push(loaded.problem(&format!("{path}.grantType"), excerpt(grant), GRANT_TYPE));
     }
     let urls = [("issuer", Some(issuer)), ("tokenEndpoint", token_endpoint.as_ref())];
-    for (name, url) in urls.into_iter().filter_map(|(name, url)| Some((name, url?))) {
-        if !is_http_url(url) {
+    for (name, url) in urls {
+        if let Some(url) = url
+            && !is_http_url(url)
+        {
             let field = format!("{path}.oidc.provider.{name}");
             problems.push(loaded.problem(&field, excerpt(url), "a URL that begins with https:// or http://"));
         }
@@ -70,9 +72,10 @@ fn report_ignored_fields(loaded: &Loaded, path: &str, problems: &mut Vec<Problem
     for (parent, names) in supported {
         let parent = format!("{path}.{parent}");
         let fields = parent.split('.').fold(loaded.json(), |object, name| &object[name]).as_object();
-        for name in
-            fields.into_iter().flat_map(serde_json::Map::keys).filter(|name| !names.contains(&name.as_str()))
-        {
+        for name in fields.into_iter().flat_map(serde_json::Map::keys) {
+            if names.contains(&name.as_str()) {
+                continue;
+            }
             let expected = "only the settings of the client credentials grant";
             problems.push(loaded.ignored(&format!("{parent}.{name}"), expected));
         }

@@ -71,10 +71,14 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         .as_ref()
         .and_then(|secret| key_values::local_secret(index, loaded, "spec.clientSecretRef", secret, problems));
     let ClaimNames { user, team, organization, groups } = claims;
-    let rules = roles.iter().enumerate().filter_map(|(i, spec)| {
-        let report = |expected| problems.push(loaded.problem(&format!("spec.roles[{i}].team"), "", expected));
-        rule(spec, team.as_ref()).map_err(report).ok()
-    });
+    let mut rules = Vec::new();
+    for (i, spec) in roles.iter().enumerate() {
+        match rule(spec, team.as_ref()) {
+            Ok(rule) => rules.push(rule),
+            Err(expected) => problems.push(loaded.problem(&format!("spec.roles[{i}].team"), "", expected)),
+        }
+    }
+
     let sign_in = SignIn {
         issuer: issuer.clone(),
         client_id: client_id.clone(),
@@ -90,7 +94,7 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         team_claim: text(team.as_ref()),
         organization_claim: text(organization.as_ref()),
         groups_claim: text(groups.as_ref()).unwrap_or_else(|| "groups".to_owned()),
-        rules: rules.collect(),
+        rules,
     };
     (problems.len() == before).then_some(sign_in)
 }
@@ -200,6 +204,7 @@ pub(super) fn is_base_url(url: &str) -> bool {
 pub(super) fn period(text: &str) -> Option<Duration> {
     let units = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
     units.into_iter().find_map(|(unit, seconds)| {
-        Some(Duration::from_secs(text.strip_suffix(unit)?.parse::<u64>().ok()? * seconds))
+        let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(Duration::from_secs(count * seconds))
     })
 }

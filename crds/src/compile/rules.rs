@@ -245,11 +245,10 @@ fn candidate(
     let loaded = route.loaded;
     let own_ns = loaded.name.namespace.as_str();
     let target = backends::target(loaded, reference);
-    let (to, exists) = match kind {
-        Some(_) => ((POOL_GROUP, "InferencePool"), context.index.pools.find(&target).is_some()),
-        None => ((AI_GROUP, "AIServiceBackend"), context.index.service_backends.find(&target).is_some()),
+    let (target_group, target_kind, exists) = match kind {
+        Some(_) => (POOL_GROUP, "InferencePool", context.index.pools.find(&target).is_some()),
+        None => (AI_GROUP, "AIServiceBackend", context.index.service_backends.find(&target).is_some()),
     };
-    let (target_group, target_kind) = to;
     let from = Referrer::new(AI_GROUP, "AIGatewayRoute", own_ns);
     let found = grants::check(context.index, from, target_group, target_kind, &target).and_then(|()| {
         if !exists {
@@ -259,15 +258,19 @@ fn candidate(
         usable.ok_or_else(|| format!("a valid {target_kind} (see the problems reported for {target})"))
     });
     let edits = edits::read(loaded, path, header_mutation.as_ref(), body_mutation.as_ref(), problems);
-    let usable = found
-        .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)))
-        .ok()?;
+    let usable = match found {
+        Ok(usable) => usable,
+        Err(expected) => {
+            problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected));
+            return None;
+        }
+    };
     let (headers, body) = edits::merge(&edits?, &usable.edits);
     if *weight == 0 {
         // Gateway API: weight 0 receives no requests, not even as a last resort.
         return None;
     }
-    // The API server sets the default of 0.
+    // The API server fills in a priority of 0, so that value counts as unset.
     let priority = priority.filter(|priority| *priority > 0 || !loaded.is_from_api_server());
     Some(Candidate {
         backend: Arc::clone(&usable.backend),

@@ -232,9 +232,10 @@ impl Loaded {
 
     /// Like [`Loaded::json`], but keeps nothing in memory.
     pub fn to_json(&self) -> Cow<'_, Value> {
-        self.details
-            .get()
-            .map_or_else(|| Cow::Owned(self.parse_details().json), |kept| Cow::Borrowed(&kept.json))
+        match self.details.get() {
+            Some(kept) => Cow::Borrowed(&kept.json),
+            None => Cow::Owned(self.parse_details().json),
+        }
     }
 
     pub(crate) fn metadata(&self) -> &Metadata {
@@ -326,10 +327,10 @@ impl Loaded {
 
     /// Creates a problem for a field of this resource. The value is redacted if it comes from a variable or is secret.
     pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
-        let (line, hidden) = self
-            .details
-            .get()
-            .map_or_else(|| self.parse_details().lines.find(field), |kept| kept.lines.find(field));
+        let (line, hidden) = match self.details.get() {
+            Some(kept) => kept.lines.find(field),
+            None => self.parse_details().lines.find(field),
+        };
         let hidden = hidden || matches!(self.resource, Resource::Secret(_));
         let value = redact::problem_value(self.kind, field, value.into());
         Problem {

@@ -281,8 +281,13 @@ fn content(
     let mut value = Value::Object(fields);
     let has_short_form = known.definition.kind == inline_backend::KIND && origin.source.variables.is_some();
     let spec = if has_short_form { value.get_mut("spec").and_then(Value::as_object_mut) } else { None };
-    let inline = spec.map(|spec| inline_backend::expand(spec, lines)).transpose();
-    let inline = inline.map_err(|error| origin.problems(lines, vec![error]))?.unwrap_or_default();
+    let inline = match spec {
+        Some(spec) => {
+            inline_backend::expand(spec, lines).map_err(|error| origin.problems(lines, vec![error]))?
+        }
+        None => InlineBackend::default(),
+    };
+
     let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));
     let is_unit = |error: &&mut SchemaError| known.definition.kind == "Budget" && error.path == "spec.unit";
     for error in errors.iter_mut().filter(is_unit) {
@@ -323,7 +328,10 @@ impl<'a> Origin<'a> {
         let text = |name: &str| metadata.and_then(|metadata| metadata[name].as_str());
         let known = KIND_VERSIONS.iter().find(|known| known.definition.kind == kind);
         let has_namespace = known.is_some_and(|known| known.definition.namespaced);
-        let namespace = text("namespace").or(has_namespace.then_some(DEFAULT_NAMESPACE));
+        let namespace = match text("namespace") {
+            None if has_namespace => Some(DEFAULT_NAMESPACE),
+            written => written,
+        };
         let label = match (text("name"), namespace) {
             (Some(name), Some(namespace)) => format!("{kind} {namespace}/{name}"),
             (Some(name), None) => format!("{kind} {name}"),

@@ -163,8 +163,8 @@ impl Checker<'_> {
             self.report(excerpt(value), format!("one of {}", shape.one_of.join(", ")));
         } else if chars < shape.min || chars > shape.max {
             self.report(format!("{chars} characters"), describe_count("character", shape.min, shape.max));
-        } else if let Some(pattern) =
-            shape.pattern.as_ref().map(Lazy::get).filter(|pattern| !pattern.is_match(value))
+        } else if let Some(pattern) = shape.pattern.as_ref().map(Lazy::get)
+            && !pattern.is_match(value)
         {
             self.report(excerpt(value), describe_pattern(pattern));
         } else if shape.date_time && date_time::parse_unix_seconds(value).is_none() {

@@ -293,7 +293,9 @@ impl TableBuilder {
     pub(crate) fn block_models(&mut self, models: impl Iterator<Item = HeaderMatch>) {
         for model in models {
             let specificity = Specificity::of(std::slice::from_ref(&model), MatchSyntax::Models);
-            self.blocked_models.extend(specificity.zip(Some(model.value)));
+            if let Some(specificity) = specificity {
+                self.blocked_models.push((specificity, model.value));
+            }
         }
     }
 
@@ -318,7 +320,10 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     let model = entry.headers.iter().find_map(HeaderMatch::exact_model).map(str::to_owned);
     let headers: Arc<[HeaderMatch]> =
         entry.headers.into_iter().filter(|header| header.exact_model().is_none()).collect();
-    table.listings.extend(entry.listing.clone().map(|listing| (entry.rule.index, listing)));
+    if let Some(listing) = &entry.listing {
+        table.listings.insert(entry.rule.index, listing.clone());
+    }
+
     let access = &entry.rule.access;
     for Attachment { listener_id, .. } in entry.attachments.iter() {
         let requirements = table.auth_requirements.entry(*listener_id).or_default();

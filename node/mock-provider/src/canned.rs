@@ -28,7 +28,13 @@ enum Shape {
 type Handler = fn(&HandlerContext<'_>) -> Result<Reply, ApiError>;
 
 /// A response for each chat endpoint and shape.
-pub(crate) struct Canned(Vec<(Endpoint, Shape, Reply)>);
+pub(crate) struct Canned(Vec<CannedReply>);
+
+struct CannedReply {
+    endpoint: Endpoint,
+    shape: Shape,
+    reply: Reply,
+}
 
 impl Canned {
     pub(crate) fn new(generation: &GenerationOptions) -> Result<Self, ApiError> {
@@ -40,7 +46,8 @@ impl Canned {
         let mut all = Vec::new();
         for (endpoint, handler) in handlers {
             for shape in [Shape::NonStreamed, Shape::Streamed, Shape::StreamedWithUsage] {
-                all.push((endpoint.clone(), shape, build(handler, shape, generation)?));
+                let reply = build(handler, shape, generation)?;
+                all.push(CannedReply { endpoint: endpoint.clone(), shape, reply });
             }
         }
         Ok(Self(all))
@@ -53,11 +60,8 @@ impl Canned {
             (true, false) => Shape::Streamed,
             (false, _) => Shape::NonStreamed,
         };
-        let found = self
-            .0
-            .iter()
-            .find(|(own_endpoint, own_shape, _)| own_endpoint == endpoint && *own_shape == shape);
-        found.map(|(_, _, reply)| reply)
+        let found = self.0.iter().find(|canned| canned.endpoint == *endpoint && canned.shape == shape)?;
+        Some(&found.reply)
     }
 }
 

@@ -73,9 +73,10 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     let config = &body["generationConfig"];
     request.output_cap = optional_count(config, "maxOutputTokens")?;
     request.stop_sequences = strings(config, "stopSequences")?;
-    let json = config["responseMimeType"] == "application/json";
-    let schema = &config["responseJsonSchema"];
-    request.schema = json.then(|| if schema.is_null() { json!({"type": "object"}) } else { schema.clone() });
+    if config["responseMimeType"] == "application/json" {
+        let schema = &config["responseJsonSchema"];
+        request.schema = Some(if schema.is_null() { json!({"type": "object"}) } else { schema.clone() });
+    }
     let thinking = &config["thinkingConfig"];
     request.reasoning = match (thinking["thinkingBudget"].as_i64(), thinking["thinkingLevel"].as_str()) {
         (Some(_), Some(_)) => return Err(ApiError::field("thinkingConfig", "a budget or a level, not both")),

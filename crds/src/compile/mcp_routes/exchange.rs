@@ -79,9 +79,16 @@ pub(super) fn read(
         ("subject_token_type", kind(subject_token_type)),
         ("requested_token_type", kind(requested_token_type)),
     ];
-    fields.extend(audience.clone().map(|audience| ("audience", audience)));
-    fields.extend(resource.clone().map(|resource| ("resource", resource)));
-    fields.extend((!scopes.is_empty()).then(|| ("scope", scopes.join(" "))));
+    if let Some(audience) = audience {
+        fields.push(("audience", audience.clone()));
+    }
+    if let Some(resource) = resource {
+        fields.push(("resource", resource.clone()));
+    }
+    if !scopes.is_empty() {
+        fields.push(("scope", scopes.join(" ")));
+    }
+
     Ok(TokenExchange {
         endpoint: sts_endpoint.clone(),
         client: client.transpose()?,

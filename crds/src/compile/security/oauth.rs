@@ -147,9 +147,11 @@ pub(in crate::compile) fn resource_metadata(
         ("resource_policy_uri", json!(resource_policy_uri)),
     ];
     let is_set = |value: &Value| !value.is_null() && value.as_array().is_none_or(|list| !list.is_empty());
-    document.extend(
-        optional.into_iter().filter(|(_, value)| is_set(value)).map(|(name, value)| (name.to_owned(), value)),
-    );
+    for (name, value) in optional {
+        if is_set(&value) {
+            document.insert(name.to_owned(), value);
+        }
+    }
     Value::Object(document).to_string()
 }
 
