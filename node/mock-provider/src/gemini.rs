@@ -67,15 +67,16 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     let mut open_calls = 0;
     for content in list(body, "contents")? {
         request.prompt.add_fixed(MESSAGE_TOKENS);
-        read_content(&mut request, (context.model, content), &mut open_calls)?;
+        read_content(&mut request, context.model, content, &mut open_calls)?;
     }
     request.prompt.add_fixed(PRIMING_TOKENS);
     let config = &body["generationConfig"];
     request.output_cap = optional_count(config, "maxOutputTokens")?;
     request.stop_sequences = strings(config, "stopSequences")?;
-    let json = config["responseMimeType"] == "application/json";
-    let schema = &config["responseJsonSchema"];
-    request.schema = json.then(|| if schema.is_null() { json!({"type": "object"}) } else { schema.clone() });
+    if config["responseMimeType"] == "application/json" {
+        let schema = &config["responseJsonSchema"];
+        request.schema = Some(if schema.is_null() { json!({"type": "object"}) } else { schema.clone() });
+    }
     let thinking = &config["thinkingConfig"];
     request.reasoning = match (thinking["thinkingBudget"].as_i64(), thinking["thinkingLevel"].as_str()) {
         (Some(_), Some(_)) => return Err(ApiError::field("thinkingConfig", "a budget or a level, not both")),
@@ -92,7 +93,8 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
 /// `open_calls` is the number of function calls in the previous content, which all need a response.
 fn read_content(
     request: &mut ModelRequest,
-    (model, content): (&str, &Value),
+    model: &str,
+    content: &Value,
     open_calls: &mut usize,
 ) -> Result<(), ApiError> {
     let parts = list(content, "parts")?;
