@@ -61,14 +61,9 @@ impl Base {
 
         let snapshot = Snapshot {
             backends: with_service_backends(&routing.backends, &guardrails),
-            quota: Quota {
-                prices,
-                capacities,
-                guardrails,
-                content_logs,
-                objectives: quota::objectives(&index),
-                ..routing.quota
-            },
+            quota: Quota { prices, capacities, objectives: quota::objectives(&index), ..routing.quota },
+            guardrails,
+            content_logs,
             billing_accounts: billing_accounts::compile(&index, &routing.backends, &mut problems),
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
             sign_in_issuers: roles::sign_in_issuers(&index),
@@ -172,7 +167,7 @@ fn compile_routing(
         backends: backends.into(),
         routes: table.into(),
         http: http.into(),
-        quota: Quota { issuers: IssuerTable::new(access_policies.issuers).into(), ..Quota::default() },
+        issuers: IssuerTable::new(access_policies.issuers).into(),
         tenants: tenants.into(),
         ..Snapshot::default()
     }

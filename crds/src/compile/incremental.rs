@@ -125,11 +125,11 @@ impl Compilation {
     /// The configuration that requests use.
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = self.base.snapshot.clone();
-        snapshot.quota.consumers = self.consumers.table.clone();
+        snapshot.consumers = self.consumers.table.clone();
         snapshot.quota.budgets = self.table.clone();
         // Authentication is required once the platform has a Consumer or a SignIn, even an invalid one.
         if self.consumer_counts.contains_key(&None) || !snapshot.sign_in_issuers.is_empty() {
-            snapshot.quota.consumers.require_auth();
+            snapshot.consumers.require_auth();
         }
         snapshot.references = ReferenceSet::of_secrets(self.consumers.secrets.clone());
         snapshot.references.include(&self.base.snapshot.references);

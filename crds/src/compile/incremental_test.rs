@@ -137,7 +137,7 @@ fn resource(rng: &mut Rng) -> Arc<Loaded> {
 
 /// All that requests and operators can see of a compilation.
 fn describe(snapshot: &Snapshot, problems: &[Problem]) -> String {
-    let consumers = &snapshot.quota.consumers;
+    let consumers = &snapshot.consumers;
     let budgets = &snapshot.quota.budgets;
     let flags = (consumers.allows_anonymous(), budgets.uses_end_user(), budgets.uses_request_attributes());
     let mut text = format!("{snapshot}{problems:#?}\n{:?}\n{flags:?}\n", snapshot.references);
@@ -249,6 +249,6 @@ fn a_new_key_compiles_nothing_else() {
     let after = add(&before, &key(100));
     assert_eq!(after.budgets().changed_since(before.budgets()).collect::<Vec<_>>(), ["default/n100"]);
     assert!(Arc::ptr_eq(&before.base, &after.base) && after.problems().is_empty());
-    let [before, after] = [before, after].map(|compilation| compilation.snapshot().quota.consumers);
+    let [before, after] = [before, after].map(|compilation| compilation.snapshot().consumers);
     assert!(before.all().all(|consumer| Arc::ptr_eq(consumer, after.by_name(&consumer.full_name).unwrap())));
 }

@@ -133,7 +133,7 @@ fn every_budget_is_valid_and_has_a_unique_name() {
 
 #[test]
 fn keys_are_found_and_protected_rules_need_an_explicit_lookup() {
-    let own = snapshot("own_quota").quota.consumers;
+    let own = snapshot("own_quota").consumers;
     assert_eq!(own.find(b"sk-alice", 0).unwrap().key.as_ref(), "default/alice/laptop");
     assert_eq!(own.find(b"abc", 1_798_761_599).unwrap().consumer.full_name, "default/service");
     let key = own.find(b"abc", 0).unwrap();
@@ -148,12 +148,9 @@ fn keys_are_found_and_protected_rules_need_an_explicit_lookup() {
     assert_eq!(rule.access.as_ref().unwrap().policy, "default/tokens");
     let keys = access.routes.rules()[1].access.as_ref().unwrap().api_keys.as_ref().unwrap();
     assert_eq!(keys.clients.find(b"sk-b", 0).unwrap().consumer.user.as_deref(), Some("bob"));
-    let alice = access.quota.consumers.by_subject("https://id.example.com", "a1").unwrap();
-    assert!(
-        Arc::ptr_eq(alice, access.quota.consumers.all().next().unwrap()),
-        "the first who has the subject"
-    );
-    assert_eq!(access.quota.issuers.find("https://id.example.com").len(), 1);
+    let alice = access.consumers.by_subject("https://id.example.com", "a1").unwrap();
+    assert!(Arc::ptr_eq(alice, access.consumers.all().next().unwrap()), "the first who has the subject");
+    assert_eq!(access.issuers.find("https://id.example.com").len(), 1);
 }
 
 #[test]

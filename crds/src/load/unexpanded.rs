@@ -104,9 +104,9 @@ mod tests {
                 assert!(problem.severity == Severity::Ignored && !problem.to_string().contains(value));
             }
             let (snapshot, _) = compile(&loaded);
-            assert_eq!(snapshot.quota.consumers.find(value.as_bytes(), 0).is_ok(), works, "{value}");
+            assert_eq!(snapshot.consumers.find(value.as_bytes(), 0).is_ok(), works, "{value}");
             assert_eq!(snapshot.admin_tokens.find(value).is_some(), works, "{value}");
-            assert!(snapshot.quota.consumers.find(b"sk-other", 0).is_ok());
+            assert!(snapshot.consumers.find(b"sk-other", 0).is_ok());
         }
     }
 }

@@ -30,7 +30,7 @@ impl Display for Snapshot {
         for line in self.http.lines() {
             writeln!(f, "{line}")?;
         }
-        write_identities(f, &self.quota.consumers, &self.quota.issuers)?;
+        write_identities(f, &self.consumers, &self.issuers)?;
         self.quota.fmt(f)
     }
 }

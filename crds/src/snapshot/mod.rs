@@ -115,8 +115,16 @@ pub struct Snapshot {
     pub routes: Arc<RouteTable>,
     /// The rules of HTTPRoutes and MCPRoutes.
     pub http: Arc<HttpTable>,
-    /// Consumers, token issuers, budgets and prices.
+    /// The consumers, indexed by credential.
+    pub consumers: ConsumerTable,
+    /// The JWT issuers.
+    pub issuers: Arc<IssuerTable>,
+    /// Budgets, capacities and prices.
     pub quota: Quota,
+    /// The Guardrails, including invalid ones.
+    pub guardrails: Arc<[Arc<Guardrail>]>,
+    /// The ContentLogs, including invalid ones that refuse requests.
+    pub content_logs: Arc<[Arc<ContentLog>]>,
     /// Where the Consumers and issuers of tenants are valid.
     pub tenants: Arc<TenantTable>,
     /// The providers' reports that the ledger can be compared with.
@@ -258,6 +266,15 @@ pub struct HeaderEdits {
     pub set: Vec<(HeaderName, HeaderValue)>,
     /// Headers to remove.
     pub remove: Vec<HeaderName>,
+}
+
+impl Snapshot {
+    /// Whether the end user must be read from requests.
+    pub fn uses_end_user(&self) -> bool {
+        self.quota.depends_on_end_user()
+            || self.guardrails.iter().any(|guardrail| guardrail.coverage.uses_end_user())
+            || self.content_logs.iter().any(|log| log.coverage.uses_end_user())
+    }
 }
 
 impl Candidate {

@@ -88,7 +88,7 @@ fn an_invalid_sign_in_admits_nobody_and_keeps_authentication_on() {
         let (snapshot, found) = compile(&loaded);
         problems.extend(found);
         assert!(problems.iter().any(|problem| problem.field == field), "{field}: {problems:?}");
-        assert!(snapshot.sign_in.is_none() && !snapshot.quota.consumers.allows_anonymous(), "{field}");
+        assert!(snapshot.sign_in.is_none() && !snapshot.consumers.allows_anonymous(), "{field}");
         assert!(snapshot.sign_in_for("https://login.example.com").is_err(), "{field}");
         assert_eq!(snapshot.sign_in_for("https://other.example.com").is_err(), field == "spec.issuer");
     }

@@ -29,7 +29,7 @@ pub struct RequestScope<'a> {
 impl Snapshot {
     /// Whether a request that no SecurityPolicy authenticates needs the credentials of a Consumer.
     pub fn requires_auth(&self, scope: RequestScope<'_>) -> bool {
-        !self.quota.consumers.allows_anonymous() || self.tenants.requires_auth(scope)
+        !self.consumers.allows_anonymous() || self.tenants.requires_auth(scope)
     }
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn explain(AdminRequest { admin, body, .. }: AdminRequest) -> J
     let gateway = &admin.gateway;
     let config = admin.gateway.config.latest();
     let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
-    let named = match named_caller(&config.snapshot.quota.consumers, &request) {
+    let named = match named_caller(&config.snapshot.consumers, &request) {
         Ok(named) => named,
         Err(reason) => return Ok(Json(Explanation { refused: Some(reason.to_string()), ..explanation })),
     };

@@ -37,7 +37,7 @@ pub async fn run(
     let phase = if *response { Phase::Response } else { Phase::Request };
     let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
 
-    for guardrail in snapshot.quota.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
+    for guardrail in snapshot.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
         let mut report = describe(guardrail, text, trial::run(guardrail, (phase, text), node).await);
         if node.is_none() {
             for rule in guardrail.rules.iter().filter(|rule| rule.service.is_some() && rule.applies_to(phase))

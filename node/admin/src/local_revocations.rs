@@ -61,7 +61,7 @@ enum Outcome {
 /// Deletes the revoked key from its Consumer.
 fn commit(admin: &Admin, runtime: &Handle, revocation: &Revocation) -> Outcome {
     let active = admin.gateway.config.latest();
-    let Some(record) = active.snapshot.quota.consumers.by_hash(&revocation.hash) else {
+    let Some(record) = active.snapshot.consumers.by_hash(&revocation.hash) else {
         return Outcome::Deleted; // Or this node lags and does not know the key yet.
     };
     // The deletion names the key. In any later revision, that name may belong to a new key.

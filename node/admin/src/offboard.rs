@@ -123,7 +123,7 @@ fn key_changes(
     snapshot: &Snapshot,
     found: &mut Credentials,
 ) -> Vec<ResourceSource> {
-    let consumers = &snapshot.quota.consumers;
+    let consumers = &snapshot.consumers;
     let mut manifests = Vec::new();
     for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
         let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };

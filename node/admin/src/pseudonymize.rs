@@ -56,7 +56,7 @@ pub(super) async fn pseudonymize(
     for name in pseudonyms.keys().filter(|name| name.contains('@') || config.snapshot.sign_in.is_some()) {
         person.claim_consumer(&full_consumer_name(name), name);
     }
-    let consumers = config.snapshot.quota.consumers.all();
+    let consumers = config.snapshot.consumers.all();
     let mut configured = Vec::new();
     for consumer in consumers {
         if person.claim_consumer(&consumer.full_name, consumer.user.as_deref().unwrap_or_default()) {

@@ -70,7 +70,7 @@ impl Selection {
         let config = admin.gateway.config.latest();
         let recent = recent_callers(admin);
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
-        let configured = config.snapshot.quota.consumers.all().map(|one| Caller {
+        let configured = config.snapshot.consumers.all().map(|one| Caller {
             organization: text(&one.organization),
             team: text(&one.team),
             user: text(&one.user),

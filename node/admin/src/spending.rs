@@ -183,12 +183,12 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
 
 /// The values that the configuration gives a column of the ledger.
 fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
-    let consumers = snapshot.quota.consumers.all();
+    let consumers = snapshot.consumers.all();
     let rules = snapshot.routes.rules().iter();
     match column {
         Column::Consumer => consumers.map(|one| one.full_name.clone()).collect(),
         Column::Key => {
-            let names = snapshot.quota.consumers.keys().filter_map(|record| record.key.rsplit_once('/'));
+            let names = snapshot.consumers.keys().filter_map(|record| record.key.rsplit_once('/'));
             names.map(|(_, name)| name.to_owned()).collect()
         }
         Column::User => consumers.filter_map(|one| one.user.clone()).collect(),

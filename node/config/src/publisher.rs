@@ -107,7 +107,7 @@ impl Publisher {
             resources.map_or_else(|| Arc::clone(&view), |resources| Arc::new(view.with_resources(resources)));
 
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
-        self.revoke(&mut revision.snapshot.quota.consumers, &view, &revocations);
+        self.revoke(&mut revision.snapshot.consumers, &view, &revocations);
         let has_deferred_budget = revision.has_deferred_budget;
         if !(is_published && has_deferred_budget) {
             self.publish(revision, &serving, file_status);
@@ -124,7 +124,7 @@ impl Publisher {
             last.revocations == local && !changed.any(|change| revoked_keys::is_revocation(change.key))
         });
         if is_unchanged {
-            return consumers.revoke_like(&self.config.latest().snapshot.quota.consumers);
+            return consumers.revoke_like(&self.config.latest().snapshot.consumers);
         }
         for hash in local
             .iter()
@@ -141,11 +141,11 @@ impl Publisher {
         let is_consumer =
             |problem: &Problem| AUTH_KINDS.iter().any(|kind| problem.resource.starts_with(kind));
         if view.unreadable.iter().any(is_consumer) {
-            snapshot.quota.consumers.require_auth();
+            snapshot.consumers.require_auth();
         }
         let previous = self.config.latest();
-        let required_auth = !previous.snapshot.quota.consumers.allows_anonymous();
-        if required_auth && snapshot.quota.consumers.allows_anonymous() {
+        let required_auth = !previous.snapshot.consumers.allows_anonymous();
+        if required_auth && snapshot.consumers.allows_anonymous() {
             tracing::warn!(
                 "no Consumer is left: authentication is now disabled and requests need no API key"
             );

@@ -43,7 +43,7 @@ pub fn consumer(
         return Err(PersonError::ReadOnly);
     }
 
-    let consumers = &snapshot.quota.consumers;
+    let consumers = &snapshot.consumers;
     if let Some(bound) = consumers.by_subject(&sign_in.issuer, &person.subject)
         && !bound.is_tenant
     {

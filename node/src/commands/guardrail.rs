@@ -29,7 +29,7 @@ fn test(
         let (snapshot, _, problems) = validate::compile(files)?;
         // The problems of other resources matter only if no Guardrail was loaded.
         for problem in &problems {
-            if problem.resource.starts_with("Guardrail ") || snapshot.quota.guardrails.is_empty() {
+            if problem.resource.starts_with("Guardrail ") || snapshot.guardrails.is_empty() {
                 eprintln!("{problem}");
             }
         }

@@ -115,8 +115,8 @@ impl ConsumerSet {
 
     /// Adds the Consumers that have a token subject to `changes`, if an issuer of such a subject was added or removed.
     pub(in crate::compile) fn mark_after_base_change(&self, old: &Base, new: &Base, changes: &mut Changes) {
-        let old_issuers = &old.snapshot.quota.issuers;
-        let new_issuers = &new.snapshot.quota.issuers;
+        let old_issuers = &old.snapshot.issuers;
+        let new_issuers = &new.snapshot.issuers;
         let has_changed = self
             .table
             .subject_issuers()
@@ -255,7 +255,7 @@ impl ConsumerSet {
                 }
             }
 
-            let issuers = &base.snapshot.quota.issuers;
+            let issuers = &base.snapshot.issuers;
             for taken in prepared.register(entry, issuers, &mut self.table, &mut problems) {
                 self.losers.entry(taken).or_default().insert(Arc::clone(&name));
             }

@@ -178,7 +178,7 @@ fn the_older_consumer_keeps_its_key_and_shared_scopes_are_reported() {
     for (platform, owner, warnings) in [(&[][..], "old", 2), (&["default"], "old", 0), (&["apps"], "apps", 0)]
     {
         let (snapshot, problems) = compile(&text, platform);
-        assert_eq!(snapshot.quota.consumers.find(b"abc", 0).unwrap().consumer.name.namespace, owner);
+        assert_eq!(snapshot.consumers.find(b"abc", 0).unwrap().consumer.name.namespace, owner);
         assert_eq!(
             problems.iter().filter(|problem| problem.expected.contains("platformNamespaces")).count(),
             warnings

@@ -103,11 +103,9 @@ impl Quota {
         self.objectives.iter().find(|objective| *objective.name == *name && objective.pool == pool)
     }
 
-    /// Whether the end user must be read from requests.
-    pub fn uses_end_user(&self) -> bool {
+    /// Whether a budget or a Capacity depends on the end user.
+    pub(in crate::snapshot) fn depends_on_end_user(&self) -> bool {
         self.budgets.uses_end_user()
-            || self.guardrails.iter().any(|guardrail| guardrail.coverage.uses_end_user())
-            || self.content_logs.iter().any(|log| log.coverage.uses_end_user())
             || self.capacities.iter().any(|capacity| capacity.uses(&Dimension::EndUser))
     }
 

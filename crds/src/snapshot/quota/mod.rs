@@ -25,8 +25,6 @@ mod vendors;
 
 use std::sync::Arc;
 
-use super::{ConsumerTable, ContentLog, Guardrail, IssuerTable};
-
 pub use budget_table::BudgetTable;
 pub use budgets::{CompiledBudget, ReservationMode};
 pub use capacity::{Capacity, Claim, Objective, is_pool};
@@ -43,22 +41,15 @@ pub(crate) use price::{OffPeak, PriceOverride};
 pub(crate) use price_change::{Discount, Patch, PriceChange};
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};
 
-/// The tables for authentication, admission and pricing.
+/// The tables for admission and pricing.
 #[derive(Clone, Debug, Default)]
 pub struct Quota {
-    /// The consumers, indexed by credential.
-    pub consumers: ConsumerTable,
-    /// The JWT issuers.
-    pub issuers: Arc<IssuerTable>,
     /// The budgets.
     pub budgets: BudgetTable,
     /// The model prices.
     pub prices: Arc<PriceTable>,
     /// The valid Capacities.
     pub capacities: Arc<[Arc<Capacity>]>,
-    /// The Guardrails, including invalid ones.
-    pub guardrails: Arc<[Arc<Guardrail>]>,
-    /// The ContentLogs, including invalid ones that refuse requests.
-    pub content_logs: Arc<[Arc<ContentLog>]>,
+    /// The InferenceObjectives.
     pub(crate) objectives: Arc<[Objective]>,
 }

@@ -34,7 +34,7 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     }
     let own_name = principal.grant.user.as_deref().map(person::full_consumer_name);
     let consumer_user =
-        consumer.as_deref().and_then(|name| snapshot.quota.consumers.by_name(name)?.user.as_deref());
+        consumer.as_deref().and_then(|name| snapshot.consumers.by_name(name)?.user.as_deref());
     if principal.is_user(user.as_deref())
         || principal.is_user(consumer_user)
         || (consumer.is_some() && consumer == own_name)

@@ -31,7 +31,7 @@ fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<St
         return Some(format!("{}/{id}", known(operator, &Dimension::Consumer, consumer)?));
     }
     let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
-    let keys = operator.snapshot.quota.consumers.keys().filter(|_| *dimension == Dimension::ApiKey);
+    let keys = operator.snapshot.consumers.keys().filter(|_| *dimension == Dimension::ApiKey);
     let has_namespace = matches!(dimension, Dimension::Consumer | Dimension::ApiKey) && !text.contains('*');
     let is_match =
         |name: &&str| !name.is_empty() && (*name == text || has_namespace && matches_name(text, name));
@@ -52,7 +52,7 @@ fn unlisted(operator: Operator<'_>, dimension: &Dimension, value: &str) -> Optio
 
 /// Whether requests can have values that the configuration does not list.
 fn is_open(operator: Operator<'_>, dimension: &Dimension) -> bool {
-    let has_tokens = operator.snapshot.sign_in.is_some() || !operator.snapshot.quota.issuers.all().is_empty();
+    let has_tokens = operator.snapshot.sign_in.is_some() || !operator.snapshot.issuers.all().is_empty();
     match dimension {
         Dimension::Organization | Dimension::Team | Dimension::User => has_tokens,
         Dimension::Consumer | Dimension::ApiKey | Dimension::Session { .. } => false,

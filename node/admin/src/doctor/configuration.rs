@@ -141,7 +141,7 @@ fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
 /// The consumers with a credential for which no request meets a budget.
 fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let mut targets = targets(snapshot).collect::<Vec<_>>();
-    let consumers = &snapshot.quota.consumers;
+    let consumers = &snapshot.consumers;
     let has_targets = !targets.is_empty();
     let mut is_limited = move |consumer: &Arc<Consumer>, key: Option<&KeyRecord>| {
         let found = targets.iter().position(|target| meets_budget(snapshot, consumer, key, *target));

@@ -139,7 +139,7 @@ impl Editor<'_> {
             return None;
         }
         let key = format!("{}/{name}", self.target.name);
-        Some(Record::DeletedKey.manifest(&self.snapshot.quota.consumers.hash_of(&key)?, &json!({"key": key})))
+        Some(Record::DeletedKey.manifest(&self.snapshot.consumers.hash_of(&key)?, &json!({"key": key})))
     }
 
     fn stored(&self, ResourceName { namespace, name }: &ResourceName) -> Option<&StoredResource> {
@@ -163,15 +163,14 @@ impl Editor<'_> {
         if is_created {
             return None;
         }
-        let hash = self.snapshot.quota.consumers.hash_of(&key)?;
+        let hash = self.snapshot.consumers.hash_of(&key)?;
         Some(revoked_keys::secret(&hash, &key))
     }
 
     /// Builds the manifest of a Consumer that does not exist yet.
     fn new_consumer(&self) -> Result<ConsumerManifest, ApiError> {
         let Target { name, organization, team, user, .. } = &self.target;
-        let of_team =
-            self.snapshot.quota.consumers.all().filter(|one| one.team == *team && one.user.is_none());
+        let of_team = self.snapshot.consumers.all().filter(|one| one.team == *team && one.user.is_none());
         if !self.is_admin() && user.is_none() && of_team.count() >= MAX_CONSUMERS_PER_TEAM {
             return Err(ApiError::unprocessable(format!(
                 "a team admin can create {MAX_CONSUMERS_PER_TEAM} Consumers"

@@ -23,7 +23,7 @@ pub(crate) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     let config = admin.gateway.config.latest();
     let listing = Listing::parse(uri.query(), usize::MAX)?;
 
-    let consumers = &config.snapshot.quota.consumers;
+    let consumers = &config.snapshot.consumers;
     let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
     keys.extend(consumers.revoked_keys().map(|record| (record, true)));
     keys.retain(|(record, _)| {

@@ -120,7 +120,7 @@ fn removal(
 
     let active = admin.gateway.config.latest();
     let key = format!("{}/{name}", Target::find(request, principal, &active.snapshot)?.name);
-    let local = active.snapshot.quota.consumers.hash_of(&key).map(|hash| {
+    let local = active.snapshot.consumers.hash_of(&key).map(|hash| {
         let node = admin.gateway.member.node.member().name.clone();
         let revocation = Revocation {
             hash,

@@ -64,7 +64,7 @@ impl Replacement<'_> {
     /// The expiry of a key. The outer `None` means that there is no such key, or that it is revoked.
     #[expect(clippy::option_option, reason = "a key need not exist, and need not expire")]
     fn end_of(&self, name: &str) -> Option<Option<Timestamp>> {
-        let consumers = &self.snapshot.quota.consumers;
+        let consumers = &self.snapshot.consumers;
         let hash = consumers
             .hash_of(&format!("{}/{name}", self.consumer))
             .filter(|hash| consumers.is_enabled(hash))?;

@@ -73,7 +73,7 @@ impl Target {
     }
 
     fn named(name: ResourceName, snapshot: &Snapshot) -> Self {
-        let existing = snapshot.quota.consumers.by_name(&name.to_string()).cloned();
+        let existing = snapshot.consumers.by_name(&name.to_string()).cloned();
         Self { name, existing, organization: None, team: None, user: None }
     }
 
@@ -137,7 +137,7 @@ pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option
 
 /// The Consumer whose `jwt` names the caller. A token that an admin has created has no subject, so its user decides.
 fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&'s Arc<Consumer>> {
-    let consumers = &snapshot.quota.consumers;
+    let consumers = &snapshot.consumers;
     let issuer = &snapshot.sign_in.as_ref()?.issuer;
     let bound = match principal.person() {
         Some(person) => consumers.by_subject(issuer, &person.subject),

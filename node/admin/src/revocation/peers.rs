@@ -111,14 +111,14 @@ pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), 
     }
     config.revocations.add(&needed)?;
     wait_for(config, |active| {
-        needed.iter().all(|revocation| !active.snapshot.quota.consumers.is_enabled(&revocation.hash))
+        needed.iter().all(|revocation| !active.snapshot.consumers.is_enabled(&revocation.hash))
     })
 }
 
 /// Whether the key has been deleted from the configuration, so that its revocation is no longer needed.
 pub(crate) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
     active.view.revision >= revocation.revision
-        && (active.snapshot.quota.consumers.by_hash(&revocation.hash).is_none()
+        && (active.snapshot.consumers.by_hash(&revocation.hash).is_none()
             || tollgate_config::revoked_keys::hashes(&active.view.resources)
                 .any(|hash| hash == revocation.hash))
 }

@@ -15,7 +15,7 @@ use crate::steps::content::Recorder;
 
 impl State {
     pub(super) fn has_content_logs(&self) -> bool {
-        !self.plan.config.snapshot.quota.content_logs.is_empty() && self.call.kind.passes(Step::ContentLog)
+        !self.plan.config.snapshot.content_logs.is_empty() && self.call.kind.passes(Step::ContentLog)
     }
 
     /// The ContentLogs that cover the call and have its request in their sample.
@@ -29,8 +29,7 @@ impl State {
         let applies = |policy: &&Arc<ContentLog>| {
             percentile < policy.sample_percent.into() && self.is_within(&policy.coverage)
         };
-        let policies: Vec<_> =
-            plan.config.snapshot.quota.content_logs.iter().filter(applies).cloned().collect();
+        let policies: Vec<_> = plan.config.snapshot.content_logs.iter().filter(applies).cloned().collect();
         if policies.is_empty() {
             return None;
         }

@@ -35,8 +35,7 @@ pub(super) enum Guarding {
 impl State {
     /// Whether the call still has to pass [`State::guard_body`].
     pub(super) fn needs_guard(&self) -> bool {
-        !self.plan.config.snapshot.quota.guardrails.is_empty()
-            && matches!(self.guarding, Guarding::Unselected)
+        !self.plan.config.snapshot.guardrails.is_empty() && matches!(self.guarding, Guarding::Unselected)
     }
 
     /// Whether the call is covered at any backend that could serve it.
@@ -67,14 +66,14 @@ impl State {
         context: &RequestContext,
     ) -> Result<Option<Guard>, Refusal> {
         let Self { gateway, call, plan, .. } = self;
-        let quota = &plan.config.snapshot.quota;
+        let snapshot = &plan.config.snapshot;
         if plan.rule.candidates.is_empty() || !call.kind.passes(Step::Guardrails) {
             return Ok(None);
         }
         let covers = |guardrail: &&Arc<Guardrail>| {
             named.contains(&&*guardrail.name) || self.is_within(&guardrail.coverage)
         };
-        let covering: Vec<_> = quota.guardrails.iter().filter(covers).cloned().collect();
+        let covering: Vec<_> = snapshot.guardrails.iter().filter(covers).cloned().collect();
         if covering.is_empty() {
             return Ok(None);
         }

@@ -215,7 +215,7 @@ impl Ingress<'_> {
     fn has_known_clients(self) -> bool {
         let snapshot = &self.config.snapshot;
         let policies = self.listener.map_or(&[][..], |listener| snapshot.routes.auth_requirements(listener));
-        snapshot.quota.consumers.all().len() > 0
+        snapshot.consumers.all().len() > 0
             || snapshot.sign_in.is_some()
             || policies.iter().flatten().any(|access| access.jwt.is_some() || access.api_keys.is_some())
     }

@@ -40,7 +40,7 @@ pub(super) async fn caller(
     call.headers.remove(header::AUTHORIZATION);
 
     let rule = route::find(config, call);
-    let consumers = &config.snapshot.quota.consumers;
+    let consumers = &config.snapshot.consumers;
     let policy_keys = rule.as_ref().and_then(Matched::access).and_then(|access| access.api_keys.as_ref());
     let check = |key| check_key(key, consumers, policy_keys.map(|keys| &keys.clients));
     // An optional JWT policy refuses the placeholder, but lets a real key pass.

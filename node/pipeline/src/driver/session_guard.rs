@@ -101,9 +101,9 @@ impl RealtimeLink {
         context: &mut RequestContext,
     ) -> Result<Utf8Bytes, Refusal> {
         let SessionGuard { guard, recorder, .. } = &self.guarding;
-        let quota = &ingress.config.snapshot.quota;
+        let snapshot = &ingress.config.snapshot;
         let was_covered = guard.is_some() || recorder.is_some();
-        let may_be_covered = !quota.guardrails.is_empty() || !quota.content_logs.is_empty();
+        let may_be_covered = !snapshot.guardrails.is_empty() || !snapshot.content_logs.is_empty();
         let is_outdated = self.guarding.revision != ingress.config.revision;
         if is_outdated && (was_covered || may_be_covered) {
             // Authorizing the session again also selects its Guardrails and ContentLogs.

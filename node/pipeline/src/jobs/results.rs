@@ -181,7 +181,7 @@ impl Job {
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
         let config = self.gateway.config.latest();
         let peer = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let consumer = config.snapshot.quota.consumers.by_name(&self.task.consumer);
+        let consumer = config.snapshot.consumers.by_name(&self.task.consumer);
         let used = self.task.charges.models.iter().zip(&usage.totals).filter(|(_, row)| row.requests > 0);
         for (model, row) in used {
             let mut context = RequestContext::new(

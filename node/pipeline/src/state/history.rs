@@ -89,7 +89,7 @@ impl History {
             is_lazy: is_learner && export.is_none(),
             consumers: Box::new(move || {
                 let config = config.latest();
-                (config.revision > 0).then(|| Consumers::new(&config.snapshot.quota.consumers))
+                (config.revision > 0).then(|| Consumers::new(&config.snapshot.consumers))
             }),
         })
         .map_err(HistoryError::Archive)?;
@@ -203,7 +203,7 @@ impl LogSetup {
             directory: data.join("content"),
             max_bytes: self.content_bytes,
             secret: Box::new(move || member.node.object_key()),
-            policies: Box::new(move || Arc::clone(&config.latest().snapshot.quota.content_logs)),
+            policies: Box::new(move || Arc::clone(&config.latest().snapshot.content_logs)),
             export: export.map_err(|error| HistoryError::Logs(format!("--content-export: {error}")))?,
         });
         let both = requests.start().and_then(|requests| Ok((requests, content.start()?)));

@@ -30,7 +30,7 @@ pub(super) async fn authenticate_jwt(
     for issuer in issuers {
         for source in &issuer.sources {
             let Some(text) = finder.find(source) else { continue };
-            if *optional && is_own_credential(&config.snapshot.quota.consumers, &text) {
+            if *optional && is_own_credential(&config.snapshot.consumers, &text) {
                 continue; // SDKs send API keys in the same header as tokens.
             }
             match verify_jwt(key_sets, issuer, &text).await {
@@ -99,7 +99,7 @@ pub(super) fn consumer_of_token<'c>(
     if name.contains(char::is_control) {
         return None;
     }
-    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
+    let consumer = config.snapshot.consumers.by_subject(name, subject);
     consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
 }
 

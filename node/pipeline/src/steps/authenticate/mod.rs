@@ -57,7 +57,7 @@ impl Authentication {
         for source in &self.sources {
             remove_credential(source, headers, uri);
         }
-        remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
+        remove_other_keys(&config.snapshot.consumers, headers, uri);
     }
 
     pub(crate) fn into_caller(self) -> Caller {
@@ -73,7 +73,7 @@ impl Authentication {
 pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consumer) -> Consumer {
     if let Consumer::Authenticated(known) = &consumer
         && known.trusted_for_end_users
-        && config.snapshot.quota.uses_end_user()
+        && config.snapshot.uses_end_user()
         && let Some(name) = end_user(known, call)
     {
         let known = tollgate_crds::Consumer { end_user: Some(name), ..(**known).clone() };
@@ -141,9 +141,7 @@ pub(crate) async fn verify(
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
         let (identity, source) = match (authenticate_consumer(gateway, config, &finder).await, certificate) {
             (Ok((identity, source)), _) => (identity, Some(source)),
-            (Err(refusal), Some(verified)) => {
-                (verified.identity(&config.snapshot.quota.consumers, refusal)?, None)
-            }
+            (Err(refusal), Some(verified)) => (verified.identity(&config.snapshot.consumers, refusal)?, None),
             (Err(refusal), None) => return Err(refusal),
         };
         config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
@@ -184,7 +182,7 @@ fn authenticate_policy_key(
     let (source, key) = presented.ok_or(Refusal::NoKey)?;
     let now_s = now_s();
     let client = clients.find(key.as_bytes(), now_s).map_err(key_refusal)?;
-    let consumer = config.snapshot.quota.consumers.find(key.as_bytes(), now_s).ok();
+    let consumer = config.snapshot.consumers.find(key.as_bytes(), now_s).ok();
     let consumer = consumer.filter(|record| TenantTable::may_replace_identity(&record.consumer, scope));
     auth.identity = Some(consumer.unwrap_or(client).clone());
     auth.sources.push(source.clone());
@@ -207,8 +205,8 @@ async fn authenticate_consumer(
     config: &ActiveConfig,
     finder: &CredentialFinder<'_>,
 ) -> Result<(KeyRecord, KeySource), Refusal> {
-    let quota = &config.snapshot.quota;
-    let mut refusal = match find_consumer_key(&quota.consumers, finder) {
+    let snapshot = &config.snapshot;
+    let mut refusal = match find_consumer_key(&snapshot.consumers, finder) {
         Ok(found) => return Ok(found),
         Err(refusal) => refusal,
     };
@@ -223,7 +221,7 @@ async fn authenticate_consumer(
     let prefix = "Bearer ";
     let Some(text) = finder.header(&name, prefix) else { return Err(refusal) };
     let Ok(token) = Token::parse(text) else { return Err(refusal) };
-    for issuer in quota.issuers.find(token.issuer()) {
+    for issuer in snapshot.issuers.find(token.issuer()) {
         match Box::pin(verify_jwt(&gateway.key_sets, issuer, text)).await {
             Ok(token) => {
                 check_person(config, &token)?;

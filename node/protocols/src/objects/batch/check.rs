@@ -108,7 +108,7 @@ impl<'a> Checker<'a> {
         let Model { line, upstream, end_user: first_end_user } = &self.models[index];
         let is_trusted =
             line.caller().consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
-        if is_trusted && self.ingress.config.snapshot.quota.uses_end_user() && end_user != *first_end_user {
+        if is_trusted && self.ingress.config.snapshot.uses_end_user() && end_user != *first_end_user {
             return Err(invalid(
                 "a budget counts per end user, so a batch must name one end user for each model",
             ));
