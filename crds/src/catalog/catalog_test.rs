@@ -1,8 +1,8 @@
 //! Tests the import of both formats, the comparison with the catalog in effect, and the built-in data.
 
 use serde_json::{Value, json};
-use tollgate_api::endpoint::Schema;
-use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_api_types::endpoint::Schema;
+use tollgate_api_types::terms::{BillingTerms, TermValue};
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::price::Prices;
 

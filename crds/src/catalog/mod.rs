@@ -314,7 +314,9 @@ fn limit(value: &Value) -> Option<u32> {
 fn is_tier_name(name: &str) -> bool {
     let is_plain =
         name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-".contains(&byte));
-    is_plain && !tollgate_api::terms::TermValue::new(name).is_empty() && !["us", "regional"].contains(&name)
+    is_plain
+        && !tollgate_api_types::terms::TermValue::new(name).is_empty()
+        && !["us", "regional"].contains(&name)
 }
 
 #[cfg(test)]

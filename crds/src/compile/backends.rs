@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tollgate_api::endpoint::Schema;
+use tollgate_api_types::endpoint::Schema;
 
 use super::annotations::choice;
 use super::credentials::{self, BackendAuth, ConfiguredCredential};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use http::HeaderName;
-use tollgate_api::endpoint::Schema;
+use tollgate_api_types::endpoint::Schema;
 
 use super::certificates::secret;
 use super::grants::Referrer;

@@ -3,7 +3,7 @@
 
 use http::{HeaderName, HeaderValue};
 use serde::de::IgnoredAny;
-use tollgate_api::edit::BodyEdits;
+use tollgate_api_types::edit::BodyEdits;
 
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use tollgate_api::endpoint::Schema;
+use tollgate_api_types::endpoint::Schema;
 
 use super::grants::{self, Referrer};
 use super::index::{Entry, Index};

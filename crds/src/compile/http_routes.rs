@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::Method;
-use tollgate_api::edit::BodyEdits;
+use tollgate_api_types::edit::BodyEdits;
 
 use super::attach::AttachedRoute;
 use super::endpoints::UpstreamResolver;

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use http::HeaderName;
-use tollgate_api::endpoint::Schema;
-use tollgate_api::terms::TermValue;
+use tollgate_api_types::endpoint::Schema;
+use tollgate_api_types::terms::TermValue;
 
 use super::ResourceName;
 use super::clouds::{Aws, AzureApp, Google};

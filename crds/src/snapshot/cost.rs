@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use cel::common::ast::{EntryExpr, Expr};
 use cel::{Context, Env, ExecutionError, IdedExpr, Program, Value};
-use tollgate_api::canonical::usage::Usage;
+use tollgate_api_types::canonical::usage::Usage;
 
 /// A named cost that is calculated for each completed request.
 #[derive(Clone, Debug)]

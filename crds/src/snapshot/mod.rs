@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use http::{HeaderName, HeaderValue};
 use rustls::sign::CertifiedKey;
-use tollgate_api::edit::BodyEdits;
+use tollgate_api_types::edit::BodyEdits;
 
 pub use backend::{
     ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, LoadBalancing,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tollgate_api::models::{ModelDetails, TokenPrices};
+use tollgate_api_types::models::{ModelDetails, TokenPrices};
 
 use super::{Candidate, Rule, Snapshot};
 
@@ -44,7 +44,7 @@ impl Snapshot {
         let facts = prices.facts(&candidate.backend, &upstream, day);
         let rates = prices.find(&candidate.backend, &upstream, day).map(|price| price.prices.rates);
         ModelDetails {
-            mode: tollgate_api::models::Mode::of(&upstream),
+            mode: tollgate_api_types::models::Mode::of(&upstream),
             context_window: facts.context_window,
             max_output: facts.max_output,
             prices: rates.map(|rates| TokenPrices {

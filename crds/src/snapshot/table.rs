@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use http::HeaderMap;
-use tollgate_api::models::{ListedModel, ModelDetails};
+use tollgate_api_types::models::{ListedModel, ModelDetails};
 
 use super::host::HostMap;
 use super::listener_table::ListenerIds;

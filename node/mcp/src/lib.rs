@@ -36,6 +36,7 @@ mod list_cache;
 mod listen;
 mod lists;
 mod message;
+mod naming;
 mod notify;
 mod relayed;
 mod request;

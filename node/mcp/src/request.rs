@@ -15,6 +15,7 @@ use super::batch::Batch;
 use super::context::{McpClient, McpContext, Sender, check_audience};
 use super::message::describe;
 use super::state::McpGateway;
+use crate::naming::namings;
 
 /// Serves one request to an MCP endpoint.
 pub async fn serve(
@@ -50,7 +51,7 @@ pub async fn serve(
         client: McpClient::new(gateway, &route, Sender { caller, head }, message.as_ref())?,
         gateway: Arc::clone(gateway),
         revision: ingress.config.revision,
-        namings: route.namings().collect(),
+        namings: namings(&route),
         route,
         servers,
         caller: caller.clone(),

@@ -7,6 +7,7 @@ use tollgate_crds::McpEndpoint;
 
 use super::context::McpContext;
 use super::session::ClientSession;
+use crate::naming::namings;
 use tollgate_pipeline::call::caller::Caller;
 use tollgate_pipeline::call::plan::Matched;
 use tollgate_pipeline::driver::{Verdict, Watch, Watched};
@@ -61,7 +62,7 @@ fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> b
     let after = McpContext {
         gateway: Arc::clone(&before.gateway),
         revision: 0,
-        namings: route.namings().collect(),
+        namings: namings(route),
         route: Arc::clone(route),
         head: before.head.without_body(),
         client: before.client.clone(),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
-use tollgate_api::bound::ImageRule;
-use tollgate_api::terms::TermValue;
+use tollgate_api_types::bound::ImageRule;
+use tollgate_api_types::terms::TermValue;
 use tollgate_ratelimit::modalities::{ModalityRates, TokenRates};
 use tollgate_ratelimit::money::parse_usd;
 use tollgate_ratelimit::price::{Factor, NANO_USD, PerMillion, Prices, Rates, Tier};

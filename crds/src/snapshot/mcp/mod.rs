@@ -8,7 +8,6 @@ use std::time::Duration;
 use http::{HeaderName, HeaderValue};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
-use tollgate_api::mcp::Naming;
 
 use super::{Jwks, ResourceName, Rule, Sensitive};
 
@@ -159,19 +158,6 @@ pub struct NameFilter {
 pub(crate) enum NameList {
     Exact(Vec<String>),
     Patterns(Vec<Regex>),
-}
-
-impl McpRoute {
-    /// Returns the naming scheme of each server, in order.
-    pub fn namings(&self) -> impl Iterator<Item = Naming> {
-        let is_only_server = self.servers.len() == 1;
-        self.servers.iter().enumerate().map(move |(index, server)| Naming {
-            server: server.name.clone(),
-            index,
-            is_prefixed: server.is_prefixed,
-            is_passthrough: is_only_server && !server.is_prefixed,
-        })
-    }
 }
 
 impl NameFilter {

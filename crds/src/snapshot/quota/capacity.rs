@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_api::endpoint::Schema;
+use tollgate_api_types::endpoint::Schema;
 use tollgate_ratelimit::capacity::{Counting, Flow, Meter, Settings};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, matches};
 

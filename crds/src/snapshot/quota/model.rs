@@ -1,7 +1,7 @@
 //! The limits and capabilities of a model, from the catalog and PriceLists. Each unknown value has a default that is
 //! safe for budgets.
 
-use tollgate_api::bound::ImageRule;
+use tollgate_api_types::bound::ImageRule;
 
 use crate::catalog::OnDisconnect;
 

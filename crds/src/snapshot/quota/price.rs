@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_api_types::terms::{BillingTerms, TermValue};
 use tollgate_ratelimit::price::{Factor, Prices};
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
 

@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use tollgate_api::endpoint::Schema;
+use tollgate_api_types::endpoint::Schema;
 use tollgate_ratelimit::selector;
 
 use super::model::ModelFacts;

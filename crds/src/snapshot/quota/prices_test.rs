@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use tollgate_api::bound::ImageRule;
+use tollgate_api_types::bound::ImageRule;
 use tollgate_ratelimit::price::{Prices, Rates};
 
 use super::*;

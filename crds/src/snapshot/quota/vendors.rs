@@ -2,7 +2,7 @@
 //!
 //! A maker is the vendor that created a model. A reseller, such as Azure, serves the models of other makers.
 
-use tollgate_api::endpoint::Schema;
+use tollgate_api_types::endpoint::Schema;
 
 use crate::catalog::Vendor;
 use crate::snapshot::{Backend, Endpoint};
