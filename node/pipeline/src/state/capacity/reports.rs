@@ -68,3 +68,26 @@ async fn fetch(all: Arc<Queues>, peer: (u64, String), queues: Vec<(QueueId, Arc<
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes of different versions exchange reports during an upgrade.
+    #[test]
+    fn a_report_keeps_its_released_json() {
+        let released = concat!(
+            r#"{"at":1000,"first":[{"is_starved":true,"priority":5,"service":1.5},{"class":1,"#,
+            r#""owner":"search"}],"last":{"is_starved":false,"priority":-2,"service":2.5},"#,
+            r#""backlog":[[5,3,120.5],[-2,1,40.0]],"debt_ms":7.25,"running":4,"duration_ms":800.5,"#,
+            r#""oldest_ms":900,"reserved_tokens":2048.0,"volume":6000.0,"counters":{"flows":[[{"class":1,"#,
+            r#""owner":"search"},{"served":300.0,"lifted":12.5}]],"classes":[0.0,300.0],"busy_ms":450.0},"#,
+            r#""provider":{"statuses":[[{"limit":600,"remaining":590,"#,
+            r#""window_ends_in_ms":30000},250],[{"limit":90000,"remaining":80000,"#,
+            r#""window_ends_in_ms":null},260],null,null],"ceiling":[75000.0,5000],"pause_ms":100,"#,
+            r#""throttled_ms":400,"backoff_ms":500}}"#,
+        );
+        let report: Report = serde_json::from_str(released).unwrap();
+        assert_eq!(serde_json::to_string(&report).unwrap(), released);
+    }
+}
