@@ -35,7 +35,8 @@ pub(crate) const COUNTER_NAMES: [&str; 28] = [
     "correction_total_tokens",
     "correction_cost_nano_usd",
 ];
-/// The first column of the actual, the estimated and the unknown usage.
+/// The indexes of `input_tokens`, `estimated_input_tokens` and `unknown_input_tokens`. Each starts a group of six token
+/// counters.
 const USAGE_OFFSETS: [usize; 3] = [5, 11, 17];
 /// The first correction column.
 const CORRECTIONS_OFFSET: usize = 23;

@@ -78,6 +78,7 @@ impl Directory {
         self.damaged_count.load(Ordering::Relaxed)
     }
 
+    /// Writes a rollup: one file with the sums of several segments, which a query can read in their place.
     pub(crate) fn roll_up(&self, rollup: &Rollup) -> io::Result<()> {
         let segments =
             rollup.segments.iter().map(|digest| self.verify(*digest)).collect::<io::Result<Vec<_>>>()?;
@@ -201,6 +202,7 @@ impl Directory {
         })
     }
 
+    /// Renames a segment to `<digest>.damaged` if `error` says that its content is wrong.
     fn set_aside(&self, path: &Path, digest: Digest, error: &io::Error) {
         if is_damage(error) {
             let _retried_by_the_next_read = rename(path, &self.damaged(digest));
@@ -231,6 +233,7 @@ impl Directory {
         self.write_atomically(partial, &checksum, |mut file| file.write_all(digest.as_bytes()))
     }
 
+    /// Writes `content` to the temporary file named `partial`, syncs it, and renames it to `path`.
     fn write_atomically(
         &self,
         partial: &str,
@@ -256,5 +259,6 @@ pub(crate) fn has_checksum(derived: &Path) -> bool {
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::rename(from, to)?;
+    // The three parents are the subdirectory (such as `volumes`), `ledger` and the data directory.
     to.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())
 }

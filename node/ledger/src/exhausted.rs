@@ -36,11 +36,12 @@ pub(crate) struct Refusals {
     count: u32,
     /// The smallest amount that was refused.
     smallest: Amount,
+    /// What remained of the bucket at these refusals.
     left: Amount,
 }
 
 impl ExhaustedBuckets {
-    /// Records that `bucket` refused a request for `requested`, and had not spent `left`.
+    /// Records that `bucket` refused a request for the amount `requested`, while the amount `left` remained in it.
     pub fn record_refusal(&self, bucket: &BucketName, (requested, left): (Amount, Amount)) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
@@ -48,6 +49,7 @@ impl ExhaustedBuckets {
         if let Some(known) = all.get_mut(bucket) {
             let count = known.count.saturating_add(1);
             let smallest = known.smallest.min(requested);
+            // A different remainder means that the bucket has changed since the last refusal, so counting restarts.
             *known =
                 if known.left == left { Refusals { last_at: now, count, smallest, ..*known } } else { first };
         } else if all.len() < MAX_BUCKETS {

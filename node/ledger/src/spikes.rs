@@ -25,7 +25,7 @@ use crate::webhook::Webhook;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// After a check, the thread sleeps this many times as long as the check took, up to a minute.
 const SLEEP_FACTOR: u32 = 20;
-/// The usual hour is the average of the hours with any spend within this many.
+/// How far back the usual spend looks. It is the average of those hours in which anything was spent.
 const HISTORY_HOURS: u32 = 7 * 24;
 /// The number of sessions that an alert lists.
 const MAX_SESSIONS: usize = 5;
@@ -68,6 +68,7 @@ pub fn start(
 }
 
 impl Watcher {
+    /// On the leader, sends an alert for each team, user or consumer whose spend in this hour breaks the rule.
     fn check(&mut self) -> Result<(), String> {
         if !self.cluster.node().is_leader() {
             return Ok(());

@@ -55,7 +55,7 @@ impl BucketUsage {
         }
     }
 
-    /// The spent share of the limit, in millionths.
+    /// The spent fraction of the limit, in millionths. A limit of 0 counts as fully spent.
     pub fn spent_millionths(&self) -> u128 {
         (u128::from(self.spent) * 1_000_000).checked_div(self.allowed.into()).unwrap_or(1_000_000)
     }
@@ -98,12 +98,14 @@ impl BucketUsage {
         if burn.points().first().is_some_and(|(at, _)| *at <= hour_ago) {
             return Some(sampled);
         }
+        // The history is shorter than an hour. Forecast again as if everything had been spent in the last hour.
         let mut last_hour = SpendHistory::default();
         last_hour.add(hour_ago, 0);
         let recent = project(&last_hour)?;
         if samples_all {
             return Some(recent);
         }
+        // The bucket may be older than its history, so forecast only if both assumptions agree on whether it runs out.
         (recent.runs_out.is_some() == sampled.runs_out.is_some()).then_some(sampled)
     }
 }

@@ -60,7 +60,8 @@ impl Verifier {
             Some(checksums) => VerifiedFile { file: Arc::new(File::open(path)?), checksums },
             None => self.verify(path, digest)?,
         };
-        // The error may have another cause, or the file may have been repaired since it was opened.
+        // After a failed read, verify the whole file again, and report damage only if that fails too. The error may
+        // have another cause, or the file may have been repaired since it was opened.
         read(&file)
             .map_err(|error| self.verify(path, digest).err().unwrap_or_else(|| io::Error::other(error)))
     }

@@ -43,6 +43,7 @@ pub fn start(cluster: Cluster, webhook: Option<Arc<Webhook>>) -> Result<Arc<Exha
     Ok(exhausted)
 }
 
+/// On the leader, records what the fullest buckets have spent. Forecasts are based on these samples.
 fn sample(cluster: &Cluster) -> Result<(), String> {
     if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
         return Ok(());
@@ -52,6 +53,7 @@ fn sample(cluster: &Cluster) -> Result<(), String> {
     if samples.is_empty() { Ok(()) } else { cluster.record(Record::Samples(samples)) }
 }
 
+/// Records the buckets that are exhausted and, on the leader, those whose highest reached threshold has changed.
 fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(), String> {
     if !cluster.with_state(State::keeps_history) {
         return Ok(());
@@ -86,7 +88,9 @@ fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
             let budget = quota.budget_by_id(name.budget)?;
             let view = quota.bucket(&name, budget.window.span_at(quota.now())?.start)?;
             let usage = BucketUsage::from_view(&Arc::new(budget.clone()), &view);
+            // Only a bucket that has reached 80 % can be reported as exhausted.
             let level = level(&usage).filter(|level| level.percent >= THRESHOLDS[1])?;
+            // Report the next whole percentage above what is spent. One percent is 10,000 millionths.
             let percent = u8::try_from(usage.spent_millionths() / 10_000 + 1).unwrap_or(100).min(100);
             refusals.show_exhaustion(level.spent, level.allowed).then_some(Level { percent, ..level })
         }));
@@ -128,6 +132,7 @@ fn deliver(cluster: &Cluster, webhook: &Webhook) -> Result<(), String> {
         })
     };
     while cluster.node().is_leader() && next().is_some() {
+        // Catch up first, because the previous leader may have recorded this delivery.
         cluster.catch_up()?;
         let Some((id, body)) = next() else { break };
         if !cluster.node().is_leader() {

@@ -1,4 +1,5 @@
-//! The sessions that have spent the most on this node in the current hour, and the alerts that were sent in it.
+//! The agent sessions that have spent the most on this node in the current hour, and the spend alerts that were sent in
+//! that hour.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

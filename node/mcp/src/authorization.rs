@@ -7,8 +7,8 @@ use tollgate_crds::{McpCaller, McpOperation, Verdict};
 use super::context::McpContext;
 use tollgate_pipeline::refusal::Refusal;
 
-/// Whether a method is allowed when no authorization rule matches, because MCP cannot work without it. Only its owner
-/// can name a task, and starting the task was authorized.
+/// Whether a method is allowed when no authorization rule matches, because MCP cannot work without it. Task methods are
+/// included, because only a task's owner can name it, and starting the task was authorized.
 fn is_allowed_by_default(method: &str) -> bool {
     tollgate_api::mcp::list_member(method).is_some()
         || method.starts_with("notifications/")
@@ -113,6 +113,7 @@ impl McpContext {
             Some(tool) => {
                 check(&format!("{}__{tool}", self.route.servers[index].name)).or_else(|_| check(tool))
             }
+            // Without a tool there is no model name, so the allowlist is checked against the empty name.
             None => check("").map_err(|_| Refusal::McpForbidden {
                 message: "this key may use only the tools in limitedTo.models".to_owned(),
                 scopes: Vec::new(),

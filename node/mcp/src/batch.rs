@@ -50,6 +50,7 @@ impl Batch {
         if context.streamed {
             return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context).await;
         }
+        // The messages are served only while the stream is polled, so read it to its end.
         generate(run).count().await;
         admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context).await
     }

@@ -79,6 +79,7 @@ impl ServerCall {
         admitted.start_attempt();
         if let Some(session) = session {
             match link.send(&session, &self.outgoing(&session, client_subject.as_ref()), CALL_TIMEOUT).await {
+                // The server has not run the request, so it is sent again through the broker below.
                 Err(Failure::SessionLost) => {}
                 response => return self.relay_response(response?, admitted).await,
             }
@@ -108,6 +109,7 @@ impl ServerCall {
                     .extend(headers.get_all(&name).iter().map(|value| (name.clone(), value.clone())));
             }
             let name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
+            // The server knows a task by another ID. Translate the header only if it matched the client's body.
             if let Some(Subject::Task(id)) = &self.subject
                 && name.as_deref() == client_subject.map(Subject::text)
             {
@@ -172,6 +174,7 @@ impl ServerCall {
         let wait = if mcp.client.is_stateless { STATELESS_JSON_WAIT } else { JSON_WAIT };
         let deadline = Instant::now() + if can_stream { wait } else { CALL_TIMEOUT };
 
+        // The events that were read while waiting. They are replayed if the response becomes a stream.
         let mut seen = Vec::new();
         while let Ok(Some(event)) = timeout_at(deadline, events.next()).await {
             match event {

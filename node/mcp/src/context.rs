@@ -109,7 +109,7 @@ fn decrypt_session(
     let session = gateway.mcp.cipher.decrypt::<ClientSession>(&route.name.to_string(), id);
     let mut session = session.filter(|session| session.subject == subject).ok_or_else(session_not_found)?;
     if session.id.is_empty() {
-        session.id = hash([id]); // A released node issued it.
+        session.id = hash([id]); // An earlier release issued the session without this field.
         session.capabilities = normalize(Some(&session.capabilities));
     }
     if gateway.mcp.ended_sessions.get(&session.id).is_some() { Err(session_not_found()) } else { Ok(session) }
@@ -121,6 +121,7 @@ fn normalize(capabilities: Option<&str>) -> String {
         return String::new();
     };
     all.sort_keys();
+    // If they are too large, keep only those that let a server send requests to the client.
     if capabilities.is_some_and(|text| text.len() > MAX_CAPABILITIES_BYTES) {
         all.retain(|name, _| matches!(name.as_str(), "elicitation" | "roots" | "sampling"));
     }

@@ -1,4 +1,5 @@
-//! The credentials that a server receives for a client, and the principal that they make it.
+//! The credentials that a server receives for a client, and the client's *principal*: a hash of everything by which
+//! that server can tell clients apart. Sessions, connections and cached lists belong to a principal.
 //!
 //! The client's own credentials are not forwarded by default. A server receives only MCP and trace headers, the headers
 //! that the route lists, and the gateway's credential.
@@ -103,6 +104,7 @@ impl McpContext {
             let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
             let value = key.value.expose();
             match &key.location {
+                // The client has sent its own key, which takes precedence.
                 _ if key.only_if_absent && key_header(key).is_some_and(|name| headers.contains_key(name)) => {
                 }
                 McpKeyLocation::Bearer => {
@@ -136,6 +138,8 @@ impl McpContext {
         let backend = &self.route.rules[index].candidates[0].backend;
         let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
         let forwarded = server.forward_headers.iter().find(|(name, _)| name == header::AUTHORIZATION);
+        // The client's header is the credential if it takes precedence over the route's key, or if it is forwarded
+        // under a name that the key does not overwrite.
         let is_used = match &server.key {
             Some(key) if key.only_if_absent && key_header(key) == Some(&header::AUTHORIZATION) => has_token,
             Some(key) => forwarded.is_some_and(|(_, name)| key_header(key) != Some(name)),

@@ -59,6 +59,8 @@ impl McpContext {
         let is_list = list_member(method).is_some();
         let only_server =
             (self.is_passthrough() && self.selected_servers().next().is_some()).then(|| self.link(0));
+        // A route's only server gets the message as it is, unless the gateway must filter the list, or the message is
+        // about the session and the client has no direct one with the server.
         let is_forwarded = match (&only_server, method) {
             (_, "initialize") if !is_stateless => return self.initialize(&message, context).await,
             (None, _) => false,

@@ -21,7 +21,8 @@ impl Link {
         &self.context.gateway.mcp.health
     }
 
-    /// Each principal has its own process, but all use the same HTTP server.
+    /// The key under which a server is remembered as slow. A stdio server has one process per principal, so each is
+    /// tracked separately, while all principals use the same HTTP server.
     fn health_key(&self) -> String {
         if self.server().transport == McpTransport::Stdio {
             self.principal.clone()

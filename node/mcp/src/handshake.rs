@@ -94,6 +94,7 @@ impl McpContext {
             .as_deref()
             .filter(|version| SESSION_VERSIONS.contains(version))
             .unwrap_or(SESSION_VERSIONS[0]);
+        // A route with one session-based server passes on that server's result. Otherwise the gateway builds one.
         let result = match &infos[..] {
             [(_, info)] if self.namings.len() == 1 && info.get("protocolVersion").is_some() => {
                 let mut info = info.clone();

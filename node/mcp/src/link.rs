@@ -1,4 +1,4 @@
-//! One client's way to one server.
+//! A link sends one client's messages to one server, either directly or over a connection that the broker owns.
 //!
 //! Sessions, connections, tasks and cached lists belong to the link's *principal*: the route, the consumer and the
 //! credentials that are forwarded to the server. If a server has forgotten a client's session, the link continues on a
@@ -61,7 +61,7 @@ impl Link {
         failure.into_refusal(self.context.route.rules[self.index].candidates[0].backend.name.to_string())
     }
 
-    /// What the client's `initialize` recorded for this server.
+    /// This server's part (its *leg*) of the client's session, as the client's `initialize` recorded it.
     pub(super) fn leg(&self) -> Option<&BackendSession> {
         self.context.client.session.as_ref()?.legs.iter().find(|leg| leg.server == self.server().name)
     }
@@ -183,7 +183,8 @@ impl Link {
         })
     }
 
-    /// The node for an action, so that all of a client's requests reach the same process or session.
+    /// The preferred node for an action, so that all of a client's requests reach the same process or session. `None`
+    /// means the local node.
     fn home(&self, action: &Action) -> Option<u64> {
         let gateway = &self.context.gateway;
         if self.context.client.session.is_none() {
@@ -191,6 +192,8 @@ impl Link {
                 || gateway.mcp.sessionless.get(&self.server_key()).is_some();
             return if is_local { None } else { broker::node_of_principal(gateway, &self.principal) };
         }
+        // A server without sessions can take a plain request from any node. Subscriptions and all other actions depend
+        // on the state of one connection.
         let needs_state =
             !matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
         if self.sessionless_leg().is_some() && !needs_state {
@@ -217,6 +220,7 @@ impl Link {
             version: client.version.clone(),
             capabilities: client.capabilities.clone(),
         };
+        // An HTTP server with sessions gets one connection per client session. Others get one per principal.
         let is_per_session = target.transport != McpTransport::Stdio && negotiated.is_none();
         Spec { target, client, session: if is_per_session { session } else { None }, negotiated }
     }

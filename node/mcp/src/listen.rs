@@ -1,5 +1,6 @@
 //! Merges the server-initiated messages of all servers into one stream: a GET request, or `subscriptions/listen` from a
-//! stateless client. The stream stays open when a server fails, and announces the server's lists when it is back.
+//! stateless client. The stream stays open when a server fails. When the server is back, the gateway *announces* its
+//! lists: it sends `list_changed` notifications, so that the client fetches them again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,8 @@ use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::driver::Watched;
 use tollgate_pipeline::refusal::Refusal;
 
-/// How long a subscription's acknowledgement waits for the servers. A server that takes longer is announced.
+/// How long a subscription's acknowledgement waits for the servers. If a server takes longer, the client gets
+/// `list_changed` notifications once it is ready.
 const READY_WAIT: Duration = Duration::from_secs(1);
 const LIST_CHANGES: [&str; 3] = [
     "notifications/tools/list_changed",
@@ -39,7 +41,7 @@ const LIST_CHANGES: [&str; 3] = [
 
 /// What happens on one server's stream.
 enum Update {
-    /// The stream is open, on a connection of this node if there is one.
+    /// The stream is open. The value is the node that holds the connection, or `None` for a direct stream.
     Open(Option<u64>),
     /// The server has failed, or offers no stream.
     Unavailable,
@@ -66,6 +68,7 @@ impl McpContext {
             last_event_id.and_then(EventCursor::decode).unwrap_or_default()
         };
 
+        // If `Last-Event-ID` belongs to the response to a call, resume that response at its server.
         let resumed =
             links.iter().find(|link| cursor.is_response && cursor.last_ids.contains_key(&link.index));
         if let Some(link) = resumed
@@ -130,6 +133,7 @@ impl McpContext {
                 () = merger.run(&out) => Invalid::Closed,
                 invalid = watchdog::until_invalid(&mcp, Watched::Listener) => invalid,
             };
+            // The client's permissions have changed, so make it fetch its lists again. Any position has that effect.
             if invalid == Invalid::Changed {
                 out.send(merger.update(0, Update::Recovered).into()).await;
             }
@@ -189,6 +193,7 @@ impl Merger {
             loop {
                 let position = match recovered.recv().await {
                     Ok(principal) => principals.iter().position(|own| *own == principal),
+                    // Some recoveries were missed. Announcing any server makes the client fetch all lists.
                     Err(RecvError::Lagged(_)) => Some(0),
                     Err(RecvError::Closed) => return,
                 };
@@ -279,6 +284,7 @@ impl Link {
             };
             out.send(Update::Unavailable).await;
             match result {
+                // The server offers no stream to this client, so a retry would not help.
                 Err(Failure::Status(400..=407)) => return,
                 result => was_missing = result.is_err(),
             }
@@ -348,6 +354,7 @@ impl Link {
 struct Attempt<'a> {
     out: &'a Sink<Update>,
     started: Instant,
+    /// Whether the server was unavailable before this attempt, so that the client's lists may lack its entries.
     was_missing: bool,
 }
 

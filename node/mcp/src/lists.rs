@@ -46,6 +46,7 @@ impl McpContext {
 
         let is_complete = outcomes.iter().all(Result::is_ok);
         let mut pages: Vec<Page> = outcomes.into_iter().flatten().collect();
+        // Servers without a prefix can list the same name. Only the first entry is kept.
         if self.namings.iter().filter(|naming| !naming.is_prefixed).count() > 1 {
             let mut seen = HashSet::new();
             for page in &mut pages {

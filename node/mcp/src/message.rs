@@ -53,6 +53,7 @@ impl McpContext {
                 authorized.select_tool(&self.servers, link.index, tool);
             }
         }
+        // If a guardrail masks part of the message, the masked message is validated and authorized again.
         if let Content::Call(ServerCall { message, .. }) | Content::Other(message) = &request
             && authorized.is_guarded(context)?
             && let Some(masked) = authorized.guard(&message.to_json(), Format::API, context).await?

@@ -101,6 +101,7 @@ impl McpContext {
 
     /// Delivers the response to a request that came from a connection.
     async fn answer(&self, question: QuestionId, links: &[Link], response: &Message) -> bool {
+        // The ID of an earlier release does not say which node waits, so all nodes are offered the response.
         let Some(node) = question.node else {
             let Ok(response) = serde_json::value::to_raw_value(response) else { return false };
             return broker::broadcast(&self.gateway.broker(), &PeerRequest::McpResponse(response))
@@ -143,12 +144,15 @@ async fn deliver(links: Vec<Link>, message: &Message) {
 }
 
 impl Link {
+    /// Sends a message in the client's own session. A connection of the gateway gets only changes of roots and log
+    /// level.
     async fn deliver(&self, message: Message) {
         if let Some(session) = self.own_session() {
             if let Err(failure) = self.send(session, &self.post(&message, session), SHORT_TIMEOUT).await {
                 tracing::debug!(?failure, "cannot send a message to an MCP server");
             }
         } else if matches!(message.method(), "notifications/roots/list_changed" | "logging/setLevel") {
+            // The action runs only while its stream is polled, so read that to its end.
             self.connect(Action::Notify(message), None).count().await;
         }
     }

@@ -18,7 +18,7 @@ use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::driver::Watched;
 use tollgate_pipeline::{AttemptState, Charge};
 
-/// The extension of a complete response that is an error.
+/// A response extension with the error code of a complete response, or `None` if the response is no error.
 #[derive(Clone)]
 pub(crate) struct ServerError(pub(crate) Option<String>);
 
@@ -52,6 +52,7 @@ impl Relayed {
         }
     }
 
+    /// The method of the client's request. It is empty for a resumed stream.
     fn method(&self) -> &str {
         self.request.as_ref().map_or("", |request| &request.method)
     }
@@ -72,7 +73,8 @@ impl Relayed {
                 }
                 out.send(this.chunk(bytes)).await;
             }
-            // With an event ID, the client resumes the stream.
+            // The stream has ended. If a call still lacks its response, report a failure, unless the client has an
+            // event ID with which it can resume the stream.
             let is_open = matches!(this.relay.outcome, Outcome::Pending | Outcome::Running);
             if is_open && this.cursor.last_ids.is_empty() && !matches!(this.method(), "" | LISTEN) {
                 out.send(
@@ -165,12 +167,14 @@ impl Relayed {
         let is_suspended =
             |state: &String| QuestionId::of_request_state(&mcp.gateway.mcp.cipher, state).is_some();
         match &self.relay.outcome {
+            // This round may still end with `input_required`, so it is too early to decide.
             Outcome::Pending | Outcome::Running
                 if mcp.client.is_stateless && !mcp.client.capabilities.is_empty() =>
             {
                 None
             }
             Outcome::Pending => Some(Charge::DueSoon),
+            // The server itself wants input, and will run the call again in the next round.
             Outcome::InputRequired(state)
                 if mcp.client.is_stateless && !state.as_ref().is_some_and(is_suspended) =>
             {

@@ -35,7 +35,7 @@ impl ErrorFormat {
         refusal.record(context);
         let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
-        let is_invalid = matches!(
+        let is_invalid_token = matches!(
             refusal,
             Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey(_) | Refusal::Inactive(..)
         );
@@ -56,6 +56,8 @@ impl ErrorFormat {
             (JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
         } else {
             let (error, details) = describe(refusal);
+            // Authentication and size errors keep their HTTP status. Any other refusal of a request that has an ID is
+            // sent with status 200, as a tool result or a JSON-RPC error.
             let keeps_status = matches!(
                 error.status,
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE
@@ -73,7 +75,7 @@ impl ErrorFormat {
 
         let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
         let challenge = match rpc_error.status {
-            StatusCode::UNAUTHORIZED => self.challenge(is_invalid.then_some("invalid_token"), &self.scopes),
+            StatusCode::UNAUTHORIZED => self.challenge(is_invalid_token.then_some("invalid_token"), &self.scopes),
             StatusCode::FORBIDDEN if !scopes.is_empty() => {
                 self.challenge(Some("insufficient_scope"), &scopes)
             }

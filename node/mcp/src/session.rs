@@ -16,7 +16,7 @@ use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
 
 /// The max length of a session ID. The gateway never issues a longer one.
 const MAX_ID_BYTES: usize = 64 * 1024;
-/// A session with many servers is compressed, because Node.js accepts only 16 KiB of headers. Released versions read
+/// A session with many servers is compressed, because Node.js accepts only 16 KiB of headers. Earlier releases read
 /// only smaller, uncompressed ones.
 const COMPRESS_ABOVE_BYTES: usize = 4 * 1024;
 /// The first byte of a compressed value. JSON never starts with it.
@@ -24,7 +24,7 @@ const COMPRESSED: u8 = 0;
 /// The length of a hash or an authentication tag.
 const TAG_BYTES: usize = 15;
 
-/// A client's session, which is encrypted into its session ID. Released versions read and write this format.
+/// A client's session, which is encrypted into its session ID. Earlier releases use this format too.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ClientSession {
     /// The consumer that opened the session. No other consumer may use it.

@@ -92,6 +92,7 @@ impl McpState {
             list_cache,
             streams: pools::Pool::new(Resource::Streams, MAX_STREAMS),
             sessionless: Cache::new(SERVER_TTL),
+            // The default TTL is unused, because each token is inserted with its own lifetime.
             tokens: Cache::new(Duration::ZERO),
             ended_sessions: Cache::new(SESSION_TTL),
             lost_sessions: Cache::new(SESSION_TTL),

@@ -52,7 +52,8 @@ fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> b
     let Matched::Http(found) = matched else { return false };
     let Some(McpEndpoint::Servers(route)) = &found.rule.mcp else { return false };
     if route.name != before.route.name {
-        // External authorization selected the route, and is not repeated.
+        // The request now matches another route. That is expected if external authorization selected the original
+        // route, because it is not repeated here. Otherwise the client's access has changed.
         return before
             .route
             .rules

@@ -59,6 +59,7 @@ impl Accounts {
         }
         let is_google = request.headers.contains_key("x-goog-api-key");
         let result = if is_google { self.serve_google(request, &path) } else { self.serve(request, &path) };
+        // A string, such as a file's content, is sent as it is. Any other value is sent as JSON.
         Some(result.map(|body| body.as_str().map_or_else(|| body.to_string(), str::to_owned).into()))
     }
 
@@ -134,6 +135,7 @@ impl Accounts {
                     content: Value::Null,
                     done_at: None,
                 });
+                // The start of a resumable upload gets an empty body.
                 Ok(if upload_url(request).is_some() { "".into() } else { object })
             }
             ("GET", [collection], _) => {
@@ -168,6 +170,7 @@ impl Accounts {
     /// Stores a reply of the Responses API. If the request asks for it, a non-streamed reply gains encrypted reasoning,
     /// or is replaced by a queued response.
     pub(crate) fn store_response(&self, request: &RecordedRequest, body: &Value, reply: &mut Reply) {
+        // Parsing starts at the first `{`, which skips the `event:` and `data:` prefixes of a stream's frame.
         let parse = |bytes: &[u8]| {
             let start = bytes.iter().position(|byte| *byte == b'{').unwrap_or(0);
             serde_json::from_slice::<Value>(&bytes[start..]).unwrap_or_default()

@@ -52,9 +52,11 @@ impl AudioFormat {
         let sample = (16 << 16) | SAMPLE_BYTES;
         let header = [
             *b"RIFF",
+            // The size of the rest of the file: 36 more bytes of header, and the samples.
             data.saturating_add(36).to_le_bytes(),
             *b"WAVE",
             *b"fmt ",
+            // The size of the `fmt ` chunk.
             16_u32.to_le_bytes(),
             format.to_le_bytes(),
             RATE_HZ.to_le_bytes(),

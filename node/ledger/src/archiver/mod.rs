@@ -1,4 +1,7 @@
 //! Keeps this node's ledger directory in sync with the replicated state. On the leader, it also closes segments.
+//!
+//! Closing turns the rows in memory into a segment. The rows are *sealed* (set aside as `Archive::closing`), written to
+//! a file, and *committed* once a majority of the voters has that file.
 
 mod close;
 mod fetch;
@@ -87,6 +90,7 @@ impl Archiver {
         let cluster = &self.setup.cluster;
         let deadline = Instant::now() + CLOSE_TIMEOUT;
         cluster.catch_up()?;
+        // Wait for the segments that are already sealed, and for one more if there are newer rows.
         let target_count = cluster.with_state(|state| {
             state.history().archive.sealed() + usize::from(state.quota().rows().count() > 0)
         });

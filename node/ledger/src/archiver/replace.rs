@@ -63,6 +63,7 @@ impl Archiver {
         let mut copies = Vec::new();
         let mut bytes = 0;
         for old in self.scan(&archive.segments, names, &mut findings) {
+            // The copy must differ in size from all earlier versions, because an export compares only sizes.
             let sizes: Vec<u64> =
                 archive.predecessors(old.digest).iter().chain([&old]).map(|one| one.bytes).collect();
             let (new, content) = run_low_priority(|| {

@@ -77,6 +77,7 @@ pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<
     Ok(report)
 }
 
+/// Whether the destination already has the segment. A damaged copy counts as missing.
 fn is_stored(store: &Store, segment: &Segment, options: &BackupOptions<'_>) -> io::Result<bool> {
     let name = segment_name(segment.digest);
     if !options.verify {

@@ -24,8 +24,8 @@ pub struct RestoreOptions<'a> {
     pub on_missing: OnMissing,
 }
 
-/// Prepares the data directory of a new cluster's first node. The caller begins `target` before anything else that can fail,
-/// so that no node starts as an empty cluster after a failed restore.
+/// Prepares the data directory of a new cluster's first node. The caller must create `target` before it does anything
+/// else that can fail, so that no node starts as an empty cluster after a failed restore.
 pub fn restore(target: RestoreDirectory, options: &RestoreOptions<'_>) -> Result<Report, String> {
     let store = Store::open(options.source)?;
     let id = match options.id {

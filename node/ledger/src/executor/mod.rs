@@ -1,5 +1,8 @@
-//! Runs usage and cost queries. A query reads the live table in the replicated state, the rows that are being written to
-//! a segment, and the segments. Each row is counted once.
+//! Runs usage and cost queries. A query reads the live table in the replicated state, the rows that are being written
+//! to a segment, and the segments. Each row is counted once.
+//!
+//! Two kinds of derived files make queries faster. A *summary* has the sums of one segment, without the columns that
+//! identify callers. A *rollup* has the sums of up to a month of segments, with those columns but without hours.
 
 use std::io;
 use std::time::Instant;
@@ -51,6 +54,7 @@ impl Query {
         Ok(QueryResult { expired_before, ..query.run_unexpired(archiver)? })
     }
 
+    /// Runs the query in one pass, or one group at a time if it is too large and asks for only a few top groups.
     fn run_unexpired(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         match self.run_single_pass(archiver) {
             Err(LedgerQueryError::TooLarge(_))
@@ -82,6 +86,7 @@ impl Query {
         Ok(result)
     }
 
+    /// Sums the live table, then the rows that are being written to a segment, then the files.
     fn run_single_pass(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
@@ -185,6 +190,7 @@ impl Query {
         Some((sums, archive))
     }
 
+    /// Adds the rows of a segment, from its summary if that has all columns that the query uses.
     fn add_segment(&self, directory: &Directory, segment: &Segment, sums: &mut Sums<'_>) -> io::Result<()> {
         let summary = directory.summary(segment.digest);
         let scan = |file: &VerifiedFile| segment::scan(file, self, sums).map_err(io::Error::from);

@@ -29,8 +29,9 @@ pub(crate) fn is_provisional(tags: &str) -> bool {
     tag_value(tags, name) == value
 }
 
+/// Finds a value in a JSON object of tags, such as `{"project":"a"}`. It is empty if the tag is missing.
 fn tag_value<'a>(tags: &'a str, name: &str) -> &'a str {
-    // Tag names and values never contain quotes.
+    // Tag names and values never contain quotes, so every second piece between quotes is a name or a value.
     let mut quoted = tags.split('"').skip(1).step_by(2);
     let mut pairs = std::iter::from_fn(|| quoted.next().zip(quoted.next()));
     pairs.find(|(known, _)| *known == name).map_or("", |(_, value)| value)
@@ -93,6 +94,7 @@ impl Filter {
 
     /// False only if no text between `min` and `max` can match.
     pub(crate) fn may_match_range(&self, (min, max): (&[u8], &[u8])) -> bool {
+        // Every match starts with the text before the first `*`. `spans` tests whether a range can have such a text.
         let prefix = self.pattern.split('*').next().unwrap_or_default().as_bytes();
         let spans = |min: &[u8], max: &[u8]| prefix <= max && (min <= prefix || min.starts_with(prefix));
         let column = self.field.column();

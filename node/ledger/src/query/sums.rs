@@ -1,4 +1,7 @@
 //! Aggregates rows into the result lines of a query.
+//!
+//! Rows are added in batches: `stage` queues each row, `resolve_staged` finds the lines of all queued rows, and
+//! `add_counter` adds the rows' amounts to those lines.
 
 use std::cmp::{Ordering, Reverse};
 use std::hash::BuildHasher as _;
@@ -42,6 +45,7 @@ pub(crate) struct Sums<'q> {
     /// Rows awaiting line lookup, with their hashes. Their group values are in `buffer`.
     staged: Vec<(u64, LineHeader)>,
     buffer: Vec<u8>,
+    /// Whether some row extends beyond the requested range or period.
     pub(crate) is_coarse: bool,
 }
 
@@ -98,6 +102,7 @@ impl<'q> Sums<'q> {
             return false;
         }
         *is_coarse |= first < query.first_hour() || query.end_hour() < end;
+        // Without a period, all rows have the same placeholder range. A row that outlasts its period keeps its own.
         let hours = query.period.map_or((0, 0), |period| {
             let (period_start, period_end) =
                 *periods.entry(first).or_insert_with(|| period.bounds(first, &query.zone));

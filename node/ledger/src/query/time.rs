@@ -70,6 +70,7 @@ pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, InvalidTime> {
     let dated =
         text.trim().replace("yesterday", &yesterday.to_string()).replace("today", &now.date().to_string());
     let civil = || {
+        // A time of day alone means today, and a month means its first day.
         let completed =
             if dated.contains(':') { format!("{}T{dated}", now.date()) } else { format!("{dated}-01") };
         let forms = [&dated, &completed];

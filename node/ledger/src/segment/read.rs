@@ -18,6 +18,7 @@ const STAGED_ROWS: usize = 512;
 
 /// A consumer and an end user.
 pub(crate) type Caller = (ByteArray, ByteArray);
+/// The first caller (inclusive) and the last (exclusive). `None` means no bound.
 pub(crate) type CallerRange<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
 /// Adds the matching rows of a segment, summary or rollup to `sums`.
@@ -78,6 +79,7 @@ fn callers_of(group: &dyn RowGroupReader) -> Result<Vec<Caller>> {
     Ok(column(Column::Consumer)?.into_iter().zip(column(Column::EndUser)?).collect())
 }
 
+/// False only if the row group's statistics or Bloom filter prove that no row matches.
 fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &VerifiedFile) -> bool {
     let Some(chunk) = group.columns().get(position(filter.field.column())) else { return true };
     let is_in_bloom = |name: &str| {
@@ -87,11 +89,13 @@ fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &VerifiedFile) -> 
         && filter.exact().is_none_or(is_in_bloom)
 }
 
+/// The smallest and the largest value of a column in a row group.
 fn bounds(chunk: &ColumnChunkMetaData) -> Option<(&[u8], &[u8])> {
     let statistics = chunk.statistics()?;
     statistics.min_bytes_opt().zip(statistics.max_bytes_opt())
 }
 
+/// Adds those of `rows` that match the query to `sums`. `rows` has indexes into the row group.
 fn add_row_group(
     group: &dyn RowGroupReader,
     mut rows: Vec<usize>,
@@ -114,6 +118,7 @@ fn add_row_group(
     let hour = |ms: i64| u32::try_from(ms / HOUR_MS).unwrap_or_default();
 
     let mut texts = ColumnValues::default();
+    // Each pair is the index of a row and the index of the result line that it is added to.
     let mut lines: Vec<(usize, usize)> = Vec::with_capacity(rows.len());
     for batch in rows.chunks(STAGED_ROWS) {
         let staged = batch.iter().copied().filter(|row| {
@@ -139,7 +144,7 @@ fn add_row_group(
     add_provisional(group, lines, sums)
 }
 
-/// Counts the requests of provisional rows. `lines` has pairs of a row and its line.
+/// Counts the requests that were charged a fallback price. `lines` has pairs of a row and its result line.
 fn add_provisional(
     group: &dyn RowGroupReader,
     mut lines: Vec<(usize, usize)>,

@@ -48,6 +48,7 @@ pub(crate) fn rewrite(
         let mut output = new_writer(Vec::new(), Some(("tollgate.replaces", label.clone())))?;
         for rows in order.chunks(GROUP_ROWS) {
             let mut group = output.next_row_group()?;
+            // In the schema, the numeric columns sit between the original text columns and those added later.
             for column in &texts[..START_COLUMN] {
                 write_column::<ByteArrayType>(&mut group, rows.iter().map(|row| column[*row].clone()))?;
             }

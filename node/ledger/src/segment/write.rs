@@ -49,7 +49,7 @@ pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Segme
     Ok((segment, bytes))
 }
 
-/// Builds the summary of a segment.
+/// Builds the summary of a segment: its hourly sums, without the columns that identify callers.
 pub(crate) fn summary(segment: &VerifiedFile) -> Result<Vec<u8>> {
     let columns = || Column::ALL.into_iter().filter(|column| !column.is_personal());
     let query = Query {
@@ -75,6 +75,8 @@ pub(crate) fn rollup(segments: &[VerifiedFile], part_rows: usize, output: &File)
     samples.sort_by(|(consumer, end_user), (other_consumer, other_end_user)| {
         (consumer.data(), end_user.data()).cmp(&(other_consumer.data(), other_end_user.data()))
     });
+    // `SAMPLES_PER_PART` samples stand for about `part_rows` rows, so a range ends after that many. The last range has
+    // no upper bound.
     let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_PER_PART).skip(1).map(Some).chain([None]).collect();
     ends.dedup();
 
@@ -95,6 +97,7 @@ pub(crate) fn rollup(segments: &[VerifiedFile], part_rows: usize, output: &File)
     file.close().map(drop)
 }
 
+/// Writes each line of `sums` as one row.
 fn write_lines<W: Write + Send>(
     file: &mut SerializedFileWriter<W>,
     query: &Query,
@@ -112,6 +115,7 @@ fn write_lines<W: Write + Send>(
                 if query.period.is_some() { line.hours } else { (line.last_hour, line.last_hour + 1) };
             FlatRow { texts, hours, counters: line.counters }
         });
+        // A sum can mix rows with different prices, so its `prices` column is 0.
         write_row_group(file, &flat.collect::<Vec<_>>(), batch.iter().map(|_| 0))?;
     }
     Ok(())
@@ -123,6 +127,7 @@ pub(super) fn new_writer<W: Write + Send>(
     label: Option<(&str, String)>,
 ) -> Result<SerializedFileWriter<W>> {
     let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name()));
+    // Text columns that were added to the format later come last, so that no other column moves.
     let later = texts[START_COLUMN..].concat();
     let texts = texts[..START_COLUMN].concat();
     let times =

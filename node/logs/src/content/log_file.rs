@@ -101,7 +101,8 @@ impl LogFile {
         })
     }
 
-    /// The time from which no more entries are added.
+    /// The time from which no more entries are added. A file is deleted as a whole, so it covers at most a quarter of
+    /// its retention, which bounds how long its first entry stays on disk after it expires.
     pub(super) fn end_ms(&self) -> u64 {
         self.start_ms + HOUR_MS.min(self.retention_ms / 4)
     }

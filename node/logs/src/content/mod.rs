@@ -243,6 +243,7 @@ impl ContentStore {
                 });
                 let length = if is_kept { slot.length } else { 0 };
 
+                // `offset` counts across all entries of the request, so skip the part of it that falls in this one.
                 let skipped = offset.min(length);
                 offset -= skipped;
                 let rest = Slot { offset: slot.offset + skipped as u64, length: length - skipped, ..slot };

@@ -50,6 +50,7 @@ impl Writer {
         }
         self.room = self.room.saturating_sub(bytes);
 
+        // The open file is reused if its ContentLog's settings are unchanged, and it is neither too old nor too large.
         let is_current = |Appender { log_file, bytes, .. }: &Appender| {
             *log_file == LogFile::new(&setup.directory, policy, log_file.start_ms)
                 && now_ms < log_file.end_ms()
@@ -95,6 +96,7 @@ impl Writer {
             |log_file: &LogFile| log_file.end_ms().saturating_add(setup.retention_ms(log_file)) <= now_ms;
         all.sort_by_cached_key(|(log_file, _)| !has_expired(log_file));
         for (log_file, bytes) in all {
+            // An entry that exceeds the whole limit can never fit, so nothing is deleted for it.
             let may_be_lost = !setup.is_required(&log_file) && needed <= allowed;
             let lacks_room = used + needed > allowed;
             if has_expired(&log_file) || (lacks_room && may_be_lost) {

@@ -106,6 +106,7 @@ impl IncidentFiles {
         mut hours: Vec<(u64, u64)>,
         mut found: Vec<Incident>,
     ) -> SearchResults {
+        // The best rank that an incident in this hour can have: that of the time closest to the wanted one.
         let best_rank = |hour: u64| {
             search.rank(search.near_ms.unwrap_or(u64::MAX).clamp(hour * HOUR_MS, (hour + 1) * HOUR_MS))
         };
@@ -133,6 +134,7 @@ impl IncidentFiles {
         SearchResults { incidents: found, incomplete }
     }
 
+    /// Adds the matches in the first `bytes` of an hour's file to `found`.
     fn read(&self, search: &Search, (hour, bytes): (u64, u64), found: &mut Vec<Incident>) -> io::Result<()> {
         // Skip parsing lines that lack a literal word of the patterns.
         let words = search

@@ -226,6 +226,7 @@ impl Incidents {
 
     /// Writes all pending records. Called at shutdown.
     pub fn flush(&self) {
+        // Passing a time in the next minute ends the current one, so that its overflow records are written too.
         if let Err(error) = self.write(clock::unix_ms() + MINUTE_MS) {
             tracing::warn!("incidents: {error}");
         }
@@ -247,6 +248,7 @@ impl Incidents {
 
     /// Replaces a person's names in all records. Returns the number of records that named them.
     pub fn pseudonymize(&self, names: &Pseudonymizer) -> Result<u64, String> {
+        // As in `flush`, a time in the next minute also writes the overflow records.
         self.write(clock::unix_ms() + MINUTE_MS)?;
         let mut changed = 0;
         for (hour, _) in self.files.hours() {

@@ -79,6 +79,7 @@ impl Files {
         let sealed = if should_seal || self.open.is_none() { self.seal() } else { Ok(()) };
 
         let mut used: u64 = disk::entries(&self.directory).map(|(_, bytes)| bytes).sum();
+        // Leave room for the open file to grow.
         let allowed = disk::allowance(&self.directory, used, max_bytes - max_open_bytes);
         for (name, bytes) in sealed_files(&self.directory).into_iter().rev() {
             if used > allowed || name.last_ms < now_ms.saturating_sub(retention_ms) {

@@ -187,6 +187,7 @@ impl SealedFile {
     /// Offers the rows that may match, newest first.
     pub(super) fn search(&self, page: &mut Page<'_>) -> io::Result<()> {
         let search = page.search;
+        // One flag per row. The ID hashes, and then each filtered column, clear the flags of rows that cannot match.
         let mut candidates = vec![true; self.footer.rows];
         if let Some(id) = &search.id {
             let ids = read(&self.file, self.footer.ids)?;

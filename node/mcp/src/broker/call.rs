@@ -82,11 +82,12 @@ impl Connection {
                 }
             }
         };
+        // A subscription stays open indefinitely, so it has no timeout.
         if is_listen { response.await } else { within(timeout, response).await }
     }
 
-    /// Checks that the server still responds. A blocked process is retired instead of killed, because it may only be
-    /// busy with a long call.
+    /// Pings the server in the background. If it does not respond, the connection is retired: it takes no new calls,
+    /// and closes after its last one. Its process is not killed at once, because it may only be busy with a long call.
     fn check_liveness(self: &Arc<Self>) {
         if matches!(self.transport, Transport::Http(_)) || self.is_pinging.swap(true, Ordering::Relaxed) {
             return;

@@ -59,6 +59,7 @@ impl Exchange {
             (true, false) => remove_stateless_meta(&mut outgoing),
             (false, false) | (true, true) => {}
         }
+        // Only during these requests may the server ask the client for input.
         let can_ask = matches!(outgoing.method(), "tools/call" | "prompts/get" | "resources/read")
             || outgoing.method() == "tasks/result" && !self.client.is_stateless;
 
@@ -128,6 +129,8 @@ impl Exchange {
                 Kind::Request { .. } => self.send(message).await,
                 Kind::Notification { method } => {
                     let meta = self.request.meta();
+                    // Progress goes to a client that asked for it, under its own token. Of all other notifications, a
+                    // stateless client gets only logs, and only if its request has a log level.
                     let is_wanted = match (method.as_str(), meta.get("progressToken")) {
                         ("notifications/progress", Some(token)) => {
                             message.edit_params(|params| params.set("progressToken", token));

@@ -7,8 +7,12 @@
 //!                                                     └ streamable   Streamable HTTP
 //! ```
 //!
+//! A *principal* is a client's identity at one server: its route, its consumer and the credentials that are forwarded.
 //! A connection belongs to one principal, unless its stdio server is configured as shared. Several clients of that
 //! principal can use it at once, so it replaces their request IDs and progress tokens with its own.
+//!
+//! A *question* is a request from the server to the client, such as elicitation. A *listener* is a client's stream for
+//! the messages that belong to no request.
 
 mod call;
 mod exchange;

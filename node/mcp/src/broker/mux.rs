@@ -1,4 +1,7 @@
 //! Decides which of a connection's calls and listeners receives a message from the server.
+//!
+//! A *call* is a client's open request. A *listener* is a client's stream for the messages that belong to no request. A
+//! *question* is a request from the server to a client, such as elicitation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +21,8 @@ const MAX_CALLS: usize = 1_000;
 const INBOX_CAPACITY: usize = 1_024;
 /// The max time that a task keeps its connection open.
 const MAX_TASK_TTL: Duration = Duration::from_hours(1);
-/// A server that asks this soon after a request or an answer is assumed to do so in the same order.
+/// For this long after a call's request or answer was sent, the server is assumed to handle calls in the order in which
+/// it received them. See `guess_call`.
 const PROMPT_QUESTION: Duration = Duration::from_secs(1);
 
 /// The calls and listeners of one connection, by their request ID at the server.
@@ -31,6 +35,7 @@ pub(super) struct Mux {
     /// When each task whose result has not been fetched expires. The connection stays open for it.
     tasks: BTreeMap<String, Instant>,
     last_used: Instant,
+    /// Whether the connection is to a stdio server that several principals use.
     is_shared: bool,
 }
 
@@ -159,8 +164,10 @@ impl Mux {
         Some(Recipient { id: *id, client: Arc::clone(&listener.client), inbox: listener.inbox.clone() })
     }
 
-    /// The call that a server's message most likely belongs to. That is `origin` if it is known. Otherwise it is the
-    /// oldest call that has just got work, then the call that got work last, then the newest call.
+    /// The call that a server's message most likely belongs to. That is `origin`, the call on whose stream it arrived,
+    /// if there is one. Otherwise the calls are compared by when their request or latest answer was sent to the server:
+    /// the earliest within `PROMPT_QUESTION` wins, or else the latest. If all calls wait for an answer, the newest
+    /// wins.
     fn guess_call(&self, origin: Option<u64>) -> Option<u64> {
         let mut calls = self.calls.iter().filter(|(_, call)| call.client.is_some());
         if let Some(origin) = origin {
@@ -228,6 +235,7 @@ impl Mux {
     pub(super) fn notify(&self, mut message: Message, origin: Option<u64>, subscriptions: &Subscriptions) {
         message.edit_meta(|meta| meta.remove(SUBSCRIPTION_META));
         let params = message.params();
+        // List changes and resource updates are public: they concern every client, not one call.
         let is_public = match message.method() {
             ACKNOWLEDGED => return,
             "notifications/progress" => {
@@ -254,6 +262,7 @@ impl Mux {
         }
         let call =
             if self.is_shared { None } else { self.guess_call(origin).and_then(|id| self.calls.get(&id)) };
+        // A private notification on a call's own stream goes only to that call.
         if origin.is_some()
             && !is_public
             && let Some(call) = call
@@ -261,6 +270,7 @@ impl Mux {
             return offer(&call.inbox, &message);
         }
 
+        // Any other goes to the listeners that want it, and to the call unless its client got it as a listener.
         let mut notified: Vec<&str> = Vec::new();
         for listener in self.listeners.values().filter(|listener| listener.wants(&message, subscriptions)) {
             offer(&listener.inbox, &message);

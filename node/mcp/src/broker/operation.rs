@@ -30,6 +30,7 @@ pub(crate) enum Operation {
     Resume { principal: String, request: Message },
 }
 
+/// What an operation does with its connection.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Action {
     /// Succeeds with `Info`.
@@ -135,6 +136,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
             let cancelled = Arc::clone(&running.cancelled);
             let mut exchange = Exchange { client, request, events, cancelled };
             let mut result = serve(&broker, &spec, &mut exchange).await;
+            // The server has not run the request, so it is safe to repeat it once on a new connection.
             if matches!(result, Err(Failure::SessionLost)) {
                 result = serve(&broker, &spec, &mut exchange).await;
             }
@@ -175,7 +177,9 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
     let client = &spec.client.id;
     let is_stateless = connection.is_stateless();
     let uri = || exchange.request.params().text("uri").unwrap_or_default();
-    let is_done = match exchange.request.method() {
+    // A stateless server has no log level or subscribe method, and a shared server's log level is not one client's to
+    // set. An unsubscribe reaches the server only when no other client is subscribed to the resource.
+    let is_handled_locally = match exchange.request.method() {
         _ if spec.client.is_stateless => false,
         "ping" => true,
         "logging/setLevel" => is_stateless || connection.is_shared(),
@@ -184,7 +188,7 @@ async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<
         "resources/unsubscribe" => !connection.subscriptions.remove(client, &uri()) || is_stateless,
         _ => false,
     };
-    if is_done {
+    if is_handled_locally {
         exchange.acknowledge(&connection).await;
         return Ok(());
     }

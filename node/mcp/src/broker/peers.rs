@@ -26,9 +26,9 @@ const ACCEPTED: Bytes = Bytes::from_static(b"accepted");
 /// Where an operation runs.
 #[derive(Clone, Copy)]
 pub(crate) enum Placement {
-    /// On this node if it is available, and otherwise on the local one.
+    /// On the given node if it is available, and otherwise on the local one.
     Prefer(Option<u64>),
-    /// Only this node has the state.
+    /// On the given node, because no other has the state.
     Require(u64),
 }
 
@@ -119,7 +119,8 @@ pub(crate) fn serve_peer(broker: &Broker, operation: Operation) -> BoxStream<'st
     stream::iter([ACCEPTED]).chain(operation.start(broker).map(encode)).chain(end).boxed()
 }
 
-/// Delivers a client's response that a released node has received. That node does not say whose it is.
+/// Delivers a client's response that a node of an earlier release has received. Such a node does not say which
+/// principal sent it, so the owner is not checked.
 pub(crate) fn deliver_response(broker: &Broker, response: &RawValue) -> bool {
     Message::read(response.get().as_bytes()).is_ok_and(|message| {
         let id = QuestionId::of_message(&message);
@@ -128,7 +129,8 @@ pub(crate) fn deliver_response(broker: &Broker, response: &RawValue) -> bool {
     })
 }
 
-/// Sends a request to all other nodes, also if the result is not awaited. The result is whether it concerned one.
+/// Sends a request to all other nodes, even if the handle is dropped. The result is whether any node responded `true`,
+/// which means that the request applied to it.
 pub(crate) fn broadcast(broker: &Broker, request: &PeerRequest) -> JoinHandle<bool> {
     let query = broker.pipeline.member.node.peer_query().clone().query_all(request.encode(), PEER_TIMEOUT);
     broker.pipeline.member.runtime().spawn(async {

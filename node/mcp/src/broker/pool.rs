@@ -29,9 +29,9 @@ pub struct Pool {
     /// Every connection whose transport is still running, including retired ones.
     connections: Mutex<Vec<(Key, Weak<Connection>)>>,
     pub(super) programs: Programs,
-    /// Each transport task holds a clone.
+    /// Counts the running transport tasks: each holds a clone.
     pub(super) transports: Arc<()>,
-    /// Each request from another node holds a clone.
+    /// Counts the running requests from other nodes: each holds a clone.
     pub(super) peer_requests: Arc<()>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Key {
     version: Option<String>,
 }
 
-/// The place of one connection, which outlives it.
+/// Holds the current connection for one key. The slot and its subscriptions remain when the connection is replaced.
 pub(super) struct Slot {
     pub(super) key: Key,
     phase: watch::Sender<Phase>,
@@ -199,6 +199,7 @@ impl Pool {
         let is_open =
             |weak: &Weak<Connection>| weak.upgrade().is_some_and(|open| open.closed.borrow().is_none());
         lock(&self.connections).retain(|(_, weak)| is_open(weak));
+        // Keep a slot while a request holds it or its connection is usable.
         lock(&self.slots).retain(|_, slot| Arc::strong_count(slot) > 1 || slot.current().is_some());
     }
 }

@@ -74,7 +74,8 @@ pub(super) fn spawn(
 }
 
 impl Process {
-    /// Exchanges messages until the process or the connection ends, then stops the process and its children.
+    /// Exchanges messages until the process or the connection ends, then stops the process and its children. Holding
+    /// `_running` makes the pool's shutdown wait for this task.
     pub(super) async fn supervise(mut self, connection: Arc<Connection>, _running: Arc<()>) {
         let group = self.child.id().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         let (Some(stdin), Some(stdout), Some(stderr)) =

@@ -66,6 +66,7 @@ fn ask(
         });
     }
 
+    // A stateless client cannot receive requests. Its call turns this one into an `input_required` result.
     if client.is_stateless {
         let capability = request.method().split('/').next().unwrap_or_default();
         let declared = serde_json::from_str::<Fields>(&client.capabilities).unwrap_or_default();

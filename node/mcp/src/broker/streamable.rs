@@ -54,7 +54,7 @@ pub(super) async fn post(
     } else if !is_event_stream(response.headers()) {
         let status = response.status();
         let response = read_response(response, message.id_or_null()).await?;
-        // The caller sees no status, and this one means that the server did not run the request.
+        // These statuses mean that the server did not run the request. A dispatched message would lose the status.
         if matches!(status.as_u16(), 403 | 429 | 500..) {
             return Err(Failure::Status(status.as_u16()));
         }
@@ -76,6 +76,7 @@ pub(super) async fn post(
     Ok(())
 }
 
+/// Sends a request in the session, and closes the connection if the server has forgotten that session.
 async fn send(
     connection: &Connection,
     session: &BackendSession,
@@ -150,6 +151,7 @@ async fn receive(
             Ok(response) if is_event_stream(response.headers()) => {
                 let _is_retried = read(connection, response, None, &mut position).await;
             }
+            // Unless the status is a temporary error, the server offers no event stream.
             Ok(response) if !matches!(response.status().as_u16(), 408 | 409 | 429 | 500 | 502..) => return,
             Ok(_) | Err(_) => {}
         }
@@ -157,7 +159,8 @@ async fn receive(
     }
 }
 
-/// Ends the session at the server once the connection is closed.
+/// Ends the session at the server once the connection is closed. Holding `_running` makes the pool's shutdown wait for
+/// this task.
 pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<()>) {
     connection.closed().await;
     let Transport::Http(session) = &connection.transport else { return };

@@ -1,5 +1,5 @@
-//! The calls on this node that wait for a separate HTTP request from their client: an answer or a cancellation. That
-//! request can arrive at any node.
+//! The calls on this node that wait for a separate HTTP request from their client: a cancellation, or the answer to a
+//! *question*, which is a server's request for input. That HTTP request can arrive at any node.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -39,12 +39,12 @@ pub(crate) struct Waiters {
     running: Mutex<HashMap<RequestKey, Arc<Notify>>>,
 }
 
-/// Identifies a question to a client. Released nodes parse its text, `tollgate:HEX:DECIMAL`, and offer the response to
-/// every node.
+/// Identifies a question to a client, as `tollgate:HEX:DECIMAL`. Nodes of earlier releases parse this text too, and
+/// offer the response to every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuestionId {
     token: u64,
-    /// The node that waits. `None` if that is a released node.
+    /// The node that waits. `None` if it runs an earlier release, whose IDs do not name the node.
     pub node: Option<u64>,
 }
 

@@ -57,7 +57,8 @@ pub(crate) async fn discover(client: HttpClient<'_>, target: &Target) -> Result<
     Ok(info)
 }
 
-/// Fails if the outcome says nothing about the server's protocol.
+/// Sends `server/discover`. Returns `None` if the response is not JSON-RPC. Fails if the outcome says nothing about the
+/// server's protocol, as with a timeout, a rate limit or a proxy's error.
 async fn send_discover(client: HttpClient<'_>, target: &Target) -> Result<Option<Message>, Failure> {
     let request = discover_request();
     let outgoing = Outgoing::post(&request, &BackendSession::stateless());

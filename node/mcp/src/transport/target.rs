@@ -51,6 +51,7 @@ impl Target {
             {
                 Err(Failure::SessionLost)
             }
+            // The replica that has the session is unreachable, but another one can start a new session.
             Err(Failure::NotSent(_)) if self.backend.has_other_replica(client.pipeline, &session.address) => {
                 Err(Failure::SessionLost)
             }
@@ -146,7 +147,8 @@ impl Target {
             path = same_origin_path(location, &address).ok_or_else(|| {
                 Failure::NotSent("it redirects to another host or port; configure that address".to_owned())
             })?;
-            // Only this redirect is remembered: it is common, and a server that changes its mind redirects back.
+            // Only a redirect that adds or removes a trailing slash is remembered. It is common, and a server that
+            // changes its mind redirects back.
             if path.trim_end_matches('/') == self.path.trim_end_matches('/') {
                 client.servers.redirects.insert(self.key.clone(), path.clone());
             }
