@@ -36,7 +36,8 @@ impl ReferenceSet {
         Self { names: [("Secret", names)].into(), ..Self::default() }
     }
 
-    /// Like `extend`, if `other` is small and shares nothing with this set.
+    /// Adds the names of `other`, and replaces the Pod lookups with its own. Unlike `extend`, it visits every name, so
+    /// it suits a small set that was not cloned from this one.
     pub(crate) fn include(&mut self, other: &Self) {
         for (kind, names) in &other.names {
             self.names
@@ -96,7 +97,7 @@ impl ReferenceSet {
     }
 }
 
-/// The names that `after` has and `before` lacks. Their shared parts are skipped.
+/// The names that `after` has and `before` lacks. This is fast if one set is a modified clone of the other.
 fn added<'a>(
     before: &'a OrdSet<ResourceName>,
     after: &'a OrdSet<ResourceName>,

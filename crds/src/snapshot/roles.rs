@@ -57,6 +57,7 @@ impl AdminTokenTable {
     /// Looks up a token, even an expired one.
     pub fn find(&self, presented: &str) -> Option<&AdminToken> {
         let token = self.0.get(&Digest::of(presented.as_bytes()))?;
+        // A text such as `$ADMIN_TOKEN` can be read in the manifest, so it must authenticate nobody.
         if crate::is_unexpanded_variable(presented) { None } else { Some(token) }
     }
 

@@ -39,7 +39,8 @@ pub struct SignIn {
     pub token_lifetime: Duration,
     /// The max lifetime of self-service keys and tokens. `None` selects the default.
     pub max_key_days: Option<u32>,
-    /// The time after a user's last sign-in at which their personal keys lapse.
+    /// The time after a user's last sign-in at which their personal keys lapse: they stop working until the user signs
+    /// in again.
     pub confirm_within: Option<Duration>,
     /// The Unix time in seconds before which no key lapses.
     pub confirm_from_s: u64,
@@ -50,6 +51,7 @@ pub struct SignIn {
     pub(crate) rules: Vec<RoleRule>,
 }
 
+/// Gives a role to the people who match its `group` and `user` patterns.
 #[derive(Clone, Debug)]
 pub(crate) struct RoleRule {
     pub(crate) group: Option<String>,
@@ -97,6 +99,7 @@ impl Snapshot {
         let is_same = |other: &str| other.trim_end_matches('/') == issuer.trim_end_matches('/');
         match &self.sign_in {
             Some(sign_in) if is_same(&sign_in.issuer) => Ok(Some(sign_in)),
+            // An invalid SignIn names this issuer, or has an unreadable issuer that might be this one.
             _ if self.sign_in_issuers.iter().any(|other| other.as_deref().is_none_or(is_same)) => {
                 Err("the SignIn of its issuer is invalid; see its status")
             }
@@ -142,7 +145,8 @@ impl SignIn {
             user = user.to_lowercase();
         }
 
-        // Entra ID sends a pointer instead of more than 200 groups (OpenID Connect Core, section 5.6.2).
+        // If a person has more than 200 groups, Microsoft Entra ID omits the claim and lists it in `_claim_names`
+        // (OpenID Connect Core, section 5.6.2).
         if claim(claims, &self.groups_claim).is_null()
             && !claims["_claim_names"][&self.groups_claim].is_null()
         {
@@ -177,6 +181,7 @@ impl SignIn {
     pub fn authorize(&self, person: &Person) -> Result<Authorization, String> {
         let Person { user, organization, chosen_team, .. } = person;
         let mut all: Vec<_> = self.rules.iter().flat_map(|rule| rule.roles_of(person)).collect();
+        // The highest role comes first. Among equal roles, one with a team comes first.
         all.sort_by_key(|(role, team)| (Reverse(*role), team.is_none()));
         let Some((highest, _)) = all.first() else {
             return Err(format!(
@@ -238,11 +243,13 @@ impl RoleRule {
         }
         let mut groups: Vec<&str> =
             person.groups.iter().map(String::as_str).filter(|group| self.matches_group(group)).collect();
+        // A rule without a group pattern applies once, with an empty placeholder for the group.
         match self.group {
             Some(_) if groups.is_empty() => return Vec::new(),
             Some(_) => {}
             None => groups.push(""),
         }
+        // The team comes from the rule, or else from the person's team claim. A team admin must have a team.
         let teams: Vec<Option<String>> = match self.team {
             Some(_) => groups.iter().filter_map(|group| self.team_for(group)).map(Some).collect(),
             None if person.teams.is_empty() && self.role != Role::TeamAdmin => vec![None],
@@ -290,6 +297,7 @@ fn texts(claim: &Value) -> Vec<String> {
 fn bounded(mut names: Vec<String>) -> Vec<String> {
     let mut bytes = 0;
     names.retain(|name| {
+        // Each name also needs two quotes and a comma.
         bytes += name.len() + r#""","#.len();
         bytes <= MAX_LIST_BYTES
     });

@@ -136,12 +136,14 @@ impl RouteTable {
                 let is_better = best.is_none_or(|best| entry.overrides(best));
                 if is_better && entry.listener_ids.contains(&listener_id) && entry.matches(model, headers) {
                     best = Some(entry);
+                    // Only a wildcard or regex match on the model can be overridden by a later entry.
                     if entry.specificity.is_none_or(Specificity::is_exact) {
                         break;
                     }
                 }
             }
             if let Some(best) = best {
+                // A rejected route would have served this model in preference to `best`.
                 let is_blocked = self.blocked_models.iter().any(|(specificity, name)| {
                     best.specificity.is_some_and(|best| specificity.overrides(best))
                         && name.matches(model.as_bytes())
@@ -161,6 +163,7 @@ impl RouteTable {
         headers: Option<&HeaderMap>,
     ) -> Vec<Arc<Rule>> {
         let is_match = |entry: &&Entry| {
+            // The conditions on the model are left out, so the empty model name below is never compared.
             let mut conditions = entry.headers.iter().filter(|header| header.name != super::MODEL_HEADER);
             entry.listener_ids.contains(&listener_id)
                 && headers.is_none_or(|headers| conditions.all(|header| header.matches("", headers)))
@@ -315,6 +318,7 @@ impl TableBuilder {
     }
 }
 
+/// Indexes one match under each of its hosts, and records its listed model and its authentication requirement.
 fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     let specificity = Specificity::of(&entry.headers, entry.syntax);
     let model = entry.headers.iter().find_map(HeaderMatch::exact_model).map(str::to_owned);

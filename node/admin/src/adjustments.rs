@@ -55,6 +55,7 @@ pub(super) async fn adjust(
     let member = &admin.gateway.member;
     let is_top_up = uri.path() == GIVE_PATH;
     let mut request: AdjustmentRequest = body.json().await?;
+    // A verified name takes precedence over the one in the request.
     let by = principal.audit_name(request.by.as_deref().unwrap_or(DEFAULT_OPERATOR));
     request.by = Some(by);
     if is_top_up != request.amount.is_some() {
@@ -120,6 +121,7 @@ fn entries(
     now: Timestamp,
 ) -> Result<Vec<Adjustment>, ApiError> {
     if let Some(recorded) = quota_state.adjustments().find(|recorded| recorded.entry.id == id) {
+        // A caller with a limited scope must not get another operator's entry as the response to a retry.
         if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
             return Err(ApiError::conflict("id: somebody else has used this ID"));
         }
@@ -142,6 +144,7 @@ fn entries(
         None => reset(context, request.whom.as_deref())?,
     };
 
+    // A reset of many buckets needs several entries. The first has the request's ID, so that a retry finds it.
     let adjustments = changes.chunks(MAX_ADJUSTMENT_CHANGES).enumerate().map(|(index, changes)| Adjustment {
         id: if index == 0 { id.to_owned() } else { format!("{id}/{index}") },
         by: request.by.clone().unwrap_or_else(|| DEFAULT_OPERATOR.to_owned()),
@@ -200,6 +203,7 @@ fn top_up(
         (_, selector) => match select_buckets(context, selector).as_deref() {
             Ok([one]) => one.name.key.clone(),
             Ok(several) => return Err(selector_error(budget, selector, several)),
+            // No open bucket matches, but the selector may name a bucket that has no usage yet.
             Err(unknown) => selector
                 .and_then(|selector| new_bucket::key(context, selector))
                 .ok_or_else(|| ApiError::bad_request(unknown.message.clone() + hint))?,
@@ -213,6 +217,7 @@ fn top_up(
 
 /// Builds the adjustments that reset the selected buckets.
 fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketAdjustment>, ApiError> {
+    // `missing` is the amount by which a bucket is short of full, so adding it refills the bucket.
     let used = select_buckets(context, selector)?.into_iter().filter(|bucket| bucket.missing > 0);
     let changes: Vec<_> = used
         .map(|bucket| BucketAdjustment {

@@ -15,7 +15,7 @@ use super::principal::Principal;
 
 const MAX_JSON_BYTES: usize = 64 << 10;
 
-/// A long body gets `--client-timeout` for each part of this size.
+/// A long body is read in parts of this size. Each part has its own `--client-timeout`.
 const PART_BYTES: usize = 4 << 20;
 
 /// A request that its route's `Access` allows.
@@ -65,17 +65,21 @@ impl RequestBody {
         std::mem::replace(self, Self::new(String::new(), Body::empty(), self.timeout))
     }
 
-    /// Receives as much as any JSON request has. This runs before the request gets a worker, so that a stalled client
-    /// holds none.
+    /// Buffers the first `MAX_JSON_BYTES`, which is the whole body of most requests. This runs before the request
+    /// counts against a concurrency limit, so that a stalled client does not block others.
     pub(super) async fn receive_start(&mut self) -> Result<(), BodyError> {
         self.receive_beyond(MAX_JSON_BYTES).await
     }
 
+    /// Reads the whole body, and fails if it exceeds `max_bytes`. The timeout restarts after every `PART_BYTES`, so a
+    /// large upload may be slow if it makes progress.
     pub(super) async fn bytes(mut self, max_bytes: usize) -> Result<Bytes, BodyError> {
         while self.received.len() <= max_bytes {
             let part_end = self.received.len().saturating_add(PART_BYTES).min(max_bytes);
             self.receive_beyond(part_end).await?;
-            if self.received.len() <= part_end {
+            // `receive_beyond` reads past `part_end` unless the body ends first.
+            let has_ended = self.received.len() <= part_end;
+            if has_ended {
                 return Ok(self.received.into());
             }
         }
@@ -88,6 +92,7 @@ impl RequestBody {
         while self.received.len() <= length {
             let frame = tokio::time::timeout_at(deadline, self.rest.frame()).await;
             let Some(frame) = frame.map_err(|_| BodyError::TimedOut { timeout: self.timeout })? else {
+                // The body has ended. A later call must not poll it again.
                 self.rest = Body::empty();
                 break;
             };

@@ -42,7 +42,8 @@ pub(super) fn operator(principal: &Principal, headers: &HeaderMap, client: IpAdd
     format!("{} from {}", principal.audit_name(&sent[..sent.floor_char_boundary(MAX_NAME_BYTES)]), client)
 }
 
-/// Records an operation in the audit log. Skips `/v1/snapshot`, which changes nothing.
+/// Records an operation in the audit log. The last segment of `path` is the action and the rest is the resource, as in
+/// `/v1/nodes/7/promote`. A path with one segment after `/v1/` is not recorded.
 pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
     let history = &admin.gateway.history;
     let Some((resource, action)) = path.trim_start_matches("/v1/").rsplit_once('/') else { return };
@@ -50,6 +51,7 @@ pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
     let action = action.to_owned();
     let resource = resource.to_owned();
     let change = AuditEntry { at: clock::stamp(), by, action, resource, detail };
+    // Only a cluster with an old data format is not detailed, and that format has no audit log.
     if history.is_detailed()
         && let Err(error) = history.cluster.record(Record::Audit(change))
     {
@@ -85,6 +87,7 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
     let now = params::now(&pairs)?;
     let mut limit = DEFAULT_LIMIT;
     for (name, value) in &pairs {
+        // For `resource` and `by`: the words must occur in this order, with anything between them.
         let pattern = format!("*{}*", params::pattern(name, value)?.to_lowercase().replace([' ', '/'], "*"));
         match name.as_str() {
             "resource" => all.retain(|item| matches(&pattern, &item.resource.to_lowercase())),

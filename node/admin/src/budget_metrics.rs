@@ -41,6 +41,7 @@ fn set_gauge(
 fn record_buckets(recorder: &PrometheusRecorder, History { cluster, .. }: &History) {
     for status in survey::most_used(cluster, |_| {}) {
         let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
+        // Costs are stored in nano-dollars and reported in dollars.
         let (unit, scale) = if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) };
         let labels = [
             Label::new("budget", budget.name.clone()),
@@ -85,10 +86,12 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
     let setup = &archiver.setup;
     let (rows, waiting) =
         cluster.with_state(|state| (state.quota().rows().count(), state.history().warnings.pending.len()));
+    // A node that fetches segments only on demand is not expected to have them all.
     let missing = archive
         .segments
         .iter()
         .filter(|segment| !setup.is_lazy && setup.directory.find(segment.digest).is_none());
+    // If this node does not export, `usize::MAX` makes the number of unexported segments 0.
     let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
 
     for (metric, count) in [

@@ -102,12 +102,14 @@ fn budget_status(
     let lowest = buckets.iter().min_by_key(|bucket| remaining(bucket));
     let least_free = buckets.iter().map(|bucket| bucket.free).min();
     let is_rolling = matches!(budget.window, Window::Rolling(_));
+    // When the emptiest bucket is full again. An unused rolling budget is full already.
     let full_at = match (lowest, &budget.window) {
         (Some(bucket), _) => Some(bucket.full_at),
         (None, Window::Rolling(_)) => Some(now),
         (None, window) => window.span_at(now).map(|span| span.end),
     };
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
+    // A rolling bucket refills, so only the amount that has not been refilled yet counts as spent.
     let spent = buckets.iter().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
     let held = buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add);
 
@@ -149,6 +151,7 @@ fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
     }
 }
 
+/// The amount that is not spent yet, whether it is free or leased to nodes. The API's `left` is only the free part.
 fn remaining(bucket: &BucketView) -> i64 {
     i64::try_from(bucket.free + i128::from(bucket.outstanding)).unwrap_or(i64::MAX)
 }

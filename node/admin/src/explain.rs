@@ -99,6 +99,7 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
 /// The caller that the request names. `None` if it has a secret, which need not be valid, or no caller at all.
 fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Option<Named>, CallerError> {
     if let Some(key) = &request.key {
+        // The text is a secret if any key has its hash. Expiry is irrelevant here, so the time is 0.
         if table.find(key.as_bytes(), 0) != Err(KeyRejection::Unknown) {
             return Ok(None);
         }
@@ -179,6 +180,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
                 }
             });
 
+            // Why this backend's budgets would refuse the request, and what the gateway would do next.
             let (unpaid, then) = match verdict {
                 Ok(()) => (None, None),
                 Err((refusal, then)) => (Some(describe(refusal)), Some((*then).into())),

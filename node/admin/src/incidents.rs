@@ -139,6 +139,7 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
             "until" => search.until_ms = Some(parse_time_ms(name, value, &now)?),
             "at" => {
                 let at = parse_time_ms(name, value, &now)?;
+                // `2026-11-03` and `yesterday` are days. `14:00` and `2h` are times.
                 let is_day = !value.contains(':') && (value.contains('-') || value.ends_with("day"));
                 if is_day {
                     search.since_ms = at;

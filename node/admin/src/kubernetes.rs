@@ -1,4 +1,5 @@
-//! Lists the Kubernetes clusters, promotes one to config cluster, and removes one.
+//! Lists the Kubernetes clusters, promotes one to config cluster, and removes one. The config cluster supplies the
+//! resources, and the others are standbys. A cluster's watcher is the node that reads its API server.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The concurrency limits of the admin API. One principal gets only its share of them.
+//! The concurrency limits of the admin API. An authenticated caller can use only a part of each limit.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -24,11 +24,11 @@ pub struct ConcurrencyLimits {
     pub(crate) sign_ins: Semaphore,
 }
 
-/// A queue for a number of workers.
+/// A concurrency limit: a request needs one of `count` permits, and waits if none is free.
 pub(crate) struct Workers {
     count: usize,
     all: Arc<Semaphore>,
-    /// The shares of the principals that have requests.
+    /// A smaller semaphore for each caller that has requests, by the caller's verified name.
     shares: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
@@ -47,18 +47,21 @@ impl Workers {
         Self { count, all: Arc::new(Semaphore::new(count)), shares: Mutex::default() }
     }
 
-    /// Waits for a worker. The rest of a principal's requests wait in a queue of its own, so they delay nobody else.
+    /// Waits for a permit of the caller's own semaphore, and then for one of the common semaphore. A caller's excess
+    /// requests wait at the first, so they delay nobody else. The request must hold both permits while it runs.
     pub(crate) async fn acquire(&self, principal: &Principal) -> [Option<OwnedSemaphorePermit>; 2] {
         let own = match principal.credential {
-            // All operators share these.
+            // These credentials do not tell operators apart, so only the common limit applies.
             Credential::None | Credential::SharedToken => None,
             Credential::Token { .. } | Credential::Session { .. } => {
+                // These credentials have a verified name, so no claimed name is needed.
                 self.share(principal.audit_name("")).acquire_owned().await.ok()
             }
         };
         [own, Arc::clone(&self.all).acquire_owned().await.ok()]
     }
 
+    /// Returns the caller's own semaphore, and creates it if the caller has no other request.
     fn share(&self, name: String) -> Arc<Semaphore> {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(share) = shares.get(&name).and_then(Weak::upgrade) {

@@ -1,5 +1,6 @@
-//! Spreads this node's local revocations, commits them when the leader is reachable, and drops them once their keys are
-//! deleted. A node without revocations sends nothing.
+//! A local revocation disables a key on the reachable nodes while the leader cannot commit its deletion. This module
+//! spreads such revocations, commits them when the leader is reachable, and drops them once their keys are deleted. A
+//! node without revocations sends nothing.
 //!
 //! Every node that has a revocation tries to commit it, because any of them may be lost. Only the first write succeeds.
 

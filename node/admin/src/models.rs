@@ -41,6 +41,8 @@ pub struct ClientPort {
 
 /// Handles `/v1/models`.
 pub(super) async fn list(request: AdminRequest) -> JsonResult<ModelList> {
+    // Listing sends no chat request, so the model and the prompt are placeholders. The same call without a credential
+    // tells whether clients need a key.
     let (call, url) = console_call(&request, "any".to_owned(), String::new())?;
     let (mut anonymous, _) = console_call(&request, "any".to_owned(), String::new())?;
     anonymous.sample.headers.remove(header::AUTHORIZATION);
@@ -190,6 +192,7 @@ fn rule_of<'c>(call: &'c ConsoleCall, model: &str) -> Option<&'c Rule> {
 /// Describes a model, with the health of its backends.
 fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Model {
     let candidates = rule_of(call, &id).map_or(&[][..], |rule| &rule.candidates);
+    // Readiness is ordered from best to worst. A suspect backend still gets requests.
     let usable = candidates.iter().filter(|candidate| {
         let readiness = |upstream: &tollgate_upstream::Upstream| {
             upstream.readiness(CallerId::ANY, &candidate.model(&id), call.gateway.elapsed_ms())

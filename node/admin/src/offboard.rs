@@ -128,6 +128,7 @@ fn key_changes(
     for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
         let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };
         let is_own = is_user(request, consumer.user.as_deref());
+        // Another Consumer matters only if it records who has created its keys.
         if !is_own && !stored.entry.written.contains(ORIGINS) {
             continue;
         }
@@ -140,6 +141,7 @@ fn key_changes(
             let name = keys::short_name(record);
             let key = record.key.to_string();
             let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
+            // A key is personal, or a service key that the user has created. Other people's keys are skipped.
             let is_personal = match origin {
                 _ if is_own => true,
                 Some(origin) if is_user(request, origin.by.as_deref()) => origin.is_personal,

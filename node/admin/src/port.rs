@@ -1,4 +1,4 @@
-//! The admin port below its routes: TLS and the path prefix. The servers during and after startup share it.
+//! What the admin port does before routing: TLS and the path prefix. The servers during and after startup share it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,9 +30,10 @@ pub struct AdminPort {
     path_prefix: &'static str,
 }
 
-/// What applies to the requests of one connection.
+/// The properties of one connection that each of its requests is checked against.
 #[derive(Clone, Copy)]
 pub(super) struct Link {
+    /// Whether the port has TLS but the client connected without it.
     lacks_tls: bool,
     path_prefix: &'static str,
 }

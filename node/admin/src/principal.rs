@@ -18,7 +18,8 @@ pub(super) const SESSION_COOKIE: &str = "tollgate_session";
 pub(super) const TOKEN_PREFIX: &str = "tollgate-admin-";
 /// Another site cannot make a browser send this header, because the admin API allows no cross-origin requests.
 const CSRF_HEADER: &str = "x-requested-with";
-/// How long self-service keys and tokens last, unless the SignIn says otherwise. It bounds a leaver's access.
+/// How long self-service keys and tokens last, unless the SignIn says otherwise. It limits how long a person who has
+/// left the organization keeps access.
 const DEFAULT_MAX_KEY_DAYS: u32 = 90;
 
 /// A caller of the admin API.
@@ -47,7 +48,7 @@ pub(super) enum Credential {
     },
 }
 
-/// Identifies the caller, and checks that they have not been offboarded and have not lapsed.
+/// Identifies the caller, and checks that they are still active: see [`Principal::check_active`].
 pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let principal = identify(admin, request)?;
     principal.check_active(&admin.gateway.config.latest())?;
@@ -87,6 +88,7 @@ fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiErro
             "sign in with `tollgate login`, or send an admin token as a bearer token",
         ));
     }
+    // If the node has a shared token, this fails. Without one, a same-site request needs no credential.
     shared_token::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
 }
 
@@ -183,7 +185,8 @@ impl Principal {
         }
     }
 
-    /// Fails if the caller was offboarded or has lapsed. Whatever creates a credential calls it again before it writes.
+    /// Fails if the caller was offboarded, or uses a token although they have not signed in within the SignIn's
+    /// `confirmWithin`. Code that creates a credential calls this again before it writes.
     pub(super) fn check_active(
         &self,
         ActiveConfig { people, snapshot, .. }: &ActiveConfig,
@@ -235,7 +238,7 @@ impl Principal {
             Role::TeamAdmin => (Column::Team, &self.grant.team),
             Role::Member => (Column::User, &self.grant.user),
         };
-        // No name contains a control character.
+        // A caller without a team or user must see nothing. The pattern `\0` matches no name.
         Some(Filter {
             field: Field::Column(column),
             pattern: name.clone().unwrap_or_else(|| "\0".to_owned()),
@@ -255,7 +258,8 @@ impl Principal {
         user.is_some() && user == self.grant.user.as_deref()
     }
 
-    /// The verified name, or else `claimed`, which must not look like one.
+    /// The name for the audit log: the verified name, or else `claimed`. A claimed name that imitates a verified one
+    /// gets the prefix `unverified`.
     pub(super) fn audit_name(&self, claimed: &str) -> String {
         let looks_verified = ["user:", "token:"].iter().any(|prefix| claimed.to_lowercase().contains(prefix));
         self.verified_name()

@@ -52,7 +52,8 @@ pub(super) async fn pseudonymize(
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
-    // A person may have incidents, but neither a Consumer nor ledger rows.
+    // A person who signs in may have incidents, but neither a Consumer nor ledger rows. Their incidents are under the
+    // Consumer name that is derived from their user name.
     for name in pseudonyms.keys().filter(|name| name.contains('@') || config.snapshot.sign_in.is_some()) {
         person.claim_consumer(&full_consumer_name(name), name);
     }
@@ -102,6 +103,7 @@ pub(super) async fn pseudonymize(
 /// Records the operation before it begins, because it may be interrupted.
 fn audit(history: &History, operator: String, pseudonyms: &BTreeMap<String, String>) -> Result<(), ApiError> {
     history.cluster.catch_up().map_err(ApiError::unavailable)?;
+    // Only the kind of record matters for this check, so it is empty.
     if !history.cluster.with_state(|state| state.supports_record(&Record::Replace(Vec::new()))) {
         return Err(ApiError::unprocessable("pseudonymizing requires data format 7: upgrade all nodes"));
     }

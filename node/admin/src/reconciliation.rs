@@ -187,6 +187,7 @@ pub(super) async fn daily(AdminRequest { admin, .. }: AdminRequest) -> JsonResul
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
     let mut all = history.checks.summaries();
+    // Another node may have run the daily comparisons.
     if all.is_empty() && config.snapshot.billing_accounts.iter().any(|account| account.daily.is_some()) {
         let others =
             history.cluster.broadcast::<Vec<_>>(&LedgerRequest::Checks).map_err(ApiError::unavailable)?;

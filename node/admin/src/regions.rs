@@ -44,6 +44,7 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
         let voting = nodes.intersection(&voters).count();
         let nearest = nodes.iter().filter_map(|id| node.peers().round_trips().to(*id)).min();
         let own_groups = || groups.iter().filter(|group| group.region == *name);
+        // The newest group is the current one.
         let group = own_groups().next_back();
         let grant_permit_ms =
             group.filter(|group| group.phase == Phase::Open).map(|group| group.until.since(clock::stamp()));
@@ -53,6 +54,7 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
             seen: nodes.iter().filter(|id| seen.contains_key(id)).count(),
             voters: voting,
             leads: metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
+            // Milliseconds, rounded to one decimal.
             round_trip_ms: nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
             holds: leased(node, nodes, own_groups()),
             quota: group.map(|group| group.state().to_owned()),
@@ -63,6 +65,7 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
             // right to grant leases) expires. Without a group, it can serve until its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
                 .then(|| grant_permit_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
+            // The other regions keep a majority without this one.
             may_be_lost: 2 * voting < voters.len(),
         }
     });

@@ -132,6 +132,7 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
             "id" if text.is_empty() => return Err(invalid("a request ID")),
             "id" => search.id = Some(text),
             "since" => search.since_ms = parse_time_ms(name, value, &now)?,
+            // The empty ID sorts before all requests of that millisecond.
             "until" => ends.push((parse_time_ms(name, value, &now)?, String::new())),
             "before" => ends.push(parse_cursor(&text).ok_or_else(|| invalid("the `next` of a page"))?),
             "limit" => {

@@ -197,6 +197,7 @@ pub(super) async fn change(
 ) -> JsonResult<ChangeResult> {
     let store = &admin.store;
     let ChangeOptions { is_dry_run, scope, revision: expected } = options;
+    // The reason for the latest conflict, which is reported if all attempts fail.
     let mut conflict = String::new();
     for _ in 0..MAX_ATTEMPTS {
         if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {

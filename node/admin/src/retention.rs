@@ -67,6 +67,7 @@ fn parse(text: &str) -> Result<Option<u32>, InvalidRetention> {
 /// Describes what a change deletes. Returns `None` if it deletes nothing now and shortens nothing.
 fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option<String> {
     let next = archive.retention.with_days(days, now);
+    // Keeping the ledger forever deletes nothing.
     let days = days?;
     let expiring = || archive.segments.iter().filter(|segment| next.expires(segment.end_hour));
     let count = expiring().count();

@@ -62,6 +62,7 @@ pub(super) async fn gossip_key(AdminRequest { admin, .. }: AdminRequest) -> Json
         (old, encrypt(&rand::random::<[u8; 32]>()))
     };
 
+    // Nodes accept every key in a list, and send with the last one.
     let steps = [vec![new.clone(), old.clone()], vec![old, new.clone()], vec![new]];
     let mut lagging = Vec::new();
     for keys in steps {

@@ -22,7 +22,7 @@ use super::principal::Principal;
 /// A caller without a Consumer is known for this long after a request. It covers a monthly window.
 const RECENT_MS: u64 = 35 * DAY_MS;
 const MIN_CACHE_TTL: Duration = Duration::from_secs(2);
-/// The query runs at most a twentieth of the time.
+/// The cache lasts this many times as long as its ledger query took, which bounds the time spent on such queries.
 const CACHE_TTL_FACTOR: u32 = 20;
 const COLUMNS: [Column; 4] = [Column::Organization, Column::Team, Column::User, Column::Consumer];
 /// The same attributes, as budgets name them.
@@ -50,6 +50,7 @@ pub(super) struct Selection {
     pub(super) callers: Vec<Caller>,
     /// For each of `COLUMNS`, the positions in `callers` in the order of that column.
     orders: OnceLock<[Vec<usize>; COLUMNS.len()]>,
+    /// The distinct teams of `callers`. The next two fields have their users and consumers.
     teams: BTreeSet<String>,
     users: BTreeSet<String>,
     consumers: BTreeSet<String>,
@@ -125,9 +126,11 @@ impl Selection {
         }
 
         let Owner { team, user, consumer } = Owner::of(budget, key);
+        // A filter on the team alone is compared directly with a bucket that names its team.
         if !selects_person && let Some(team) = &team {
             return filters(Column::Team).all(|filter| filter.matches(team));
         }
+        // The bucket must have an owner, and each of its owners must be among the selected callers.
         let owners = [(team, &self.teams), (user, &self.users), (consumer, &self.consumers)];
         owners.iter().any(|(name, _)| name.is_some())
             && owners.iter().all(|(name, known)| name.as_ref().is_none_or(|name| known.contains(name)))
@@ -141,6 +144,7 @@ impl Selection {
                     Some(value) => {
                         !value.is_empty() && matcher.patterns.iter().any(|pattern| matches(pattern, value))
                     }
+                    // A condition on the request, such as its model, may hold. Callers' labels are unknown here.
                     None => !matches!(matcher.dimension, Dimension::Label(_)),
                 });
             if !is_covered {
@@ -160,8 +164,9 @@ impl Selection {
         keys
     }
 
-    /// The positions of the callers that have the most selective exact value of the budget, or else of all callers.
-    /// Each of very many callers may have a budget of its own.
+    /// Narrows down the callers that a budget can cover, and returns their positions in `callers`. Each condition with
+    /// one exact value, such as a team, selects a range by binary search, and the smallest range is used. Without such
+    /// a condition, all callers are returned. This avoids a quadratic scan if every caller has a budget of its own.
     fn possible_callers(&self, budget: &Budget) -> &[usize] {
         let value = |column: usize, at: usize| self.callers[at].column(COLUMNS[column]);
         let orders = self.orders.get_or_init(|| {
@@ -215,7 +220,8 @@ impl Owner {
     }
 }
 
-/// The value that all requests of a bucket have in this dimension.
+/// The value that all requests of a bucket have in this dimension: the one in the bucket's key, or else the only value
+/// that the budget's selector allows.
 fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<String> {
     let mut values = budget.per.iter().zip(key.0.split('/'));
     if let Some((_, value)) = values.find(|(one, value)| *one == dimension && !value.is_empty()) {

@@ -39,6 +39,7 @@ pub(super) fn authenticate<B>(token: Option<&str>, request: &Request<B>) -> Resu
 fn is_cross_site(uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value: &http::HeaderValue| value.to_str().ok());
     let host = uri.authority().map(Authority::as_str).or_else(|| text(header::HOST)).unwrap_or_default();
+    // Remove the port. In `[::1]`, the last colon belongs to the address.
     let name =
         host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
     let is_address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();

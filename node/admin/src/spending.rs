@@ -93,9 +93,10 @@ pub(super) async fn ledger(
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
 
-    // Telling a typo from an idle team would reveal which teams exist.
-    let is_suspect = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
-    let suspects = query.filters.iter().filter(|_| is_suspect);
+    // If the result is empty, report the filters that match nothing and may be typos. Callers with a limited scope get
+    // no such hint, because it would reveal which teams exist.
+    let may_be_typo = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
+    let suspects = query.filters.iter().filter(|_| may_be_typo);
     let report = LedgerReport {
         freshness: freshness.into(),
         fields: Some(query.group_by.iter().map(ToString::to_string).collect()),
@@ -105,6 +106,7 @@ pub(super) async fn ledger(
         rows: Vec::new(),
     };
 
+    // Serialize the report without rows, reopen its empty `rows` list, and append the rows as text.
     let report = serde_json::to_string(&report).expect("a report is plain data");
     let prefix = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
     Ok(LedgerReply {
@@ -141,6 +143,7 @@ fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
         notes.push("some old rows are totals of UTC days or months and are counted in full".to_owned());
     }
 
+    // The time zone's offset is not a whole number of hours.
     let is_shifted =
         found.lines.first().is_some_and(|line| time::local(line.last_hour, &query.zone).minute() != 0);
     if is_shifted {

@@ -68,6 +68,7 @@ impl StartupServer {
             let (port, accepted) = tokio::select! {
                 done = &mut step => break done,
                 Some(()) = open.next() => continue,
+                // The admin port has a higher limit, so that clients cannot crowd out probes.
                 accepted = admin.accept(), if open.len() < 2 * MAX_CONNECTIONS => (Port::Admin, accepted),
                 accepted = clients.accept(), if open.len() < MAX_CONNECTIONS => (Port::Clients, accepted),
             };
@@ -76,6 +77,7 @@ impl StartupServer {
                 Err(_transient) => sleep(ACCEPT_BACKOFF).await,
             }
         };
+        // Let the open connections finish.
         open.count().await;
         done
     }

@@ -63,6 +63,7 @@ fn read([chain, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, CertificateErr
     let text = |path: &PathBuf| {
         std::fs::read_to_string(path).map_err(|source| CertificateError::Read { path: path.clone(), source })
     };
+    // Errors name the entries of a Kubernetes TLS Secret, `tls.crt` and `tls.key`. Name the files instead.
     tollgate_crds::certified_key(&text(chain)?, &text(key)?).map(Arc::new).map_err(|(part, expected)| {
         let expected = expected.replace("tls.crt", &chain.to_string_lossy());
         CertificateError::Invalid { path: if part == "tls.key" { key } else { chain }.clone(), expected }

@@ -49,6 +49,8 @@ pub(super) async fn create(
     }
 
     let mut object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
+    // The token of a team admin or member stores the creator's claims, so that their role can be checked on each use.
+    // Other tokens store only the creator's name.
     if let Credential::Session { person, .. } = &principal.credential
         && principal.scope().is_some()
     {
@@ -129,7 +131,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
 pub(super) fn bounded_expiry(requested: Option<&str>, max: Timestamp) -> Result<String, ApiError> {
     match requested.map(str::parse::<Timestamp>).transpose() {
         Err(error) => Err(ApiError::bad_request(format!("expected an RFC 3339 time as the expiry: {error}"))),
-        // A client that asks for the max lifetime computes it with its own clock.
+        // A client computes the max lifetime with its own clock, so less than 5 minutes too much is tolerated.
         Ok(Some(end)) if end.duration_since(max).as_mins() >= 5 => {
             Err(ApiError::forbidden(format!("the expiry must not be later than {max}")))
         }
@@ -137,10 +139,12 @@ pub(super) fn bounded_expiry(requested: Option<&str>, max: Timestamp) -> Result<
     }
 }
 
+/// Prefixes a token's name with its user, so that the tokens of different people do not collide.
 fn personal_name(principal: &Principal, name: &str) -> String {
     format!("{}.{name}", person::consumer_name(principal.grant.user.as_deref().unwrap_or_default()))
 }
 
+/// Admins and read-only callers see all tokens. Others see the member and team admin tokens in their scope.
 fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterator<Item = &'a AdminToken> {
     snapshot.admin_tokens.all().filter(|AdminToken { grant, .. }| {
         let user = grant.user.as_deref();

@@ -34,6 +34,7 @@ struct ClusterClock {
     filter: JumpFilter,
     /// While the wall clock is wrong, the peers' time minus boot-clock time.
     peer_offset_ms: Option<i64>,
+    /// Whether a comparison with the peers' clocks has confirmed the cluster time.
     is_verified: bool,
 }
 
@@ -75,6 +76,7 @@ pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTim
     let offset_ms = cluster.0.cast_signed() - at.0.cast_signed();
     let mut clock = lock(&CLOCK);
     clock.is_verified = is_verified;
+    // The comparison either replaces the wall clock with the peers' time, or ends an earlier replacement.
     if cluster != wall {
         clock.peer_offset_ms = Some(offset_ms);
     } else if let Some(before_ms) = clock.peer_offset_ms.take() {

@@ -75,6 +75,7 @@ impl Member {
                 return None;
             }
 
+            // If this node's own journal flush accounts for most of the wait, the disk is the cause.
             let flush = self.wallet.current().flushing_for();
             if flush > silence / 2 {
                 Some(format!("the disk is too slow: a flush has taken {} s", flush.as_secs()))

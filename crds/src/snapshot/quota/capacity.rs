@@ -1,4 +1,6 @@
-//! Compiled Capacities, and the place that a request has in them.
+//! Compiled Capacities. A Capacity limits the traffic to some backends, and queues the requests that exceed the limits.
+//! Each request is put into a class, which has a priority and a weight. Within a class, it belongs to an owner, such as
+//! its consumer, and the owners take fair turns.
 
 use std::fmt;
 use std::sync::Arc;
@@ -58,7 +60,7 @@ pub struct Objective {
     pub(crate) pool: ResourceName,
 }
 
-/// A request's place in one Capacity.
+/// How one Capacity classifies and counts a request.
 #[derive(Debug)]
 pub struct Claim<'a> {
     /// The Capacity.
@@ -72,7 +74,7 @@ pub struct Claim<'a> {
 }
 
 impl Quota {
-    /// The request's place in each Capacity that covers it.
+    /// Classifies the request for each Capacity that covers it.
     pub fn claims(&self, request: &BudgetRequest<'_>) -> Vec<Claim<'_>> {
         let backend = &*request.candidate.backend;
         let model = request.upstream_model();
@@ -80,6 +82,7 @@ impl Quota {
         let claims = covering.map(|capacity| {
             self.budgets.with_attributes(request, |attributes| {
                 let selectors = &capacity.selectors;
+                // `None` selects the last class, which has no selector.
                 let class = selectors.iter().position(|class| class.requests.matches(attributes));
                 let owner = attributes.value(&capacity.shared_by).or(attributes.consumer).unwrap_or_default();
                 let owner = &owner[..owner.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES)];
@@ -111,6 +114,7 @@ impl Quota {
 
     /// Whether the session must be read from requests.
     pub fn uses_sessions(&self) -> bool {
+        // Only the kind of dimension is compared, so the idle time is arbitrary.
         let session = Dimension::Session { idle_ms: 0 };
         self.budgets.uses_sessions() || self.capacities.iter().any(|capacity| capacity.uses(&session))
     }
@@ -131,9 +135,9 @@ impl Capacity {
     /// Returns how the provider counts the tokens of `model` towards its rate limits.
     pub(crate) fn counting(&self, backend: &Backend, model: &str) -> Counting {
         let Settings { per_minute, concurrency, .. } = &*self.settings;
-        let has_only_slots = concurrency.is_some() && per_minute.iter().all(Option::is_none);
+        let limits_only_concurrency = concurrency.is_some() && per_minute.iter().all(Option::is_none);
         let default = match backend.schema {
-            _ if has_only_slots || backend.load_balancing != LoadBalancing::RoundRobin => {
+            _ if limits_only_concurrency || backend.load_balancing != LoadBalancing::RoundRobin => {
                 TokenCounting::Usage
             }
             Schema::OpenAi => TokenCounting::OpenAi,

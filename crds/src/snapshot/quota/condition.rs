@@ -32,7 +32,8 @@ pub(crate) enum Condition {
     UpstreamModel(String),
     /// The consumer or the route is in this namespace.
     Namespace(String),
-    /// Not all of these hold. A dimension holds if the request has a value for it.
+    /// Matches the requests that another rule does not match. The fields are that rule's selector, its conditions, and
+    /// the dimensions for which a request must have a value.
     Unless(BudgetSelector, Vec<Self>, Vec<Dimension>),
 }
 

@@ -166,6 +166,7 @@ impl Display for PriceRow {
 
 /// Formats a factor as a decimal number.
 fn format_factor(factor: Factor) -> String {
+    // A factor has the same fixed-point scale as an amount of dollars.
     format_usd(factor).replace(" USD", "")
 }
 

@@ -64,6 +64,7 @@ impl Price {
 
     /// The factor for token prices in an hour since 1970-01-01, which was a Thursday.
     pub fn off_peak_factor(&self, hour: u32) -> Option<Factor> {
+        // Day 0 was a Thursday, which is 3 days after a Monday. Monday is 1.
         let weekday = u8::try_from((hour / 24 + 3) % 7 + 1).ok()?;
         let hour = u8::try_from(hour % 24).ok()?;
         let contains = |period: &&OffPeak| {

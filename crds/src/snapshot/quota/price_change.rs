@@ -18,7 +18,7 @@ pub(crate) enum PriceChange {
 #[derive(Debug)]
 pub(crate) struct Discount {
     pub(crate) version: String,
-    /// The share of the list price that is paid. At most 1.
+    /// The fraction of the list price that is paid, in billionths. At most 1.
     pub(crate) factor: Factor,
 }
 
@@ -77,6 +77,7 @@ impl Patch {
 
         let inherited = base.overrides.iter().filter(|(term, _)| !self.price.has_term(*term));
         let mut overrides: Vec<_> = overrides.iter().chain(inherited).cloned().collect();
+        // All service tiers get the resulting fees for requests and searches.
         for tier in tier_prices(&mut overrides) {
             tier.request = prices.request;
             tier.searches = prices.searches;

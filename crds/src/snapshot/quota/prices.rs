@@ -131,6 +131,7 @@ impl PriceTable {
             self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
         let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
 
+        // Fill the remaining gaps from the catalog of the model's maker.
         let name = vendors::makers_name(model);
         // All models of `MAKERS` have one of these prefixes. For other names, avoid parsing those vendors' rows.
         let makers = if ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start)) {
@@ -139,6 +140,7 @@ impl PriceTable {
             &[]
         };
         let at_maker = self.in_catalog(Query { vendors: makers, model: name, ..query }).map(|(row, _)| row);
+        // What happens after a disconnect depends on who serves the model, so it is not taken from the maker.
         facts.or(ModelFacts { on_disconnect: None, ..at_maker.fold(ModelFacts::default(), merge) })
     }
 
@@ -155,15 +157,19 @@ impl PriceTable {
             [Vendor::Azure, ..] => &[Vendor::Azure, Vendor::OpenAi],
             all => all,
         };
+        // Only rows for named backends or for a vendor count. They rank before the rows for a whole API schema.
         self.models(backend, vendors, |scope| scope.rank() < PriceScope::Providers(Vec::new()).rank())
     }
 
+    /// The built-in models of `vendors`, and the exact model names in the PriceList rows that apply to `backend` and
+    /// whose scope `counts`.
     fn models(
         &self,
         backend: &Backend,
         vendors: &[Vendor],
         counts: impl Fn(&PriceScope) -> bool,
     ) -> Vec<&str> {
+        // Only scopes are compared here, so the model is left empty.
         let query = Query { backend, vendors, model: "", day: None };
         let rows = self
             .rows()
@@ -187,6 +193,7 @@ impl PriceTable {
         own: OwnPrices,
         day: Option<u32>,
     ) -> Option<FoundPrice<'m>> {
+        // Each lookup below fills in the model.
         let query = Query { backend, vendors: vendors::of(backend), model: "", day };
         let mut patches = Vec::new();
         let mut discount = None;
@@ -222,6 +229,7 @@ impl PriceTable {
         };
 
         let found = found.or_else(listed).or_else(|| names.iter().find_map(fallback))?;
+        // The most specific patch is applied last, so that it wins.
         let price = patches.iter().rev().fold(found.price, |price, patch| patch.apply(&price).into());
         Some(FoundPrice { price, ..found })
     }
@@ -254,6 +262,8 @@ impl PriceTable {
                     found.extend(built_in(vendor).matching(query).map(|row| (row, true)));
                 }
             }
+            // The longest match comes first, then the earlier vendor, then an exact name before a pattern. The sort is
+            // stable, so imported rows win ties.
             let position = |row: &PriceRow| {
                 query.vendors.iter().position(|vendor| row.scope == PriceScope::Vendor(*vendor))
             };

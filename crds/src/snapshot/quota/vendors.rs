@@ -70,6 +70,7 @@ fn recognize(backend: &Backend) -> Option<&'static Vendor> {
 /// The names to look up for a model, longest first. On AWS, an ARN ends with the inference profile, and the profile is
 /// the model ID with a region prefix.
 pub(super) fn names<'a>(vendors: &[Vendor], model: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+    // For example, `us.anthropic.claude` also yields `anthropic.claude` and `claude`.
     let is_aws = vendors == [Vendor::Aws];
     std::iter::successors(Some(model), move |name: &&'a str| {
         if !is_aws {

@@ -91,6 +91,7 @@ pub(crate) struct DuplicateCredential {
 impl ConsumerTable {
     /// Looks up an API key and checks its expiry against the Unix time `now_s`.
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
+        // A text such as `$ALICE_KEY` can be read in the manifest, so it must authenticate nobody.
         if str::from_utf8(presented).is_ok_and(crate::is_unexpanded_variable) {
             return Err(KeyRejection::Unknown);
         }
@@ -116,7 +117,8 @@ impl ConsumerTable {
         self.by_subject(&Self::certificate_issuer(&String::from(gateway)), name)
     }
 
-    /// Stands for a Gateway's CAs among the issuers of tokens, whose names have no control characters.
+    /// The pseudo-issuer under which `by_subject` stores the names in a Gateway's client certificates. It starts with a
+    /// NUL, so that it cannot collide with the issuer of a token.
     pub(crate) fn certificate_issuer(gateway: &str) -> String {
         ["\0", gateway].concat()
     }

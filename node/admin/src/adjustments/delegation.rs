@@ -51,7 +51,8 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     let name = BucketName { budget: context.budget_id, key: key.clone() };
     let bucket =
         budget.window.span_at(context.now).and_then(|window| context.quota_state.bucket(&name, window.start));
-    // What the bucket has received and not spent yet is promised already.
+    // Earlier top-ups that the bucket has not spent yet still count against the team's balance. They are the net
+    // adjustments, but at most the bucket's own balance (free plus leased).
     let promised = bucket
         .map_or(0, |bucket| i128::from(bucket.adjusted).min(bucket.free + i128::from(bucket.outstanding)));
     let remaining = remaining.saturating_sub(Amount::try_from(promised).unwrap_or(0));
@@ -68,6 +69,8 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
 fn team_remaining(
     BudgetContext { quota_state, operator, budget: target, now, .. }: BudgetContext<'_>,
 ) -> Option<Amount> {
+    // A budget qualifies if it is enforced, is divided at most by team and organization, has no other condition that
+    // the target lacks, and has the target's unit and kind of window.
     let is_rolling = |budget: &Budget| matches!(budget.window, Window::Rolling(_));
     let budgets = quota_state.budgets().filter(|(_, budget)| {
         let covers_target = budget.covers.matchers.iter().all(|matcher| {
@@ -87,6 +90,7 @@ fn team_remaining(
     let balances = budgets.flat_map(|(id, budget)| {
         let keys = operator.selection.expected_keys(budget).into_iter();
         keys.filter(|key| Owner::of(budget, key).team.is_some()).filter_map(move |key| {
+            // A bucket's balance is what is free plus what is leased. A bucket without usage has its full capacity.
             let name = BucketName { budget: id, key };
             Some(match quota_state.bucket_at(&name, budget.window.span_at(now)?.start, now) {
                 Some(bucket) => bucket.free + i128::from(bucket.outstanding),

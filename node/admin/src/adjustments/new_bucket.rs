@@ -7,7 +7,7 @@ use tollgate_ratelimit::selector::{Dimension, matches_name};
 
 use super::{BudgetContext, Operator};
 
-/// The key that `selector` names. Returns `None` if a value may be a typo.
+/// The key that `selector` names, as in `team=search,model=gpt-5`. Returns `None` if a value may be a typo.
 pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, selector: &str) -> Option<Key> {
     let named = |dimension: &Dimension| {
         let parts = selector.splitn(budget.per.len(), ',').filter_map(|part| part.trim().split_once('='));
@@ -27,6 +27,7 @@ pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, sel
 
 /// The full name of the only known value that `text` names.
 fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<String> {
+    // A session is named `consumer/id`, and only the consumer can be checked.
     if let (Dimension::Session { .. }, Some((consumer, id))) = (dimension, text.rsplit_once('/')) {
         return Some(format!("{}/{id}", known(operator, &Dimension::Consumer, consumer)?));
     }

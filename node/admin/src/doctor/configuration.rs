@@ -157,6 +157,7 @@ fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
         }
         let mut keys = consumers.keys_of(consumer).peekable();
         if keys.peek().is_none() {
+            // Without keys, only a token or a certificate can authenticate the consumer.
             return !is_limited(consumer, None) && consumers.has_subject(consumer);
         }
         !keys.all(|key| is_limited(consumer, Some(key)))

@@ -115,6 +115,7 @@ fn check_voters(zones: &[(String, String)]) -> Option<Finding> {
     for zone in zones {
         *counts.entry(zone).or_insert(0) += 1;
     }
+    // Losing a zone with half of the voters or more leaves no majority.
     let ((region, zone), count) = counts.into_iter().find(|(_, count)| count * 2 >= total)?;
 
     let names: Vec<&str> =

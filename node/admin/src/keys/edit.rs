@@ -1,4 +1,6 @@
-//! Computes the resources that a key change writes. This module does no I/O.
+//! Computes the resources that a key change writes. This module does no I/O. A key is *created* if it was added through
+//! this API, and *declared* if a manifest lists it. A change can add a key, end one (set its expiry) and remove one, in
+//! this order.
 
 use std::collections::BTreeSet;
 
@@ -67,6 +69,7 @@ pub(super) fn apply(
         return Ok((vec![secret], None));
     }
 
+    // Only an admin may edit a stored Consumer that has not compiled. Adding a key creates a missing Consumer.
     let mut manifest = match (manifest, stored) {
         (Some(manifest), _) if editor.is_admin() || editor.target.existing.is_some() => manifest,
         (_, Some(_)) => return Err(ApiError::unprocessable("the stored Consumer is invalid")),
@@ -105,7 +108,9 @@ impl Editor<'_> {
         own_consumer(self.principal, self.snapshot).is_some_and(|own| own == self.target.name)
     }
 
-    /// Whether somebody else is changing a Consumer whose keys may have restrictions that an admin has set.
+    /// Whether the caller may only replace the Consumer's keys, because an admin may have restricted them. This is
+    /// never so for an admin, for the caller's own Consumer, or for a service Consumer that the caller's team has
+    /// created.
     fn is_managed_by_admin(&self, manifest: &ConsumerManifest) -> bool {
         let Some(existing) = &self.target.existing else { return false };
         if self.is_admin() || self.is_own() {
@@ -113,7 +118,8 @@ impl Editor<'_> {
         }
 
         let Some(team) = self.principal.grant.team.as_deref().map(person::label) else { return true };
-        // Earlier releases did not record who had created a Consumer.
+        // A Consumer from an earlier release lacks the annotation. It counts as the team's if its name has the team's
+        // prefix and none of its keys is declared.
         let is_old_service = existing.identity == 0
             && existing.name.name.starts_with(&format!("{team}."))
             && manifest.keys.len() == manifest.created.len();
@@ -129,7 +135,8 @@ impl Editor<'_> {
         self.principal.is_user(user.or(creator))
     }
 
-    /// Keeps the holder of a created key from adding it again, if somebody else has deleted or ended it.
+    /// The record that keeps the holder of a created key from adding it again. It is needed only if somebody other than
+    /// the owner deletes or has ended the key, and if people other than admins can add keys.
     fn deletion_record(&self, manifest: &ConsumerManifest, name: &str) -> Option<ResourceSource> {
         let is_ended = manifest.origins.get(name).is_some_and(|origin| origin.is_ended);
         if !manifest.created.contains(name)
@@ -195,7 +202,8 @@ impl Editor<'_> {
         Ok(manifest)
     }
 
-    /// A new key must not be booked to another team than intended. A Consumer without keys follows its person.
+    /// Fails if the Consumer belongs to another team than the one that the new key is meant for. If it is the caller's
+    /// own Consumer and has no keys, it is moved to that team instead.
     fn check_team(&self, manifest: &mut ConsumerManifest) -> Result<(), ApiError> {
         let Target { name, existing: Some(existing), team: Some(team), .. } = &self.target else {
             return Ok(());
@@ -213,7 +221,8 @@ impl Editor<'_> {
         Err(ApiError::conflict(format!("{name} belongs to {current} and not to {team}; {hint}")))
     }
 
-    /// Adds a key to the manifest. `key` has the fields of a key in a manifest, and may have `like`.
+    /// Adds a key to the manifest. `key` has the fields of a key in a manifest. It may also have `like`: the name of a
+    /// key that it replaces, and whose `limitedTo` it copies.
     fn add(
         &self,
         manifest: &mut ConsumerManifest,
@@ -277,7 +286,8 @@ impl Editor<'_> {
     fn restrict(&self, key: &mut Value, old_end: Option<Timestamp>) -> Result<(), ApiError> {
         if self.target.user.is_some() {
             let mut max = self.principal.max_expiry(self.snapshot).min(old_end.unwrap_or(Timestamp::MAX));
-            // A key lapses with the user of its Consumer, which is not this person.
+            // Keys stop working when their Consumer's user has not signed in for `confirmWithin`. The caller is not
+            // that user, so this key gets the same period as a fixed expiry.
             let confirm_within = self.snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.confirm_within);
             if let Some(period) = confirm_within
                 && self.origin().is_personal
@@ -289,6 +299,7 @@ impl Editor<'_> {
             key["notAfter"] = end.to_string().into();
         }
 
+        // A key of another Consumer inherits the `limitedTo` of the caller's own Consumer.
         let own = own_consumer(self.principal, self.snapshot).filter(|own| *own != self.target.name);
         let own = own
             .and_then(|own| self.stored(&own))
@@ -313,6 +324,7 @@ impl Editor<'_> {
         let current = &mut manifest.keys[at]["notAfter"];
         if self.is_admin() || current.as_str().is_none_or(|current| requested < time(current)) {
             *current = json!(not_after);
+            // Remember that somebody other than the owner has ended the key. `deletion_record` reads this.
             if manifest.created.contains(name)
                 && !self.owns(manifest, name)
                 && has_self_service(self.snapshot)

@@ -18,6 +18,7 @@ pub(super) fn apply(own: &Loaded, key: &mut Value, namespace: &str) -> Result<()
             *requested = if allowed.is_array() { patterns.clone().into() } else { allowed.clone() };
         }
 
+        // An object holds label patterns, an array holds name patterns or networks, and a number is a maximum.
         let is_within = match (allowed, requested) {
             (Value::Object(labels), Value::Object(requested)) => labels.iter().all(|(name, pattern)| {
                 let value = requested.entry(name).or_insert_with(|| pattern.clone());

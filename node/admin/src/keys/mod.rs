@@ -60,6 +60,7 @@ pub(super) async fn edit(
 
     let generated = generate_key(&mut request);
     let used_names = used_names(&request, &admin, &principal)?;
+    // `change` calls `edit` again after a conflict. This keeps the key that the last call added.
     let added = Mutex::new(None);
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
@@ -69,6 +70,7 @@ pub(super) async fn edit(
     };
 
     let result = change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await;
+    // The leader turned out to be unreachable, so revoke the key on the nodes that can be reached.
     if let Some(Removal { local: Some(local), .. }) = &removal
         && result.as_ref().is_err_and(|error| error.has_status(StatusCode::SERVICE_UNAVAILABLE))
     {

@@ -43,6 +43,7 @@ impl Replacement<'_> {
             return refuse("the key that you replace must end within 7 days");
         }
 
+        // While a key and its replacement are both valid, neither can be replaced again. Otherwise keys could multiply.
         let mut pairs = self
             .manifest
             .origins
@@ -83,6 +84,7 @@ impl Replacement<'_> {
     /// Whether the budget has an override for the key, which a key with another name would escape.
     fn has_override(&self, budget: &CompiledBudget, name: &str) -> bool {
         let key = format!("{}/{name}", self.consumer);
+        // The name must end where the match ends, so that `ci` does not match `ci-2`.
         let names_key = |bucket: &str| {
             let mut rests = bucket.split(&key).skip(1);
             rests.any(|rest| !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '-'))

@@ -39,6 +39,7 @@ impl Target {
         let is_own = requested.is_empty()
             || principal.is_user(Some(requested))
             || principal.is_user(Some(&requested.to_lowercase()));
+        // The request names the caller, another person by e-mail address, or a Consumer as `[namespace/]name`.
         let target = if is_own {
             let name = own_consumer(principal, snapshot)
                 .ok_or_else(|| ApiError::bad_request("consumer: expected a name or an e-mail address"))?;
@@ -53,6 +54,7 @@ impl Target {
             Self { team: request.team.clone(), ..Self::named(ResourceName::new(namespace, name), snapshot) }
         };
 
+        // The name that is derived from a person may already belong to somebody else's Consumer.
         if let Some((existing, user)) = target.existing.as_ref().zip(target.user.as_ref())
             && existing.user.as_ref() != Some(user)
             && !is_bound_to(principal, snapshot, existing)
@@ -146,6 +148,7 @@ fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&
     bound.filter(|bound| !bound.is_tenant)
 }
 
+/// Whether the `jwt` of `consumer` names the caller.
 pub(super) fn is_bound_to(principal: &Principal, snapshot: &Snapshot, consumer: &Consumer) -> bool {
     bound_consumer(principal, snapshot).is_some_and(|bound| bound.name == consumer.name)
 }

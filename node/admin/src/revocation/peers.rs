@@ -117,6 +117,7 @@ pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), 
 
 /// Whether the key has been deleted from the configuration, so that its revocation is no longer needed.
 pub(crate) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
+    // A node with an older revision may not know the key yet, so the key's absence proves nothing there.
     active.view.revision >= revocation.revision
         && (active.snapshot.consumers.by_hash(&revocation.hash).is_none()
             || tollgate_config::revoked_keys::hashes(&active.view.resources)

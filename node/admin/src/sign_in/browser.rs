@@ -40,6 +40,7 @@ pub(crate) async fn login(AdminRequest { admin, uri, .. }: AdminRequest) -> Page
     let redirect = async {
         let sign_in = settings(&admin)?;
         let bounded = |name| parameter(uri.query(), name).filter(|value| value.len() <= MAX_PARAMETER_BYTES);
+        // Parse and encode the query again, so that it is safe to put into a redirect.
         let next = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(pairs(bounded("next").as_deref()))
             .finish();
@@ -71,6 +72,7 @@ async fn respond_to_provider(
         ApiError::forbidden(format!("the provider has refused: {}", reason.join(" ").trim()))
     });
 
+    // The CLI redeems the code itself, so the code is only passed on to it.
     let next = match &state.client {
         Client::Cli(Some(port)) => {
             return Ok(Page::redirect(format!("http://127.0.0.1:{port}/?{}", query.unwrap_or_default())));
@@ -127,7 +129,7 @@ impl Page {
 
     fn with_cookie(mut self, sign_in: &SignIn, name: &str, value: &str, max_age_s: u64) -> Self {
         let secure = if sign_in.url.starts_with("https:") { "; Secure" } else { "" };
-        // Other applications on the same host must not get the session.
+        // Limit the cookie to the path in `scheme://host/path`, so that other applications on the host do not get it.
         let path = format!("/{}", sign_in.url.splitn(4, '/').nth(3).unwrap_or_default());
         let cookie =
             format!("{name}={value}; Max-Age={max_age_s}; Path={path}; HttpOnly; SameSite=Lax{secure}");

@@ -76,6 +76,7 @@ async fn refresh_session(admin: &Admin, sign_in: &SignIn, token: &str) -> Result
     let identity = Provider::discover(sign_in).await?.refresh(provider_token, &subject).await?;
     let (person, _) = admit(admin, sign_in, &identity.claims, team.clone()).await?;
 
+    // A session that began before its user was offboarded must not be refreshed.
     let began_ms = end_ms.saturating_sub(MAX_SESSION_MS);
     let is_current = admin.gateway.config.latest().people.check_issued(&person.user, began_ms);
     is_current.map_err(|reason| ApiError::unauthorized(reason.to_string()))?;

@@ -140,7 +140,8 @@ async fn admit(
     if let Some(change) = config.people.confirmation(sign_in, &person.user, person.confirmed_ms) {
         // People must be able to sign in while the cluster has no leader.
         match admin.store.write(&[change], &person.user, CONFIRMATION_TIMEOUT).await {
-            // Waiting for the other nodes makes the user's lapsed keys work on all of them.
+            // Keys stop working if their user has not signed in for a while. Wait until all nodes know of this sign-in,
+            // so that they accept the keys again.
             Ok(revision) => drop(super::revocation::confirm(admin, revision).await),
             Err(error) => {
                 tracing::warn!(user = %person.user, "cannot record the sign-in, so the user's keys may lapse: {error}");

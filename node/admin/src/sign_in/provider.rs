@@ -29,6 +29,8 @@ const CACHE_TTL: Duration = Duration::from_mins(5);
 /// Asks for a refresh token (OpenID Connect Core, section 11).
 const OFFLINE_SCOPE: &str = "offline_access";
 
+/// The parameters say which endpoints are known: authorization, device authorization, introspection, revocation, token
+/// and userinfo.
 type Client = CoreClient<
     EndpointSet,
     EndpointNotSet,
@@ -38,6 +40,7 @@ type Client = CoreClient<
     EndpointMaybeSet,
 >;
 
+/// The standard discovery document, extended with `VendorMetadata`.
 type Metadata = ProviderMetadata<
     VendorMetadata,
     core::CoreAuthDisplay,
@@ -69,6 +72,7 @@ pub(super) struct Provider<'a> {
     sign_in: &'a SignIn,
     client: Client,
     supported_scopes: Vec<String>,
+    /// Whether the provider is Microsoft Entra ID.
     is_entra: bool,
 }
 
@@ -86,6 +90,7 @@ pub(super) struct VerifiedIdentity {
     pub(super) refresh_token: Option<String>,
 }
 
+/// The claims of a userinfo response that the standard does not define.
 #[derive(Debug, Serialize, Deserialize)]
 struct OtherClaims {
     #[serde(flatten)]
@@ -150,7 +155,9 @@ impl<'a> Provider<'a> {
             .add_scopes(scopes.into_iter().map(Scope::new))
             .add_extra_param("code_challenge", request.challenge)
             .add_extra_param("code_challenge_method", "S256");
-        // Entra ID needs only the scope. Where users may not consent, it refuses a forced consent with AADSTS90094.
+        // To get a refresh token, a client must also force the consent page (OpenID Connect Core, section 11). Entra ID
+        // is the exception: the scope is enough there, and forcing the page fails with the error AADSTS90094 in
+        // organizations whose users may not give consent.
         if is_offline && !self.is_entra {
             // Google has `access_type` instead of the scope (its guide "OpenID Connect", "Refresh tokens").
             url = url.add_prompt(CoreAuthPrompt::Consent).add_extra_param("access_type", "offline");
@@ -252,7 +259,8 @@ async fn send(request: HttpRequest) -> io::Result<HttpResponse> {
     Ok(response.map_err(io::Error::other)?.map(Vec::from))
 }
 
-/// Dex reports an expired refresh token as `invalid_request` (its `server/grants/refresh.go`).
+/// Like `token_error`, but `invalid_request` also ends the sign-in. The provider Dex reports an expired refresh token
+/// in this way (its `server/grants/refresh.go`).
 fn refresh_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
     if let RequestTokenError::ServerResponse(response) = &error
         && *response.error() == CoreErrorResponseType::InvalidRequest
@@ -266,6 +274,7 @@ fn ended(response: &impl std::fmt::Display) -> ApiError {
     ApiError::unauthorized(format!("the provider has ended this sign-in ({response}); sign in again"))
 }
 
+/// Converts an error of the token endpoint: 401 if the person must sign in again, and otherwise 502.
 fn token_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
     match &error {
         RequestTokenError::ServerResponse(response)
@@ -282,7 +291,9 @@ fn token_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
         RequestTokenError::ServerResponse(_)
         | RequestTokenError::Request(_)
         | RequestTokenError::Other(_) => {
-            failure("the token request failed; check the client ID and secret", &{ error })
+            // `map_err` passes the error by value, and Clippy requires that such a parameter is consumed.
+            let consumed = error;
+            failure("the token request failed; check the client ID and secret", &consumed)
         }
     }
 }
@@ -291,6 +302,7 @@ fn failure(what: &str, error: &dyn Error) -> ApiError {
     ApiError::new(StatusCode::BAD_GATEWAY, format!("{what}: {}", causes(error)))
 }
 
+/// Joins the messages of an error and of all its sources.
 fn causes(error: &dyn Error) -> String {
     std::iter::successors(Some(error), |error| (*error).source())
         .map(ToString::to_string)

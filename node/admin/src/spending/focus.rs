@@ -36,6 +36,7 @@ pub(super) fn prepare(query: &mut Query) {
 
 /// The line with the names of the columns.
 pub(super) fn header() -> String {
+    // The names do not depend on the values, so an empty row supplies them.
     cells(Default::default(), (0, 0), &Counters::default())
         .into_iter()
         .map(|(name, _)| name)
@@ -76,6 +77,7 @@ fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Coun
             .map(|(name, value)| (format!("tollgate/{name}"), json!(value))),
     );
 
+    // Each value goes into all the columns that are listed with it.
     let text: [(&[&'static str], &str); 23] = [
         (&["BilledCost", "EffectiveCost", "ListCost", "ContractedCost"], &cost),
         (&["BillingAccountId", "BillingAccountName"], account),

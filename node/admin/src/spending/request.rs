@@ -141,6 +141,7 @@ fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
     if fields.contains(&Field::Column(Column::Key)) {
         fields.push(Field::Column(Column::Consumer));
     }
+    // The organization and the team come first.
     fields
         .sort_by_key(|field| (!matches!(field.column(), Column::Organization | Column::Team), field.clone()));
     fields.dedup();
@@ -153,11 +154,13 @@ fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
 fn hour(name: &str, value: &str, now: &Zoned) -> Result<u32, RequestError> {
     let at = params::parse_time(name, value, now)?;
     let is_full = |offset_s: i32| (at.as_second() + i64::from(offset_s)) % 3_600 == 0;
+    // A full hour in UTC or in the query's time zone is accepted. Any other time of day is an error.
     if is_full(0) || is_full(now.time_zone().to_offset(at).seconds()) {
         Ok(time::hour_from(at))
     } else if value.contains(':') {
         Err(RequestError::PartialHour { name: name.to_owned(), value: value.to_owned() })
     } else {
+        // `hour_from` rounds up.
         Ok(time::hour_from(at).saturating_sub(1))
     }
 }

@@ -84,6 +84,7 @@ pub(crate) struct Consensus {
     pub(crate) replica: Replica,
     pub(crate) events: Events,
     pub(crate) batcher: Batcher,
+    /// Keeps this node from voting while its log lacks entries that it once had.
     pub(crate) abstention: Abstention,
     log: Log,
     _tasks: JoinSet<()>,
@@ -118,6 +119,7 @@ impl Consensus {
         let mut machine = open_machine(&snapshots, &events)?;
         let replica = machine.replica();
         let mut store = LogStore::open(log.clone()).await.map_err(log_error)?;
+        // These checks concern the node as a whole, so only the global group makes them.
         if peers.group().is_none() {
             let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
             let members = members.map_err(|error| failed(&error))?;

@@ -131,6 +131,7 @@ impl Writer {
                 }
                 let started = Instant::now();
                 self.run_batch();
+                // Only a batch that ended with a sync shows how slow the disk is.
                 if has_jobs && !self.unsynced {
                     linger = started.elapsed() / LINGER_DIVISOR;
                 }

@@ -62,6 +62,7 @@ impl Runner {
     pub(super) async fn run(mut self) {
         let mut generation = 0;
         loop {
+            // Peers use the highest generation of a node, so it must grow even if the clock goes backwards.
             generation = started_at_ns().max(generation + 1);
             let ended = match self.spawn(generation).await {
                 Ok(chitchat) => self.serve(chitchat).await,
@@ -105,6 +106,7 @@ impl Runner {
         let mut live = chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         let mut round = interval(self.config.interval);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The urgent updates that may still be sent in this round.
         let mut urgent = MAX_URGENT_PER_ROUND;
         let mut heartbeats = HeartbeatTracker::default();
         let ended = chitchat.termination_watcher();
@@ -118,6 +120,7 @@ impl Runner {
                 }
                 changed = live.changed() => {
                     changed?;
+                    // In a throttled cluster, `heartbeats` decides below which nodes are live.
                     if self.throttle.slowdown() == 1 {
                         let latest = build_view(&*live.borrow_and_update());
                         self.publish(latest);
@@ -196,6 +199,7 @@ impl Runner {
         let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
         others.sort_by_cached_key(|peer| (peer.info.member.region != *region, rand::random::<u32>()));
 
+        // The leader of a regional group tells more nodes and is not throttled, because its region waits for it.
         let leads = self.status.borrow().groups.values().any(|term| *term > 0);
         let fanout =
             if leads { 2 * BROADCAST_FANOUT } else { BROADCAST_FANOUT / self.throttle.slowdown() as usize };

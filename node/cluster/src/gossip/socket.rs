@@ -116,6 +116,7 @@ impl Socket for EncryptedSocket {
     }
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
+        // `Syn` starts an exchange. Responses are never throttled.
         if matches!(envelope.message, ChitchatMessage::Syn { .. }) && !self.throttle.allows_exchange() {
             return Ok(SendOutcome { num_bytes_sent: 0 });
         }

@@ -49,6 +49,7 @@ struct StoredIdentity {
     authority: Vec<u8>,
     /// The encrypted CA key, on the bootstrap node only. It is needed until the cluster's first entry is committed.
     encrypted_authority_key: Option<Vec<u8>>,
+    /// This node's certificate, in DER.
     certificate: Vec<u8>,
     key: Vec<u8>,
     /// When `certificate` was issued, in Unix seconds.

@@ -21,7 +21,7 @@ pub struct PlanInput<'a> {
     pub preferred: &'a [NodeId],
 }
 
-/// A spare that takes the place of a voter.
+/// A spare, which is a learner that is ready to vote, and the voter whose place it takes.
 struct Swap {
     incoming: NodeId,
     outgoing: NodeId,
@@ -139,8 +139,8 @@ impl PlanInput<'_> {
         odd.saturating_sub(voters)
     }
 
-    /// Adds the best spare: a preferred one first, then the one with the fewest neighbours among the voters, then the
-    /// oldest.
+    /// Adds the best spare: a preferred one first, then the one with the fewest neighbours (voters in the same region
+    /// or zone), then the oldest.
     fn add_best(&self, target: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
         let rank =
             |node: &NodeId| (!self.is_preferred(*node), Neighbours::of(*node, target, self.statuses), *node);
@@ -161,7 +161,8 @@ impl PlanInput<'_> {
         })
     }
 
-    /// Swaps voters for spares while that improves the spread. Each swap lowers the concentration, so the loop ends.
+    /// Swaps voters for spares while that spreads the voters better over regions and zones. Each swap lowers their
+    /// [`Concentration`], so the loop ends.
     fn spread(&self, target: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
         while let Some(Swap { incoming, outgoing }) = self.best_swap(target, spare) {
             target.remove(&outgoing);

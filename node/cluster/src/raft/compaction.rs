@@ -48,6 +48,7 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: Sn
             appended_before = log.appended_bytes();
             let stored = snapshots.list().unwrap_or_default();
             size = stored.first().and_then(|at| snapshots.snapshot(*at).ok()).map_or(0, |file| file.length());
+            // `stored` is ordered newest first.
             if let Some(previous) = stored.get(1) {
                 _ = raft.trigger().purge_log(previous.index).await;
             }

@@ -137,17 +137,19 @@ impl Forward {
 
     /// Waits until this node has applied every write that completed before the call, on any node.
     pub async fn catch_up(&self, within: Duration) -> Result<(), CallError> {
+        // A deliberate bug that the fault tests can switch on, to prove that they detect stale reads.
         if planted(Planted::StaleRead) {
             return Ok(());
         }
         let mut search = self.start_search(RetryMode::Always, within);
         let position =
             self.call_leader(&mut search, Method::ReadIndex, pack(&()), || read_index(&self.raft)).await?;
-        // The linearizer waits for the greater of the leader's blank entry and its commit, and `position` is that
-        // already. The last `None` (nothing applied) is only the initial value.
+        // `position` is the entry that the leader says this node must have applied. openraft's `Linearizer` waits for
+        // it. Its other arguments, a commit position and the last applied entry, can be `None`: `position` already
+        // includes the first, and the second is only an initial value.
         let linearizer = Linearizer::new(self.peers.local_id(), *position.log_id(), None, None);
         let ready = async { linearizer.await_ready(&self.raft).await.map_err(Refusal::failed) };
-        // The call to the leader may have used up the time, behind a large message.
+        // The call to the leader may have used up the time while it waited behind a large message, so allow a minimum.
         let ready = self.with_timeout(search.remaining().max(RETRY_DELAY), ready).await;
         ready.map(drop).map_err(|error| search.with_total_wait(error))
     }

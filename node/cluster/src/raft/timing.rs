@@ -24,6 +24,7 @@ use super::types::RaftTypes;
 
 /// Minimum time between two heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// Raft's leader lease: for this long after a heartbeat, a follower grants no vote. It is unrelated to quota leases.
 const LEASE: Duration = Duration::from_millis(LEASE_MS);
 /// The time allowed for the candidate and a voter to persist a vote.
 const VOTE_PERSIST_TIME: Duration = Duration::from_millis(150);
@@ -113,6 +114,7 @@ impl Voter {
     /// Returns the delay until this node starts an election. `since_election` is the time since its last attempt.
     /// `jitter` is a random number from 0 to 99. It separates voters that computed the same rank.
     fn election_delay(self, since_election: Option<Duration>, round_trip: Duration, jitter: u32) -> Duration {
+        // A single voter has nobody to wait for.
         if self.voters == 1 && since_election.is_none() {
             return Duration::ZERO;
         }

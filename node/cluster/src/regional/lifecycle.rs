@@ -52,7 +52,8 @@ fn log_applied(command: &RegionCommand) {
     }
 }
 
-/// Sets the cluster's rules once it has any, which requires data format 4. Retries until they are applied.
+/// Replaces the cluster's rules for regional groups, such as the partition timeout. Waits until the leader has set the
+/// default rules, which requires data format 4, and retries until the new ones are applied.
 pub(crate) async fn set_rules(setup: Arc<Setup>, rules: Rules) {
     loop {
         if setup.global.with_state(|state| state.quota().rules().is_some()) {
@@ -67,6 +68,7 @@ pub(crate) async fn set_rules(setup: Arc<Setup>, rules: Rules) {
     }
 }
 
+/// Whether the data format has rules for regional groups, but none are set yet.
 fn lacks_rules(state: &State) -> bool {
     state.quota().rules().is_none() && state.cluster().is_some_and(|cluster| cluster.format >= RULES_FORMAT)
 }

@@ -94,6 +94,7 @@ impl Groups {
 
     /// Starts and removes local groups according to the global state, for as long as the node runs.
     pub(crate) async fn run(this: Weak<Self>) {
+        // Groups from an earlier run are included, so that they are recovered if they have ended since.
         let mut wanted = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         let mut recoveries = JoinSet::new();
@@ -127,6 +128,7 @@ impl Groups {
                 }
             }
             this.sync_gossip();
+            // Do not keep the groups alive during the sleep.
             drop(this);
             sleep(POLL_INTERVAL).await;
         }
@@ -269,7 +271,8 @@ impl LocalGroup {
         }
     }
 
-    /// Whether this node's replica of the global state is recent enough to serve from it during a partition.
+    /// Whether the group's grant permit, its time-limited right to grant leases, is still valid according to this
+    /// node's replica of the global state.
     pub(crate) fn has_grant_permit(&self) -> bool {
         self.with_global_record(|group| stamp() < group.expires_at()) == Some(true)
     }

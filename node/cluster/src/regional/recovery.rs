@@ -1,5 +1,7 @@
-//! Submits the rows that an ended group never reported, and only then deletes this node's copy of the group. See
-//! [`tollgate_ratelimit::quota_state::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
+//! Submits the ledger rows that an ended regional group never reported, and only then deletes this node's copy of the
+//! group. First, one former voter *lists the sessions*: it publishes the last batch that the group received from each
+//! wallet. It also submits the rows in the group's log. Then every node submits the later rows from its own journals.
+//! See [`tollgate_ratelimit::quota_state::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,10 +71,12 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
     let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));
     write_until_applied(&setup.global_forward, RegionCommand::ListSessions { group, by, sessions }.into())
         .await;
+    // Several voters may have sent a list. Only the one whose list was accepted submits its rows.
     if wait_for_list(setup, group).await.is_some_and(|ended| ended.listed_by == Some(by)) {
         let parts = rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect();
         submit(setup, group, None, parts).await?;
     }
+    // An unreadable log is still an error, which keeps the directory.
     state.map(drop)
 }
 

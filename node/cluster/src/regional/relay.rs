@@ -32,11 +32,13 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
     tokio::join!(relay_notices(&local_group), relay_reports(&local_group), maintain(&local_group));
 }
 
-/// Proposes the global quota state's notices to the group. An empty list of notices drafts a report that is due.
+/// Proposes the global quota state's notices to the group. Applying notices also makes the group prepare its next
+/// report, so an empty list is proposed if a report is due.
 async fn relay_notices(local_group: &LocalGroup) {
     let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
+        // A new group's log must begin with a bootstrap entry.
         if replica.with_state(|state| state.cluster().is_none()) {
             let cluster = setup.global.with_state(State::cluster_id);
             let first = setup.member.clone();
@@ -47,6 +49,7 @@ async fn relay_notices(local_group: &LocalGroup) {
         }
 
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
+        // A group without any state has received no notices, and its first report is due.
         let (received, is_due) = local_group
             .with_group_state(|group_state| (group_state.notices_applied, group_state.is_due(now)))
             .unwrap_or((0, true));
@@ -79,11 +82,13 @@ async fn relay_reports(local_group: &LocalGroup) {
         let (is_closing, final_sessions) = consensus.replica.with_state(|state| {
             let quota_state = state.quota();
             let Some(group_state) = quota_state.group_state() else { return (false, None) };
+            // Only data formats that have rules also have `ListSessions`.
             let is_last = quota_state.rules().is_some() && group_state.has_closed();
             (group_state.is_closing, is_last.then(|| quota_state.last_sequences()))
         });
         if let Some(sessions) = final_sessions {
-            // Nodes that the group gave up on still have rows in their journals.
+            // The last report also lists the last batch of each session. Unreachable nodes still have rows in their
+            // journals, and `recovery` needs the list to find them.
             let by = NodeId(setup.peers.local_id());
             commands.push(RegionCommand::ListSessions { group: *id, by, sessions }.into());
         }

@@ -56,6 +56,7 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
         // A node must be a learner before it can become a voter.
         if let Some(node) = next_learner(&membership, &eligible, &view) {
             let member = view[&node].info.member.clone();
+            // `false` means that the call does not wait for the learner to catch up.
             let added = timeout(COMMIT_TIMEOUT, raft.add_learner(node, member, false)).await;
             if matches!(added, Ok(Ok(_))) {
                 continue;

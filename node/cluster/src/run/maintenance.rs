@@ -122,6 +122,7 @@ impl Controller {
 
     async fn add_learner(&self, node: u64, member: Member) -> bool {
         let description = format!("add {member} as node {node}");
+        // `false` means that the call does not wait for the learner to catch up.
         let change = self.raft.add_learner(node, member, false);
         log_change(&description, &timeout(COMMIT_TIMEOUT, change).await)
     }

@@ -61,6 +61,7 @@ impl RecentRefusals {
 
         let has_new_refusal = self.samples.back().is_some_and(|last| last.totals.refused < totals.refused);
         self.samples.push_back(Sample { at: now, totals });
+        // Keep one sample from before the window as the baseline.
         while self.samples.get(1).is_some_and(|sample| now.since(sample.at) >= WINDOW_MS) {
             self.samples.pop_front();
         }

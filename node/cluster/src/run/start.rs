@@ -74,6 +74,7 @@ pub enum StartError {
 }
 
 pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Result<Started, StartError> {
+    // Lets the fault tests switch on a deliberate bug, to prove that they detect it.
     planted::plant();
     let member = Member {
         name: settings.name.clone(),

@@ -224,15 +224,18 @@ impl Wallets {
         let changes = self.changes();
         let (admitted, _) = self.current().leases().reservations();
         let refused = self.unreachable.load(Ordering::Relaxed);
+        // The number of wallet changes identifies the current wallet.
         refusals.record(RequestTotals { admitted, refused }, changes, clock::now());
         if silence >= FAILOVER_AFTER {
             refusals.record_silence(clock::now());
         }
     }
 
-    /// Lets the wallets use standing shares if the cluster has them, and has more than one region or a group.
+    /// Lets the wallets keep shares of rate limits, which refill without a request to the leader. This needs a data
+    /// format with shares, and is useful only if the cluster has more than one region or a regional group.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
+        // Shares came with the same data format as the rules for regional groups, so `rules()` tells if they exist.
         let (is_useful, node_count) = setup.global.with_state(|state| {
             let has_other_region =
                 || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
@@ -251,6 +254,7 @@ impl Wallets {
         let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());
         let regional = wanted.find_map(|local_group| local_group.wallet.get());
 
+        // While the regional group responds, the global wallet sends heartbeats only if it still holds leases.
         let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, PREPARE_FAILOVER_AFTER));
         if let Some(global) = self.global() {
             let heartbeats = if is_global_idle { Heartbeats::WithLeases } else { Heartbeats::Always };

@@ -143,6 +143,7 @@ impl Archive {
     /// the current offer alone.
     pub(super) fn offer_replacements(&mut self, offered: &[Replacement]) {
         let is_valid = |Replacement { old, new }: &&Replacement| {
+            // The two files may differ only in digest and size. The new digest must never have been used.
             let covers_same_rows = *old == Segment { digest: old.digest, bytes: old.bytes, ..*new };
             let mut known = self.segments.iter().chain(self.replaced.iter().map(|one| &one.old));
             self.segments.contains(old)

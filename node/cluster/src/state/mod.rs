@@ -47,7 +47,8 @@ pub struct State {
     quota: QuotaState,
     resources: Resources,
     history: History,
-    /// The key of the IDs that clients hold, if the cluster was restored from a backup.
+    /// The encrypted key that protects the IDs which clients get for objects stored at providers, such as files. It is
+    /// set only in a backup and in a restored cluster, so that those IDs stay valid.
     object_key: Option<ciphertext::Ciphertext>,
 }
 

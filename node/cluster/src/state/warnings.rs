@@ -103,8 +103,9 @@ impl Warnings {
         }
     }
 
-    /// Whether proposing the exhaustion of a bucket at `level` would change the state. The bucket's lower thresholds
-    /// must be recorded first.
+    /// Whether proposing the exhaustion of a bucket at `level` would change the state. A bucket is exhausted if it
+    /// refuses ordinary requests, which can happen before it has spent 100 %. Its lower thresholds must be recorded
+    /// first.
     pub fn is_new_exhaustion(&self, level: &Level) -> bool {
         let Some(crossed) = self.crossed.get(&level.bucket) else { return false };
         let [_, last_before_exhaustion, _] = THRESHOLDS;

@@ -54,7 +54,9 @@ pub struct SledEngine {
     /// A second descriptor for the file that `db` writes. The kernel reports a disk error once per descriptor, so this
     /// one also sees errors from sled's background syncs.
     file: File,
+    /// The marker file, which records the minimum that the log must contain.
     marker: PathBuf,
+    /// A file with the index of the last synced entry. It reveals losses that are too recent for the marker.
     tip: tip::Tip,
     owner: Owner,
     summary: StoreSummary,
@@ -163,6 +165,7 @@ impl LogEngine for SledEngine {
                 engine.tip.raise(engine.summary.progress().index.unwrap_or(0))?;
                 engine.unsynced = false;
             }
+            // A new vote is recorded in the marker at once. New entries wait for housekeeping.
             if is_idle || engine.summary.votes != engine.marked.votes {
                 engine.update_marker(engine.summary.progress())?;
             }
@@ -239,6 +242,7 @@ impl SledEngine {
         if self.marked.index > new_last {
             self.update_marker(LogProgress { index: new_last, ..self.marked })?;
         }
+        // Lower the tip too, unless it records a loss that has not been repaired yet.
         if self.lost_up_to().is_none() {
             let new_tip = self.tip.index().min(new_last.unwrap_or(0));
             self.tip.set_durably(new_tip)?;

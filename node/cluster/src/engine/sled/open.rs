@@ -202,6 +202,7 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
             summary.votes = votes;
         }
     }
+    // The first entry must link to the anchor.
     summary.set_empty();
     for entry in scan(db, 0..=u64::MAX) {
         let entry = entry?;

@@ -73,6 +73,7 @@ fn with_response_timeout<'s>(
         let (mut responses, mut outstanding) = open?;
         let connection = client.peers.progress(&client.target);
         let error = loop {
+            // Checked before the wait, so that a request sent during the wait still gets a full timeout.
             let is_outstanding = outstanding.sent.load(Ordering::Relaxed) > outstanding.received;
             match progress::timeout(&[&connection], outstanding.timeout, responses.next()).await {
                 Ok(None) => return None,

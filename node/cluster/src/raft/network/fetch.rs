@@ -60,6 +60,7 @@ pub(super) async fn download(
             Ok(file) => return Ok((state.request.of.meta, file)),
             Err(error) => error,
         };
+        // A busy source is asked again. After a connection failure, a retry is worthwhile only if chunks have arrived.
         let is_retryable = if let CallError::Refused(refusal) = &error {
             matches!(refusal, Refusal::Busy { .. })
         } else {

@@ -189,6 +189,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         let offer = offer::Offer { vote, meta: snapshot.meta.clone() };
         let sent = async {
             match offer::send(self, &offer).await {
+                // The follower runs an older version without offers, so the snapshot is pushed to it.
                 Err(CallError::Refused(Refusal::NoSuchCall { .. })) => {
                     snapshot::send(self, vote, snapshot, option).await
                 }

@@ -66,6 +66,7 @@ pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
             let wait = raft.wait(Some(POLL_TIMEOUT));
             let index = position_of(&offer.meta).index;
             let _may_time_out = wait.applied_index_at_least(Some(index), "a snapshot").await;
+            // Fail if Raft has stopped, so that the leader does not keep polling.
             raft.metrics().borrow_watched().running_state.clone().map_err(Refusal::failed)?;
         }
         Ok(pack(&vote_if_done(raft, &offer)))
