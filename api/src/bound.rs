@@ -190,6 +190,8 @@ pub fn is_exact(model: &str) -> bool {
     tokenizer::is_openai_model(model)
 }
 
+/// Walks a JSON body once, and measures its text with `counter`. `long_values` lists the values whose ends are already
+/// known, so that they need not be scanned again. It may be empty.
 fn bound_with(
     endpoint: Endpoint,
     body: &[u8],
@@ -222,6 +224,7 @@ fn bound_with(
         input = input.saturating_add(field_cost(name, value, &|| *max_tokens, &mut counter));
     });
     if endpoint == Endpoint::Embeddings {
+        // The depth of 2 covers an array of objects, each of which may have its own title.
         let texts = request.member("input").unwrap_or(request);
         input = input.saturating_add(repeated_titles(texts, title_bytes(request), 2));
     }
@@ -242,7 +245,7 @@ fn bound_with(
     Bound { input, choices: bound.choices.max(1).saturating_mul(prompts), ..bound }
 }
 
-/// Consumes a top-level field, and returns its text tokens.
+/// Consumes a top-level field, and returns its text tokens. Its other costs are recorded in `counter.found`.
 fn field_cost(
     name: &str,
     value: &mut JsonCursor<'_>,
@@ -283,6 +286,7 @@ fn field_cost(
         "prediction" => found.uncapped_output += length(lookahead.peek_raw().as_bytes()),
         _ => {
             tools::read_field(name, lookahead, max_tokens, &mut found.hosted);
+            // An exact count leaves out settings. An unknown field may enable output that the stream does not show.
             match (classes::request_field(name), counter.measure) {
                 (Some(FieldClass::Free | FieldClass::Billing), Measure::Tokens(_)) => return skip(value),
                 (class, _) => found.has_hidden_output |= class.is_none(),

@@ -74,6 +74,7 @@ impl<'a> JsonCursor<'a> {
     pub(crate) fn take_plain_string(&mut self) -> Option<&'a str> {
         let text = self.text.get(self.at..)?.strip_prefix('"')?;
         let end = memchr2(b'"', b'\\', text.as_bytes()).filter(|end| text.as_bytes()[*end] == b'"')?;
+        // The 2 is for the quotes. `visited` returns its second argument, and counts the scanned bytes in tests.
         self.at = visited(self.at, self.at + end + 2);
         Some(&text[..end])
     }
@@ -137,6 +138,7 @@ impl<'a> JsonCursor<'a> {
         });
     }
 
+    /// Consumes an object or array that ends with the byte `close`, and calls `each` at every member or element.
     fn for_each_item(&mut self, close: u8, mut each: impl FnMut(&mut Self)) {
         self.at = skip_space(self.text.as_bytes(), self.at + 1);
         while self.peek_byte().is_some_and(|byte| byte != close) {

@@ -242,6 +242,7 @@ impl Draft {
             value: &body[value.clone()],
             json: &body[key.start..value.end],
         });
+        // Only one of the two iterators yields members: with an index, the scan gets an empty text.
         let unindexed = if index.is_none() { body } else { b"" };
         indexed.chain(scan::members(unindexed))
     }

@@ -124,6 +124,7 @@ impl ApiError {
             code = Some(ACCOUNT_LIMIT);
         } else if code == Some(CONTEXT_OVERFLOW) || is_overflow(&message) {
             code = Some(CONTEXT_OVERFLOW);
+            // Without a status, `Upstream` is only the default. A prompt that is too long is the client's error.
             if status.is_none() && kind == ErrorKind::Upstream {
                 kind = ErrorKind::InvalidRequest;
             }
@@ -161,6 +162,7 @@ fn stated_kind(error: &Value) -> Option<ErrorKind> {
 /// Whether an error says that the provider account is out of credit or over a spend limit. Anthropic's monthly cap is a
 /// 429 with an error code. A customer's own limit and an empty balance are a 400 without one (its guide "Rate limits").
 fn is_account_limit(error: &Value, message: &str) -> bool {
+    // This is a limit that the customer set at Anthropic.
     let is_own_limit =
         message.starts_with("You have reached your specified") && message.contains("usage limits");
     // An error about an unknown field starts with the field's name, which the client chooses.

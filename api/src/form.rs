@@ -158,6 +158,7 @@ fn parse_headers(
             Malformed::new(format!("the headers of field {number} exceed {MAX_HEADER_BYTES} bytes"))
         });
     };
+    // The headers lie between the CRLF that ends the boundary (2 bytes) and the CRLF CRLF (4 bytes) before the value.
     let lines = body.get(start + 2..start + length).unwrap_or_default();
     let disposition = disposition::read(lines)
         .map_err(|expected| Malformed::new(format!("field {number} of the form: {expected}")))?;

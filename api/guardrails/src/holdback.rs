@@ -75,6 +75,7 @@ impl Holdback {
     pub(crate) fn push(&mut self, chunk: &str) -> Released {
         self.buffer.push_str(chunk);
 
+        // Advance to the first offset at which a match could still depend on text that has not arrived.
         let from = self.decided;
         while self.decided < self.buffer.len() && !self.may_continue() {
             self.decided = self.buffer.ceil_char_boundary(self.decided + 1);

@@ -131,6 +131,7 @@ struct FirstFinding {
 /// Adds the later occurrences of the values that will be restored. A restored value comes back in the next turn, where
 /// its detector may lack the context to find it. Earlier texts stay as they are, so no turn changes an earlier one.
 pub fn add_repeats(texts: &[&str], findings: &mut [Vec<Finding>], is_restored: impl Fn(&Finding) -> bool) {
+    // Collect each distinct value with its first finding, and then search the later texts for all values at once.
     let mut first_by_value: BTreeMap<&str, FirstFinding> = BTreeMap::new();
     for (text_index, (text, findings)) in texts.iter().zip(&*findings).enumerate() {
         for finding in findings {

@@ -149,6 +149,7 @@ impl Scanner {
 
     /// The findings in a JSON member's value that need its name as context, as in `"phone": "5552671"`.
     pub fn scan_named(&self, name: &str, value: &str) -> Vec<Finding> {
+        // A name helps to recognize numbers, such as phone numbers, so a value without digits is skipped.
         if value.len() > MAX_NAMED_BYTES
             || name.len() > CONTEXT_BYTES
             || !value.contains(|c: char| c.is_ascii_digit())
@@ -253,7 +254,8 @@ impl Scan<'_> {
         self.report(pattern, range);
     }
 
-    /// Tries a pattern with a word boundary as if the text started after the escape.
+    /// Tries a pattern with a word boundary as if the text started after the escape. The ordinary search misses such a
+    /// value, because it sees no boundary between the `n` of a written `\n` and a letter or digit.
     fn check_after_escape(&mut self, pattern: &Pattern, escape: &Range<usize>) {
         let rest = &self.text[escape.end..];
         let may_start_value = rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c));
@@ -264,6 +266,7 @@ impl Scan<'_> {
         let max_bytes = if pattern.is_custom() { CUSTOM_BYTES_AFTER_ESCAPE } else { usize::MAX };
         let input = Input::new(rest).range(..rest.floor_char_boundary(max_bytes)).anchored(Anchored::Yes);
         let Some(found) = pattern.regex.search(&input) else { return };
+        // The context ends with the escape's backslash, so that the `n` of `\n` is not read as part of a word.
 
         let candidate =
             Candidate { before: context(self.text, escape.start + 1), text: &rest[..found.end()] };

@@ -110,6 +110,7 @@ impl Protocol {
             Self::Moderation { .. } => "/moderations".to_owned(),
         };
         let base = base.trim_end_matches('/');
+        // The configured base path may already end with the service's own path.
         base.strip_suffix(&own).unwrap_or(base).to_owned() + &own
     }
 
@@ -244,6 +245,7 @@ impl Check<'_> {
             let start = offset("start")?;
             let end = offset("end")?;
 
+            // Each text gets the part of the entity that lies within it.
             let mut text_start = 0;
             for (text, findings) in self.texts().zip(&mut verdict.findings) {
                 let range = start.saturating_sub(text_start)..end.saturating_sub(text_start).min(text.len());
@@ -280,6 +282,7 @@ impl Check<'_> {
             }
             verdict.is_rejected |= !is_masked && item["action"].is_string();
         }
+        // Bedrock intervened, so having nothing to mask is a rejection too.
         verdict.is_rejected |= verdict.findings.iter().all(Vec::is_empty);
         Some(())
     }

@@ -148,6 +148,7 @@ impl Unescaper {
 
 /// The length of the escape that starts with `start`, as far as that is known yet.
 fn full_length(start: &str) -> usize {
+    // An escape has 2 bytes like `\n`, 6 like `\u00e9`, or 12 like `\ud83d\ude00`.
     if !start.starts_with("\\u") {
         return 2;
     }

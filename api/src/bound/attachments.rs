@@ -6,6 +6,7 @@ use super::{TYPICAL_BYTES_PER_TOKEN, length, pdf};
 use crate::client_base64::{DataUrl, decode_start};
 
 /// Base64 characters to decode for a file's header. A JPEG can have large metadata before its dimensions.
+/// The short length is tried first.
 const HEADER_CHARS: [usize; 2] = [1_024, 256 * 1_024];
 /// Tokens per second of input audio. This is Gemini's rate; OpenAI's is lower (10 per second).
 /// <https://ai.google.dev/gemini-api/docs/tokens>
@@ -62,8 +63,11 @@ impl TextCounter<'_> {
             return self.add_image(Some(data), None);
         }
         let header = decode_start(base64, HEADER_CHARS[0]).unwrap_or_default();
+        // Four base64 characters encode three bytes.
         let bytes = length(base64.as_bytes()) * 3 / 4;
+        // `max` is `None` if the file's tokens have no known upper bound.
         let (max, typical) = if header.starts_with(b"%PDF") {
+            // Counting pages decodes the whole file, so only the slower, exact count does it.
             let is_counting = matches!(self.measure, Measure::Tokens(_));
             let pages = if is_counting {
                 decode_start(base64, usize::MAX).and_then(|file| pdf::pages(&file))
@@ -118,6 +122,8 @@ fn split_url(data: &str) -> (Option<&str>, &str) {
 /// The bytes per second of an uncompressed WAV file, from its sample rate and frame size.
 pub(super) fn wav_byte_rate(header: &[u8]) -> Option<u64> {
     let format = header.strip_prefix(b"RIFF")?.get(4..)?.strip_prefix(b"WAVEfmt ")?;
+    // The little-endian fields, with their sizes in bytes: chunk size (4), encoding (2; PCM is 1 and float is 3),
+    // channels (2), sample rate (4; `a` to `d`), byte rate (4), and frame size (2; `low` and `high`).
     let [_, _, _, _, 1 | 3, 0, _, _, a, b, c, d, _, _, _, _, low, high, ..] = *format else { return None };
     let rate = u64::from(u32::from_le_bytes([a, b, c, d])) * u64::from(u16::from_le_bytes([low, high]));
     (rate > 0).then_some(rate)

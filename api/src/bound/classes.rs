@@ -155,9 +155,11 @@ pub fn gemini_part(member: &str) -> Option<ContentClass> {
 
 /// Classifies a tool by its `type`, or a member of a Gemini tool by its name.
 pub fn tool(kind: &str) -> Option<ToolClass> {
+    // Anthropic's types end with a date, as in `web_search_20250305`.
     find(&TOOLS, kind.split_once("_20").map_or(kind, |(undated, _)| undated))
 }
 
+/// Returns the class that lists `name`. An exact match is tried first, and then the camel case spelling.
 fn find<T: Copy>(table: &[(T, &[&str])], name: &str) -> Option<T> {
     let by = |is_match: &dyn Fn(&str) -> bool| {
         table.iter().find(|(_, names)| names.iter().any(|known| is_match(known)))

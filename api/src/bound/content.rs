@@ -50,12 +50,13 @@ impl PromptLevel {
             Some(b'{') if depth > 0 => self.overhead(counter) + object_cost(value, counter, depth - 1),
             Some(b'[') if depth > 0 => self.array_cost(value, counter, depth - 1),
             Some(b'"') => self.overhead(counter) + counter.decoded_string(value),
-            Some(b'n') => skip(value),
+            Some(b'n') => skip(value), // The value is `null`.
             _ => self.overhead(counter) + counter.raw_json(value),
         }
     }
 
     fn array_cost(self, list: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
+        // The tokens for the array itself, and those added for each of its elements.
         let (mut sum, overhead) = match self {
             Self::Messages => (0, counter.template.message),
             Self::Content => (0, 2),
@@ -66,6 +67,7 @@ impl PromptLevel {
     }
 }
 
+/// Consumes a message or a content part, and returns its text tokens. Files are recorded in `counter`.
 fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
     let mut sum = 0;
     let mut part = Part::default();
@@ -148,6 +150,7 @@ impl Part<'_> {
                 self.sum_files(|file| file_cost(class, file, counter, depth))
             }
             class @ (Some(ContentClass::Text | ContentClass::Reference) | None) => {
+                // References and parts of unknown types have no known size.
                 counter.found.has_references |= is_stored || class != Some(ContentClass::Text);
                 self.sum_files(|mut text| counter.raw_json(&mut text))
             }
@@ -155,6 +158,7 @@ impl Part<'_> {
     }
 }
 
+/// Records an audio file or a document in `counter`. Returns text tokens only for a document that consists of text.
 fn file_cost(
     class: ContentClass,
     mut file: JsonCursor<'_>,

@@ -5,6 +5,9 @@ use super::counter::TextCounter;
 use super::{MESSAGE_TOKENS, skip};
 use crate::cursor::JsonCursor;
 
+/// Tokens allowed for the delimiters around one part of a message.
+const PART_TOKENS: u64 = 2;
+
 /// Bounds an array of contents or a single content.
 pub(super) fn contents(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
     sum_elements(value, |element| MESSAGE_TOKENS + content(element, counter))
@@ -27,7 +30,7 @@ pub(super) fn candidate_count(mut config: JsonCursor<'_>) -> u64 {
 fn content(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
     sum_members(value, counter, |name, value, counter| match name {
         "role" => skip(value),
-        "parts" => sum_elements(value, |element| 2 + sum_members(element, counter, part_member)),
+        "parts" => sum_elements(value, |element| PART_TOKENS + sum_members(element, counter, part_member)),
         _ => counter.raw_json(value),
     })
 }
@@ -49,6 +52,8 @@ fn part_member(name: &str, value: &mut JsonCursor<'_>, counter: &mut TextCounter
     }
 }
 
+/// Consumes a member of a part. Returns its tokens if it is text, and otherwise records it in `counter` as an inline
+/// file, as an image of unknown dimensions, or as content of unknown size.
 fn file_or_text(name: &str, value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
     let class = classes::gemini_part(name);
     if class == Some(ContentClass::Text) || value.is_null() {

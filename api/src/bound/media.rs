@@ -116,6 +116,7 @@ impl MediaRequest {
             match part.kind {
                 PartKind::File if has_images => contents.images += 1,
                 PartKind::File => {
+                    // A WAV header states the exact rate. For other formats the rate is assumed.
                     let rates = wav_byte_rate(value)
                         .map_or([MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND], |rate| {
                             [rate; 2]
@@ -164,6 +165,7 @@ impl MediaRequest {
             input: text
                 .saturating_add(audio)
                 .saturating_add(self.images.saturating_mul(TYPICAL_IMAGE_TOKENS)),
+            // Speech has about 1.5 tokens per byte of text.
             output: (self.speech_bytes.saturating_mul(3) / 2)
                 .saturating_add(self.generated_images.saturating_mul(TYPICAL_GENERATED_IMAGE_TOKENS)),
         }

@@ -135,6 +135,7 @@ pub(super) fn read_field(
         "mcp_servers" | "plugins" => value.for_each_object(|_| add(hosted, ToolKind::Other, None)),
         "container" => add(hosted, ToolKind::Other, None),
         "compaction" => add(hosted, call(None, None), Some(1)),
+        // The `clear_*` edits only delete content. Any other edit is assumed to call the model, as compaction does.
         "context_management" => value.member("edits").unwrap_or(value).for_each_object(|edit| {
             if edit.member_text("type").is_some_and(|kind| !kind.starts_with("clear_")) {
                 add(hosted, call(None, None), Some(1));

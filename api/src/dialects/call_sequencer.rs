@@ -39,6 +39,7 @@ impl CallSequencer {
         }
     }
 
+    /// Emits or queues one event, and tracks which call is open.
     fn content(&mut self, event: &Event, emit: &mut impl FnMut(&Event)) {
         if self.must_wait(event) {
             self.queued.push(event.clone());
@@ -65,6 +66,7 @@ impl CallSequencer {
         !is_open_call && (!open.arguments.is_complete() || !self.queued.is_empty())
     }
 
+    /// Replays the queue if the open call's arguments have become complete.
     fn release(&mut self, emit: &mut impl FnMut(&Event)) {
         let is_complete = self.open.as_ref().is_some_and(|open| open.arguments.is_complete());
         if is_complete && !self.queued.is_empty() {

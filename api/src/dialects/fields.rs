@@ -223,7 +223,7 @@ impl<'a> Fields<'a> {
         rest
     }
 
-    /// Drops and reports fields that only tune or hint.
+    /// Drops fields that only tune the request ("hints"), and reports those that have a value to the client.
     pub(super) fn drop_hints(&mut self, names: &[&str]) {
         let is_match = self.matcher();
         for (actual, json) in self.remaining.iter() {
@@ -379,6 +379,7 @@ struct Object {
 fn type_error<'a, T: Deserialize<'a>>(value: &'a str, path: &JsonPath) -> Untranslatable {
     match serde_json::from_str::<T>(abridged(value)) {
         Err(error) => parse_error(&error, path),
+        // The type is right, so the object was refused for its number of members.
         Ok(_) => Untranslatable::at(path.to_string(), format!("`{path}` has too many fields.")),
     }
 }

@@ -42,6 +42,7 @@ impl Fitting<'_> {
         self.edits.set().iter().any(|(name, _)| name == field)
     }
 
+    /// Sets a field, unless the operator's edits set its top-level field.
     pub(super) fn set(&mut self, path: &[&str], value: &impl Serialize) {
         if !self.is_set_by_operator(path[0]) {
             write(self.draft, path, Some(to_json(value).into()));

@@ -24,10 +24,12 @@ pub(crate) struct SeededRng(u64);
 
 impl SeededRng {
     pub(crate) fn new(seed: u64) -> Self {
+        // The multiplier, 2^64 divided by the golden ratio, spreads consecutive seeds apart.
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
 
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
+        // These are the constants of Knuth's MMIX generator. Only the high bits are used, as they are more random.
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound
     }
@@ -364,6 +366,7 @@ fn user(rng: &mut SeededRng, wire_format: WireFormat) -> Vec<Turn> {
 fn file(rng: &mut SeededRng, wire_format: WireFormat) -> Part {
     let data =
         |media_type: &str| Source::Base64 { media_type: media_type.to_owned(), data: "AAECAw==".to_owned() };
+    // A format supports the first `kinds` of: 0 inline image, 1 image URL, 2 document, 3 audio.
     let kinds = match wire_format {
         WireFormat::Chat | WireFormat::Gemini => 4,
         WireFormat::Anthropic | WireFormat::Converse | WireFormat::Responses => 3,

@@ -51,6 +51,7 @@ enum IdFormat {
 }
 
 /// Adapts the request to a model and API. Records renamed tools in `request.retained` for the response.
+/// The module's table lists the restriction behind each step.
 pub(super) fn adapt(
     request: &mut Request,
     wire: Wire,
@@ -199,6 +200,7 @@ fn rename_calls(turns: &mut [Turn], ids: IdFormat) {
 }
 
 fn rename_tools(request: &mut Request, max_len: usize) {
+    // Tool names follow the same rule as plain IDs.
     let ids = IdFormat::Plain { max_len };
     let mut originals = BTreeMap::new();
     let mut rename = |name: &mut String| {
@@ -270,6 +272,7 @@ fn tool_calls_to_text(turns: &mut [Turn]) {
             };
             turn.parts.push(Part::new(Content::Text(text), path));
             turn.parts.extend(rest.into_iter().flatten());
+            // The part's cache marker moves to the last of the parts that replace it.
             if let Some(last) = turn.parts.last_mut() {
                 last.cache = cache.or(last.cache.take());
             }

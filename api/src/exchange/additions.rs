@@ -105,6 +105,8 @@ impl Additions {
     fn cap_field(self, schema: Schema, model: &str) -> Option<MaxTokensField> {
         // An Azure deployment can have any name.
         let is_openai = schema == Schema::AzureOpenAi || is_openai_model(model);
+        // A set flag means that the field is rejected. OpenAI's models prefer `max_completion_tokens` and all others
+        // prefer `max_tokens`. If the preferred field is rejected, the other one is used.
         match (is_openai, self.max_completion_tokens, self.max_tokens) {
             (_, true, true) => None,
             (true, false, _) | (false, false, true) => Some(MaxTokensField::MaxCompletionTokens),

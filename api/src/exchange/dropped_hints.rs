@@ -1,5 +1,7 @@
-//! Finds the hints that an encoder left out because the upstream's API or model does not take them. It reads the
-//! encoded body, so that no encoder can forget to report one.
+//! Finds the hints that an encoder left out because the upstream's API or model does not take them. A *hint* is a
+//! setting that only tunes a request, such as `temperature`, so it is dropped and reported instead of refused.
+//!
+//! This module reads the encoded body, so that no encoder can forget to report one.
 
 use std::collections::BTreeSet;
 
@@ -85,6 +87,7 @@ pub(super) fn requested(request: &Request) -> Vec<&'static Hint> {
 
 /// Records those of `hints` that `body` lacks.
 pub(super) fn record_missing(hints: &[&Hint], body: &[u8], dropped: &mut Dropped) {
+    // Settings nest up to two levels deep, as in `additionalModelRequestFields.output_config.effort`.
     let members = std::cell::LazyCell::new(|| member_names(body, 2));
     for hint in hints {
         let is_sent = match hint.sign {

@@ -61,6 +61,7 @@ struct Repaired {
 /// Repairs a JSON array of messages. Returns `None` if nothing changes or `text` is not such an array.
 fn repair(text: &Bytes) -> Option<Repaired> {
     let mut splice = Splice::new(text);
+    // Whether the last assistant message lost a thinking block, and whether the last message has tool results.
     let mut lost = false;
     let mut has_results = false;
     splice.retain(scan::elements(text), |splice, message| {

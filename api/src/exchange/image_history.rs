@@ -16,8 +16,8 @@ const COMMON_TYPES: [&str; 3] = ["image/png", "image/jpeg", "image/webp"];
 /// Above this size, Anthropic returns "image exceeds 5 MB maximum". The limit applies to the base64 text.
 const MAX_CLAUDE_IMAGE_BYTES: usize = 5_000_000;
 
-/// A generated image is longer than this. Only the first few shorter ones are converted, because each takes many times
-/// the memory of its text.
+/// A real generated image is longer than this. Of the shorter Markdown images, only the first [`MAX_SHORT_IMAGES`]
+/// become image parts, because such a part takes many times the memory of its text.
 const MIN_IMAGE_BYTES: usize = 16 * 1024;
 const MAX_SHORT_IMAGES: usize = 8;
 

@@ -41,6 +41,7 @@ pub(super) fn cap_output(draft: &mut Draft, wire: Wire, fields: ChatFields, cap:
     }
 
     let names = output_cap_fields(endpoint);
+    // The fields to set to `cap`: those in which the client asks for more, or the default field if it set none.
     let lowered: Vec<_> = if names.iter().any(|field| is_given(draft, field)) {
         names
             .iter()

@@ -40,11 +40,14 @@ pub fn parts(
 ) -> Result<Option<Vec<Bytes>>, Untranslatable> {
     let wire = (provider(target.schema).wire)(endpoint).filter(|_| endpoint == Endpoint::Embeddings);
     let Some(batch) = wire.and_then(|wire| batch_limits(wire, target)) else { return Ok(None) };
+    // A body this short cannot exceed either limit, so it is not parsed.
     if body.len() / MIN_TEXT_BYTES <= batch.texts && body.len() / BYTES_PER_TOKEN <= batch.tokens {
         return Ok(None);
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
     let other_bytes = body.len() - input.len();
+    // For a translated request, `input` may also have objects with a `content` and settings. Each of their texts
+    // becomes its own element, so that the list can be split anywhere.
     let has_items = wire != Some(Wire::Embeddings)
         && std::str::from_utf8(&input).is_ok_and(embeddings::openai::has_items);
     let input = if has_items { embeddings::openai::single_items(body)?.into() } else { input };

@@ -124,7 +124,8 @@ pub fn without_betas<'a>(body: &Bytes, betas: impl Iterator<Item = &'a str>) -> 
     draft.finish().concat()
 }
 
-/// Builds the request to `target` from the client's request to `endpoint`. `peek` must have been read from `body`.
+/// Builds the request to `target` from the client's request to `endpoint`. `peek` has fields such as the model and the
+/// output cap, and must have been read from `body`. A [`Wire`] is the format of one endpoint's bodies.
 pub fn prepare(
     endpoint: Endpoint,
     client_headers: &HeaderMap,
@@ -147,10 +148,13 @@ pub fn prepare(
     let peek = &*upstream_peek;
     let fields = LazyCell::new(|| target.chat_fields()); // A request that is forwarded unchanged needs none.
 
+    // These APIs need an output cap, which a client of another API may not have set.
     let needs_cap = (translated || peek.is_adapted) && matches!(wire, Wire::Messages | Wire::Converse);
     let default_cap = (needs_cap && peek.output_cap.is_none())
         .then(|| default_max_tokens(target.model, target.model_max_output, target.output_cap));
 
+    // Either an encoder writes a new body, or the client's body is edited. `is_adapted` means that the gateway has
+    // already converted the request from Bedrock's Converse API.
     let is_encoded = translated || (peek.is_adapted && wire == Wire::ChatCompletions);
     let (mut draft, mut retained, encoding) = if is_encoded || wire == Wire::CountContents {
         let encoded = encode_body(client, wire, body, peek, target);
@@ -179,10 +183,12 @@ pub fn prepare(
 
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
     let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
+    // The client cannot know which settings are rejected by a model that it did not name.
     if !is_encoded && !names_model(peek, target.model) {
         let fitting = Fitting { draft: &mut draft, edits: target.edits, dropped: &mut retained.dropped };
         added = fit(fitting, wire, target);
     }
+    // Gemini rejects earlier tool calls that have no thought signature, so they get a placeholder.
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
         added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
     }

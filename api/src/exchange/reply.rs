@@ -231,6 +231,7 @@ impl ResponseContext {
                 BodyState::Collect(BodyBuffer::with_limit(MAX_BUFFERED_BYTES))
             }
         });
+        // Token counting requests are not billed.
         let free = self.client.endpoint().is_some_and(Endpoint::only_counts);
         let stats = ResponseStats { free, estimate: self.estimate, ..ResponseStats::default() };
         let is_stream = matches!(body, BodyState::Stream(_) | BodyState::Translate(_));
@@ -387,12 +388,14 @@ impl ResponseProcessor {
         written.and(converted)
     }
 
+    /// Closes the JSON array, if the client requested one.
     fn close(&mut self, out: &mut Vec<Bytes>) {
         if let Some(list) = &mut self.list {
             list.close(out);
         }
     }
 
+    /// Passes a chunk to `feed_body`, after converting Bedrock's binary frames if the upstream sends those.
     fn feed_events(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         if self.finished {
             return Ok(());
@@ -436,6 +439,7 @@ impl ResponseProcessor {
         match &mut self.body {
             BodyState::Pass(buffer) => match buffer.take() {
                 Some(body) => unstreamed::record(self.context.client, &body, &mut self.stats)?,
+                // The body was too large to keep, so its usage is read from its last bytes.
                 None => head_tail::record_tail(self.context.client, &buffer.tail(), &mut self.stats),
             },
             BodyState::Collect(buffer) => {

@@ -66,6 +66,7 @@ impl StreamWriter {
 
     /// Ends the stream with an error event.
     pub fn fail(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
+        // Before the first event, the error needs a whole stream around it. `frame` makes the JSON array, if any.
         let events = match &self.observer {
             Some(observer) if self.has_started => vec![observer.error(error, request_id)],
             Some(_) | None => ClientStream { as_list: false, ..self.stream }.error(error, request_id),

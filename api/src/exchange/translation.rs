@@ -118,6 +118,7 @@ impl TranslatedStream {
         Bytes::from(text)
     }
 
+    /// Decodes the complete events in `chunk`, meters them in `stats`, and appends their translation to `text`.
     fn read(&mut self, chunk: &[u8], stats: &mut ResponseStats, text: &mut Vec<u8>) -> Result<(), Malformed> {
         let mut at = 0;
         // Ignore everything after the terminal event or an error event.
@@ -156,6 +157,7 @@ impl TranslatedStream {
                 }
                 self.encoder.encode(&event, text);
             }
+            // Only upstream events that carried output are counted.
             stats.output_events += u64::from(stats.output_bytes > before);
         }
         Ok(())

@@ -17,12 +17,14 @@ pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
     for mut turn in std::mem::take(turns) {
         only_system_since &= turn.role != Role::User;
         match (turn.role, caller) {
+            // No user turn has followed the calls yet, so this turn continues the one that made them.
             (Role::Assistant, Some(at)) if only_system_since => ordered[at].parts.append(&mut turn.parts),
             (Role::Assistant, _) => {
                 caller = turn.parts.iter().any(is_call).then_some(ordered.len());
                 only_system_since = true;
                 ordered.push(turn);
             }
+            // The results go first in their turn, and that turn goes directly after the calls.
             (Role::User, Some(at)) if turn.parts.iter().any(is_result) => {
                 turn.parts.sort_by_key(|part| !is_result(part));
                 match ordered.get_mut(at + 1).filter(|next| next.parts.first().is_some_and(is_result)) {

@@ -17,6 +17,8 @@ pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -
         return false;
     }
 
+    // Besides a different format, three cases can decode the body: Gemini's token count, which is wrapped anew, a chat
+    // request that was converted from Converse, and a chat request that may need the Responses API.
     wire != Wire::of(endpoint)
         || wire == Wire::CountContents
         || (wire == Wire::ChatCompletions && peek.is_adapted)

@@ -213,6 +213,7 @@ impl Scan {
                 }
             }
 
+            // A blank line ends a block. A comment that no field precedes is a block by itself.
             let ends = match std::mem::take(&mut self.line) {
                 Line::Empty => true,
                 Line::Comment => !self.in_block,

@@ -36,6 +36,7 @@ impl Chat {
         if let Some(Value::Object(content)) = message.remove("content") {
             merge(self.contents.entry(index).or_default(), content);
         }
+        // A delta with an ID starts a call, and one without continues its arguments.
         match message.remove("tool_calls") {
             Some(call) if call["id"].is_string() => {
                 self.calls.insert(index, call);
@@ -44,6 +45,7 @@ impl Chat {
             Some(_) | None => {}
         }
         self.citations.extend(message.remove("citations").filter(Value::is_object));
+        // Of the remaining members only text, such as `tool_plan`, is aggregated.
         message.retain(|_, value| value.is_string());
         merge(&mut self.message, message);
     }

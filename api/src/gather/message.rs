@@ -26,6 +26,7 @@ impl Message {
         let block = take_object("content_block");
         let delta = take_object("delta");
 
+        // The cases are `message_start`, `content_block_start`, `content_block_delta` and `message_delta`.
         if !message.is_empty() {
             update(&mut self.members, message);
         } else if !block.is_empty() {

@@ -95,6 +95,7 @@ impl Gather {
         if stats.failed {
             return Ok(Bytes::new()); // The client gets `stats.failure` instead.
         }
+        // `missing_end` returns a value only if the stream counts as complete without its terminal event.
         if !stats.complete && self.observer.missing_end().is_none() {
             return Err(Malformed::new("the upstream ended its stream before its last event"));
         }

@@ -93,6 +93,7 @@ impl Estimator<'_> {
         }
 
         let name = &body[start + 1..end - 1];
+        // A member at depth 2 is one such as `params.arguments`.
         if self.depth == 2 && self.opaque == Some(name) {
             let value_start = scan::skip_space(body, next + 1);
             let value_end = scan::value_end(body, value_start).unwrap_or(value_start).min(body.len());
@@ -147,6 +148,7 @@ impl Estimator<'_> {
     }
 
     fn total(&self) -> usize {
+        // Content exists in up to three copies (see `CONTENT`), and a quarter of its size is added on top.
         let content_copies = 3 * self.content_bytes + self.content_bytes / 4;
         let other_copies = OTHER_COPIES * (self.body.len() - self.content_bytes);
         // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again.

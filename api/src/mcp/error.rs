@@ -22,6 +22,7 @@ const MISSING_CAPABILITY: i64 = -32_021;
 const UNSUPPORTED_VERSION: i64 = -32_022;
 
 /// Whether a response means that the server rejected the request without running it.
+/// That is so for errors about the request's syntax, method, parameters, headers or protocol version.
 pub(super) fn is_rejection(response: &Message) -> bool {
     if let Some(code) = response.error_code() {
         return [PARSE_ERROR, INVALID_REQUEST, UNKNOWN_METHOD, INVALID_PARAMS].contains(&code)

@@ -45,6 +45,7 @@ impl Page {
 /// Merges pages into one list result. `is_complete` means that every server responded.
 pub fn merge_pages(method: &str, pages: Vec<Page>, (is_stateless, is_complete): (bool, bool)) -> Fields {
     let mut result = Fields::default();
+    // A cursor is valid only at its own server, so it is passed on only if there is a single page.
     let next = if let [one] = &pages[..] { one.next.clone() } else { None };
     // An incomplete list must not be cached.
     let ttl_ms = if is_complete { pages.iter().map(|page| page.ttl_ms.unwrap_or(0)).min() } else { None };
@@ -110,12 +111,14 @@ fn capabilities(results: &[(&str, Fields)]) -> Value {
             capability.insert("listChanged".to_owned(), true.into());
         }
     }
+    // Listing tasks is not offered, for the reason given at `remove_task_list`.
     if let Some(Value::Object(tasks)) = all.get_mut("tasks") {
         tasks.remove("list");
     }
     all
 }
 
+/// Merges objects recursively. For other values, the first one that is neither `null` nor `false` wins.
 fn merge_capabilities(all: &mut Value, other: Value) {
     match (all, other) {
         (Value::Object(all), Value::Object(other)) => {

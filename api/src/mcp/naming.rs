@@ -191,6 +191,7 @@ impl Naming {
         if self.is_passthrough { id.to_owned() } else { format!("{}{SEPARATOR}{id}", self.server) }
     }
 
+    /// Makes a server's request ID or progress token unique among the servers: `7` of server 2 becomes `"2:7"`.
     fn client_id(&self, id: &RawValue) -> Box<RawValue> {
         raw(&format!("{}:{id}", self.index))
     }
@@ -215,6 +216,7 @@ impl Naming {
         result
             .edit_each("messages", |message| message.edit_each("content", |block| self.rewrite_block(block)));
         result.edit_each("contents", |contents| contents.edit_text("uri", |uri| self.client_uri(uri)));
+        // A task has its own result nested inside.
         if result.get("taskId").is_some() {
             result.edit("result", |result| result.edit_each("content", |block| self.rewrite_block(block)));
         }

@@ -171,6 +171,7 @@ impl Relay {
 
     /// Processes an event and appends the output for the client to `out`.
     pub fn block(&mut self, Block { id, retry, data }: Block, cursor: &mut EventCursor, out: &mut Vec<u8>) {
+        // The client's event ID encodes the last event ID of every server, so that all streams can be resumed.
         let id = id.map(|id| {
             cursor.last_ids.insert(self.naming.index, id.clone());
             if self.naming.is_passthrough { id } else { cursor.encode() }
@@ -195,6 +196,7 @@ impl Relay {
 
         let contains = |member: &str| memmem::find(&data, member.as_bytes()).is_some();
         let has_tasks = contains("\"taskId");
+        // A result that may differ between clients has its `cacheScope` changed to `private`.
         let hides_scope = self.is_private && contains("\"cacheScope\"");
         if self.naming.is_passthrough && self.subscription.is_none() && !has_tasks && !hides_scope {
             return Some(data);

@@ -1,7 +1,9 @@
 //! Finds the parts of a text in which a built-in pattern can match, 32 bytes at a time.
 //!
-//! No candidate continues past a delimiter, except for the body of a private key. Every value has a hint: an `@`, five
-//! dashes, three digits that are close together, or 20 of the characters that keys are made of in a row.
+//! A *hint* is a feature that is cheap to search for, and that every detected value has: an `@`, five dashes, three
+//! digits that are close together, or 20 of the characters that API keys are made of in a row. The slower patterns run
+//! only on the text between the two delimiters, such as commas or line breaks, that surround a hint. No match continues
+//! past a delimiter, except for the body of a private key.
 
 use std::ops::Range;
 
@@ -42,6 +44,7 @@ fn find(bytes: &[u8]) -> Option<usize> {
         let is = |byte| block.simd_eq(u8x32::splat(byte));
         let digit = within(block, b'0', b'9');
         let dash = is(b'-');
+        // Setting bit 0x20 converts an ASCII letter to lowercase.
         let letter = within(block | u8x32::splat(0x20), b'a', b'z');
         let key = letter | digit | dash | is(b'_') | is(b'+') | is(b'/');
 
@@ -49,9 +52,11 @@ fn find(bytes: &[u8]) -> Option<usize> {
         dashes = append_block(dashes, dash);
         keys = append_block(keys, key);
 
+        // The digits that closely follow another digit, and then those that closely follow one of these.
         let second_digits = digits & shortly_after(digits);
         let third_digits = digits & shortly_after(second_digits);
         let ends = run_ends(keys, RUN_OF_20) | run_ends(dashes, RUN_OF_5) | third_digits;
+        // Keep the hints that end in the current block. An `@` is a hint by itself.
         let ends = (ends >> BLOCK_BYTES) | u64::from(is(b'@').to_bitmask());
         if ends != 0 {
             return Some(index * BLOCK_BYTES + ends.trailing_zeros() as usize);
@@ -85,6 +90,7 @@ fn within(block: u8x32, first: u8, last: u8) -> u8x32 {
     offset.min(u8x32::splat(last - first)).simd_eq(offset)
 }
 
+/// Fills the last, short chunk with spaces, which are part of no hint.
 fn padded(chunk: &[u8]) -> [u8; BLOCK_BYTES] {
     let mut block = [b' '; BLOCK_BYTES];
     block[..chunk.len()].copy_from_slice(chunk);

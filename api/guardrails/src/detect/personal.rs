@@ -1,20 +1,42 @@
 //! Detects personal data that has a fixed structure: addresses, and phone, card, account and social security numbers.
 //!
-//! Each `pub(super)` function is a [`Check`] for the matches of one of the patterns.
+//! Each `pub(super)` function is a [`Check`] for one of the patterns. It receives a match, called a candidate, and
+//! returns the part of it that is personal data, if any. A *run* is a sequence of digits and separators. Its *words*
+//! are the parts between spaces, and its *groups* are the parts that have only digits.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
 use super::{CONTEXT_BYTES, Candidate, Check, hints, labels};
 
+/// An e-mail address. An apostrophe is allowed only in names such as `pat.o'brien@example.com`.
 pub(super) const EMAIL: &str =
     r"(?:[A-Za-z0-9]|[OoDd]')(?:[A-Za-z0-9._%+-]|\.[OoDd]')*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,24}";
-/// A whole run of digits and separators, so that no part of a longer number is taken for a value. Word processors and
-/// web pages use non-breaking separators. The length is bounded so that a stream of numbers is not held back forever.
+/// A whole run, such as `+1 (415) 555-2671 ext. 12` or `4111 1111 1111 1111`. The pattern has three parts:
+///
+/// - An optional `+`, `(` or `(+`.
+/// - 7 to 48 digits. Between two digits there may be a space, a dot, a hyphen or a parenthesis. The non-breaking spaces
+///   and hyphens of word processors and web pages count too.
+/// - An optional phone extension, such as `x12` or `ext. 12`.
+///
+/// The whole run is matched so that no part of a longer number is taken for a value. Its length is bounded so that a
+/// stream of numbers is not held back forever.
 pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,47}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
+/// A country code, two check digits, and the account in blocks of four, such as `DE89 3704 0044 0532 0130 00`.
 pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{4}){2,7}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{1,3})?\b";
+/// Four or more numbers between dots. A longer sequence is matched whole, so that [`ipv4`] rejects all of it.
 pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
+/// Three or more hexadecimal numbers between colons, such as `2001:db8::1`.
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
+
+/// Limits on the search for a card number's end. A number has at most 19 digits in five groups, and a non-breaking
+/// separator takes up to three bytes.
+const MAX_CARD_WORDS: usize = 6;
+const MAX_CARD_BYTES: usize = 32;
+/// The max length of the part of an e-mail address before the `@` (RFC 5321).
+const MAX_LOCAL_PART_BYTES: usize = 64;
+/// The length of the shortest IBAN, which is Norway's.
+const MIN_IBAN_BYTES: usize = 15;
 
 /// Names such as `icon@2x.png` look like addresses.
 const FILE_EXTENSIONS: [&str; 10] =
@@ -30,16 +52,15 @@ impl Candidate<'_> {
         }
     }
 
-    /// Whether the candidate is the rest of a run that is longer than [`NUMBER`] allows.
+    /// Whether the candidate is only the tail of a very long run. [`NUMBER`] stops after 48 digits, and the rest of the
+    /// run then arrives as a new candidate. This is assumed if all the visible text before the candidate is a run that
+    /// ends with a digit and a space.
     fn continues_run(self) -> bool {
         let in_run = |c: char| c.is_ascii_digit() || " .-".contains(c);
-        self.before.len() == CONTEXT_BYTES
-            && self
-                .before
-                .strip_suffix(' ')
-                .is_some_and(|before| before.ends_with(|c: char| c.is_ascii_digit()))
-            && self.before.chars().all(in_run)
-            && self.text.starts_with(in_run)
+        let run_fills_context = self.before.len() == CONTEXT_BYTES && self.before.chars().all(in_run);
+        let follows_digit_and_space =
+            matches!(self.before.as_bytes(), [.., last, b' '] if last.is_ascii_digit());
+        run_fills_context && follows_digit_and_space && self.text.starts_with(in_run)
     }
 }
 
@@ -53,12 +74,13 @@ fn shape(groups: &[&str]) -> Vec<usize> {
     groups.iter().map(|group| group.len()).collect()
 }
 
+/// Rejects what only looks like an address: logins such as `git@github.com`, Python code, and file names.
 pub(super) fn email(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let (local, domain) = candidate.text.split_once('@')?;
     let is_login = local == "git" || candidate.before.ends_with("://");
     let is_product = domain.starts_with("self."); // Python multiplies matrices with `@`.
     let is_file_name = FILE_EXTENSIONS.contains(&domain.rsplit('.').next()?);
-    candidate.whole_if(local.len() <= 64 && !is_login && !is_product && !is_file_name)
+    candidate.whole_if(local.len() <= MAX_LOCAL_PART_BYTES && !is_login && !is_product && !is_file_name)
 }
 
 /// Checks a whole run of numbers. If that fails, checks each word of the run that has two hyphens, because the run may
@@ -72,6 +94,7 @@ fn whole_or_word(candidate: Candidate<'_>, check: Check) -> Option<Range<usize>>
         if word.matches('-').count() != 2 || word.len() == candidate.text.len() {
             continue;
         }
+        // The text before the run is context only for its first word.
         let before = if start == 0 { candidate.before } else { "" };
         if let Some(value) = check(Candidate { before, text: word }) {
             return Some(start + value.start..start + value.end);
@@ -90,17 +113,20 @@ fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Finds a card number. It may follow another number, except within a longer row of four-digit numbers.
+/// Finds a card number at the start of the run, or after one of its spaces, as in `12 4111 1111 1111 1111`.
 pub(super) fn card(candidate: Candidate<'_>) -> Option<Range<usize>> {
     if let Some(value) = leading_card(candidate) {
         return Some(value);
     }
 
+    // Skip one word after another, and look for a card number at the start of the rest.
     for (word_start, word) in words(candidate.text) {
         let start = word_start + word.len() + 1;
         let rest = candidate.text.get(start..)?;
+        // In a long row of four-digit numbers, some four in sequence would pass the checksum by chance.
         let is_in_row = word_start > 0 && word.len() == 4 && rest.find(' ') == Some(4);
-        if is_in_row || !rest.starts_with(['2', '3', '4', '5', '6']) {
+        let starts_like_known_issuer = rest.starts_with(['2', '3', '4', '5', '6']);
+        if is_in_row || !starts_like_known_issuer {
             continue;
         }
         if let Some(value) = leading_card(Candidate { before: "", text: rest }) {
@@ -119,14 +145,17 @@ fn leading_card(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
 
-    let word_ends = text.match_indices(' ').map(|(at, _)| at).take(6).chain([text.len()]);
-    let end = word_ends.filter(|end| *end <= 32 && is_card_number(&text[..*end], candidate)).max()?;
+    let word_ends = text.match_indices(' ').map(|(at, _)| at).take(MAX_CARD_WORDS).chain([text.len()]);
+    let card_ends =
+        word_ends.filter(|end| *end <= MAX_CARD_BYTES && is_card_number(&text[..*end], candidate));
+    let end = card_ends.max()?;
     Some(start..start + end)
 }
 
 /// Whether `text`, a part of `candidate`, is exactly one card number.
 fn is_card_number(text: &str, candidate: Candidate<'_>) -> bool {
     let groups = groups(text);
+    // Card numbers are written without separators, in groups of four, or as 4-6-5 (Amex) or 4-6-4 (Diners Club).
     let is_grouped =
         matches!(shape(&groups)[..], [_] | [4, 4, 4, 1..=4] | [4, 4, 4, 4, 1..=3] | [4, 6, 4 | 5]);
     let looks_like_phone = text.contains(['+', '(', 'x']);
@@ -136,6 +165,7 @@ fn is_card_number(text: &str, candidate: Candidate<'_>) -> bool {
     }
 
     let digits = groups.concat();
+    // By first digits and length: Visa (4), Amex, Diners Club and JCB (3), Mastercard (5, 22 to 27), Discover (6).
     let has_known_issuer = matches!(
         (digits.as_bytes(), digits.len()),
         ([b'4', ..], 13 | 16 | 19)
@@ -156,11 +186,13 @@ fn has_luhn_digit(digits: &str) -> bool {
     sum % 10 == 0
 }
 
+/// Finds a US social security number.
 pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     whole_or_word(candidate, whole_ssn)
 }
 
-/// The Social Security Administration assigns no area 000, 666 or 9xx, no group 00 and no serial 0000.
+/// Accepts a candidate that is exactly one social security number. Unless it follows a word such as "SSN", it must be
+/// written with hyphens, as in `123-45-6789`.
 fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
@@ -180,6 +212,7 @@ fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let area = &digits[..3];
     let group = &digits[3..5];
     let serial = &digits[5..];
+    // The Social Security Administration assigns no area 000, 666 or 9xx, no group 00 and no serial 0000.
     let is_assigned =
         area != "000" && area != "666" && !area.starts_with('9') && group != "00" && serial != "0000";
     is_assigned.then_some(start..candidate.text.len())
@@ -211,6 +244,7 @@ fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
 fn is_international_phone(number: &str) -> bool {
     let groups = groups(number);
     let digit_count = groups.concat().len();
+    // Without separators the text may be just a signed number, so more digits are required.
     let min_digits = if groups.len() == 1 { 11 } else { 8 };
     let is_decimal = groups.len() == 2 && number.contains('.');
     (min_digits..=15).contains(&digit_count) && !groups[0].starts_with('0') && !is_decimal
@@ -230,8 +264,10 @@ fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
         return false;
     }
 
+    // Such as `415-555-2671` or `1 (415) 555 2671`. Spaces alone are not enough.
     let is_american =
         matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4]) && number.contains(['-', '\u{2011}', '.', '(']);
+    // Many countries dial a 0 before the area code, as in `020 7946 0958`.
     let has_trunk_prefix = groups[0].starts_with('0')
         && groups[0].bytes().any(|digit| digit != b'0')
         && (2..=5).contains(&shape.len())
@@ -245,7 +281,9 @@ fn is_national_phone(number: &str, candidate: Candidate<'_>) -> bool {
 pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let ends = text.match_indices(is_separator).map(|(at, _)| at).chain([text.len()]);
-    ends.filter(|end| *end >= 15 && hints::is_in(&text[..*end]))
+    // The scanner searches only near hints, such as three digits close together. Requiring one in the value itself
+    // makes the result independent of the text around it.
+    ends.filter(|end| *end >= MIN_IBAN_BYTES && hints::is_in(&text[..*end]))
         .find(|end| text[..*end].replace(is_separator, "").to_ascii_uppercase().parse::<iban::Iban>().is_ok())
         .map(|end| 0..end)
 }
@@ -257,6 +295,7 @@ pub(super) fn ipv4(candidate: Candidate<'_>) -> Option<Range<usize>> {
     candidate.whole_if(!matches!(address.octets()[0], 0 | 127 | 255) && !is_version)
 }
 
+/// Accepts a valid address that contains one of the [`hints`], for the same reason as in [`iban()`].
 pub(super) fn ipv6(candidate: Candidate<'_>) -> Option<Range<usize>> {
     candidate.whole_if(candidate.text.parse::<Ipv6Addr>().is_ok() && hints::is_in(candidate.text))
 }

@@ -81,11 +81,13 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) 
     match (mode, effort) {
         (Some(ReasoningMode::Budget(tokens)), effort) => {
             // The client chose this budget, so reduce it only as much as needed.
+            // With an explicit limit, the budget only has to be below `max_tokens`.
             let response_tokens = if max_output.or(cap).is_some() { 1 } else { MIN_RESPONSE_TOKENS };
             with_budget(tokens.min(max_tokens.saturating_sub(response_tokens)), effort)
         }
         (None, Some(effort)) if thinking == ThinkingSupport::Budget => {
             // Thinking gets at most half of the limit, to leave tokens for the response.
+            // If half is below Anthropic's minimum budget, that minimum is used, provided that it fits.
             let max_budget = (max_tokens / 2).max(MIN_THINKING_TOKENS.min(max_tokens.saturating_sub(1)));
             with_budget(budget_for_effort(effort).min(max_budget), None)
         }

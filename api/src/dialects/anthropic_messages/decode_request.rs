@@ -20,6 +20,7 @@ const TOOL_SEARCH_PREFIX: &str = "tool_search_tool_";
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
+    // With an empty list of allowed values, any value is refused.
     fields.allow_only("thread", &[], super::NO_THREADS)?;
     fields.allow_only("speed", &[r#""standard""#], "only the standard speed is supported.")?;
     fields.allow_only("mcp_servers", &["[]"], "only Anthropic can call MCP servers.")?;

@@ -220,7 +220,7 @@ pub(in crate::dialects) fn sampling(
         let top_p = top_p.filter(|top_p| *top_p >= MIN_TOP_P_WHILE_THINKING);
         return Sampling { top_p, ..Sampling::default() };
     }
-    // A `top_p` of 1 is the default.
+    // Next to a temperature, `top_p` is kept only if the model accepts both and it is not the default, which is 1.
     let top_p = top_p.filter(|top_p| {
         temperature.is_none() || (supported != SamplingSupport::TemperatureOrTopP && *top_p < 1.0)
     });

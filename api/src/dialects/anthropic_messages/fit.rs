@@ -62,6 +62,7 @@ fn fit_sampling(body: &mut Fitting<'_>, model: &str) {
         top_k: body.read(&["top_k"]),
         ..Sampling::default()
     };
+    // `sampling` reads only whether thinking is enabled, so the other fields are placeholders.
     let thinking = Budget { max_tokens: 0, mode: thinking_mode(body), effort: None };
     let fitted = encode_request::sampling(&requested, &thinking, models::sampling_support(model));
     for (field, is_dropped) in [

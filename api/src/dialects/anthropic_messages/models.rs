@@ -13,7 +13,8 @@
 
 use crate::canonical::Effort;
 
-/// Models up to Claude 4.0.
+/// Models up to Claude 4.0. The endings `-4-2` and `-4@` match a 4.0 model with a date, as in `claude-opus-4-20250514`
+/// and `claude-opus-4@20250514`.
 const UP_TO_4_0: &[&str] = &[
     "claude-3",
     "claude-opus-4-0",

@@ -68,6 +68,7 @@ enum UnsupportedSchema {
 
 /// Adapts the response schema and the schemas of strict tools. Fails if a strict response schema is unsupported.
 pub(crate) fn adapt_schemas(request: &mut Request) -> Result<(), Untranslatable> {
+    // These are Claude's limits on all strict schemas of one request together.
     let mut capacity = StrictCapacity { tools: 20, optional_properties: 24, unions: 16 };
     if let Some(OutputFormat::JsonSchema(response_schema)) = &mut request.format {
         match capacity.take(&response_schema.schema) {
@@ -191,8 +192,10 @@ impl<'de> Deserialize<'de> for Members<'de> {
     }
 }
 
+/// Rewrites a schema, and counts what it uses of the per-request limits.
 #[derive(Default)]
 struct SchemaAdapter<'a> {
+    /// The schema's definitions, keyed by their `$ref` target, such as `#/$defs/name`.
     definitions: BTreeMap<String, &'a RawValue>,
     optional_properties: usize,
     unions: usize,
@@ -249,6 +252,7 @@ impl<'a> SchemaAdapter<'a> {
                 "anyOf" | "oneOf" if has_properties => {
                     builder.describe_constraint(name, value);
                 }
+                // The alternatives of a union state their own types.
                 "type" if has_union && !is_object => {}
                 "properties" | "$defs" | "definitions" => builder.add(name, &self.named(value, depth)?),
                 "items" | "anyOf" | "oneOf" | "allOf" | "prefixItems" => {
@@ -265,6 +269,7 @@ impl<'a> SchemaAdapter<'a> {
                     self.check_reference(value)?;
                     builder.add(name, value.get());
                 }
+                // These two are skipped, because every object gets `additionalProperties: false` below.
                 "additionalProperties" if value.get() == "false" => {}
                 "additionalProperties" if has_properties && value.get() == "true" => {}
                 "additionalProperties" | "patternProperties" | "propertyNames" => {
@@ -317,6 +322,7 @@ impl<'a> SchemaAdapter<'a> {
         Ok(builder.finish())
     }
 
+    /// Adapts the value of a keyword that holds either one schema or a list of schemas.
     fn one_or_several(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
         let Ok(schemas) = serde_json::from_str::<Vec<&'a RawValue>>(abridged(value.get())) else {
             return self.schema(value, depth + 1);
@@ -340,6 +346,7 @@ impl SchemaBuilder {
         self.members.push(format!("{}:{json}", quoted(name)));
     }
 
+    /// Keeps a constraint that Claude cannot enforce as text for the description, such as `(minimum: 1)`.
     fn describe_constraint(&mut self, name: &str, value: &RawValue) {
         self.constraints.push(format!("{name}: {}", text(value)));
     }

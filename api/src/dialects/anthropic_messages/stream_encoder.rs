@@ -104,6 +104,7 @@ impl EventEncoder for Encoder {
             | Event::ToolCallStarted { .. }
             | Event::ToolCallArguments { .. } => {
                 self.start("", "", out);
+                // The sequencer is moved out so that its callback can borrow `self`.
                 let mut sequencer = std::mem::take(&mut self.sequencer);
                 sequencer.push(event, &mut |event| self.content(event, out));
                 self.sequencer = sequencer;
@@ -128,6 +129,7 @@ impl EventEncoder for Encoder {
 
 impl Encoder {
     /// Writes `message_start`, unless it has been written already.
+    /// Callers pass an empty `id` and `model` for the case that the upstream sent no start event.
     fn start(&mut self, id: &str, model: &str, out: &mut Vec<u8>) {
         if self.started {
             return;
@@ -169,6 +171,7 @@ impl Encoder {
                 self.close(out);
             }
             Event::RedactedThinking { data } => {
+                // The block is closed at once, so its kind only has to differ from `Nothing`.
                 self.open(OpenBlock::Text, BlockWritten::RedactedThinking { data }, out);
                 self.close(out);
             }

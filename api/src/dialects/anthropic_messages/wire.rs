@@ -79,6 +79,7 @@ impl From<Usage> for UsageWritten {
             total: _,
         } = usage;
         Self {
+            // Anthropic's `input_tokens` excludes cache reads and cache writes.
             input_tokens: input.saturating_sub(cached_input).saturating_sub(cache_creation_input),
             cache_creation_input_tokens: cache_creation_input,
             cache_read_input_tokens: cached_input,

@@ -228,6 +228,7 @@ fn budget_and_sampling(
     if family == Family::Claude {
         return anthropic_messages::budget_and_sampling(request, target);
     }
+    // Only a model that accepts Anthropic's fields gets `thinking`. `additional` encodes the effort for the others.
     let requested = request.reasoning.mode.filter(|mode| *mode != ReasoningMode::Off);
     let mode = requested.filter(|_| family.accepts_anthropic_fields());
     let limits = OutputLimits::of(request, target);

@@ -43,7 +43,7 @@ pub(super) fn media_type(known: &[(&'static str, &str)], format: &str) -> Option
 pub(super) struct DocumentNames(BTreeMap<String, u64>);
 
 impl DocumentNames {
-    /// Returns a valid, unique name based on `title`.
+    /// Returns a valid, unique name based on `title`. Repeats of `report` become `report (2)`, `report (3)` and so on.
     pub(super) fn unique_name(&mut self, title: Option<&str>) -> String {
         let base = sanitize(title.unwrap_or_default());
         let mut name = base.clone();

@@ -109,6 +109,7 @@ impl Encoder {
         write_event("contentBlockDelta", &json!({"contentBlockIndex": block, "delta": delta}), out);
     }
 
+    /// Starts the block of the tool call `index`. It stays open until the end, because more arguments can arrive.
     fn call(&mut self, index: usize, id: &str, name: &str, out: &mut Vec<u8>) {
         self.start(out);
         self.close(out);

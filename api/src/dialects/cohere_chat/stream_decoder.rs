@@ -92,6 +92,7 @@ impl Decoder {
     fn start(&mut self, id: Text<'_>, out: &mut Vec<Event>) {
         if !self.started {
             self.started = true;
+            // Missing call IDs are generated from the response's ID and creation time. Cohere reports no time.
             self.ids = CallIds::of(&id, 0);
             let id = id.into_string();
             let model = String::new();

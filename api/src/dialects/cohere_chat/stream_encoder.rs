@@ -90,6 +90,7 @@ impl EventEncoder for Encoder {
             | Event::ToolCallStarted { .. }
             | Event::ToolCallArguments { .. } => {
                 self.start("", out);
+                // The sequencer is moved out so that its callback can borrow `self`.
                 let mut sequencer = std::mem::take(&mut self.sequencer);
                 sequencer.push(event, &mut |event| self.content(event, out));
                 self.sequencer = sequencer;
@@ -111,6 +112,8 @@ impl EventEncoder for Encoder {
 }
 
 impl Encoder {
+    /// Writes `message-start`, unless it has been written already. Callers pass an empty `id` for the case that the
+    /// upstream sent no start event.
     fn start(&mut self, id: &str, out: &mut Vec<u8>) {
         if !self.started {
             self.started = true;
@@ -161,6 +164,7 @@ impl Encoder {
         }
     }
 
+    /// Appends text or thinking to the open block, after starting a new block if none of this kind is open.
     fn content_delta(
         &mut self,
         kind: BlockKind,

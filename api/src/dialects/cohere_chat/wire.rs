@@ -141,6 +141,7 @@ impl MessageEndRead<'_> {
     pub(crate) fn stop_reason(&self) -> Result<StopReason, ApiError> {
         let reason = stop_reason(self.finish_reason.as_deref().unwrap_or_default());
         let Some(message) = self.error.as_deref().filter(|error| !error.is_empty()) else { return reason };
+        // The event has an error message. Its kind follows the finish reason, unless the prompt was too long.
         let kind = reason.map_or_else(|error| error.kind, |_| ErrorKind::Upstream);
         let error = ApiError::classify(&serde_json::json!({"message": message}), None);
         Err(if error.is_context_overflow() { error } else { ApiError::from_kind(kind, error.message) })

@@ -93,6 +93,7 @@ fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
             truncated: Vec::new(),
             input_tokens: response.input_text_token_count.value,
         }),
+        // A response without Titan's `embedding` is from a Cohere model.
         None => cohere::decode_reply(body),
     }
 }

@@ -78,6 +78,7 @@ struct BilledUnits {
 pub(super) fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     let response: ResponseRead<'_> =
         serde_json::from_slice(body).map_err(|error| super::invalid_response(&error))?;
+    // `embeddings` is either an object with a list for each number type, or the list of float vectors itself.
     let vectors: Result<Vec<&RawValue>, _> = if response.embeddings.get().starts_with('{') {
         serde_json::from_str::<ByType<'_>>(response.embeddings.get()).map(|by_type| by_type.float)
     } else {

@@ -116,7 +116,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
 
 /// The `content` for a request's `messages`, which can mix text and images.
 fn messages_content(request: &Request) -> Result<Value, Untranslatable> {
-    // Only this writer takes long strings.
+    // Only `to_sized_json` serializes the content's text fields as strings. `serde_json` would write byte arrays.
     let written = to_sized_json(&gemini::single_content(&request.messages)?, 0);
     Ok(serde_json::from_slice(&written).expect("the writer's output is JSON"))
 }

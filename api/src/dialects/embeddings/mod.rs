@@ -128,6 +128,7 @@ impl Request {
 
     /// Serializes this request's `body` in an upstream's format.
     fn encode(&self, body: &impl serde::Serialize) -> Vec<u8> {
+        // This estimate allows for escapes, and for the JSON around each text and around the list.
         let capacity: usize = self.texts.iter().map(|text| text.len() + text.len() / 16 + 128).sum();
         super::to_sized_json(body, capacity + 256)
     }

@@ -15,9 +15,9 @@ use crate::scan::unescape;
 /// OpenAI's limit for one request.
 pub(crate) const MAX_BATCH: BatchLimit = BatchLimit { texts: 2_048, tokens: 300_000 };
 
-/// Google's format repeats the input type for each text.
+/// The input type is limited, because Google's format repeats it for each text.
 const MAX_INPUT_TYPE_BYTES: usize = 64;
-/// The same holds for the title. The limit is on all copies together.
+/// The title is repeated for each text too. This limit is on all copies together.
 const MAX_TITLE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Decodes a client's request.
@@ -106,6 +106,7 @@ fn labels(fields: &mut Fields<'_>) -> Result<Labels, Untranslatable> {
     Ok(Labels { input_type, title: fields.optional("title")? })
 }
 
+/// Decodes a JSON string or a list of strings. `path` names it in errors.
 fn texts(input: &str, path: &str) -> Result<Vec<String>, Untranslatable> {
     if !input.starts_with('[') {
         return Ok(vec![text(input, path.to_owned())?]);
@@ -145,6 +146,7 @@ fn token_input_error(path: &str) -> Untranslatable {
 
 /// Encodes a response for the client, with vectors in the requested `encoding`.
 pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -> Result<Vec<u8>, Malformed> {
+    // The capacity allows for the JSON around each vector and around the list.
     let length: usize = reply.vectors.iter().map(|vector| vector.get().len() + 64).sum();
     let mut out = String::with_capacity(length + 128);
     out.push_str(r#"{"object":"list","data":["#);

@@ -51,6 +51,7 @@ impl ContentDecoder {
         Ok(Turn { role, parts: parts.finish() })
     }
 
+    /// Decodes one part into `parts`. Thoughts are collected until a signature or other content ends them.
     fn part(&mut self, mut part: Fields<'_>, parts: &mut PartsBuilder) -> Result<(), Untranslatable> {
         let path = part.path();
         let text: Option<String> = part.optional("text")?;

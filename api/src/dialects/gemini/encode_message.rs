@@ -212,6 +212,7 @@ fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWrit
             }
         } else if let Some(mut next_part) = encode_part(part)? {
             let is_call_or_file = next_part.function_call.is_some() || next_part.inline_data.is_some();
+            // The signature goes on this part, unless it has no visible thinking and a later call will take it.
             if is_visible || is_call_or_file || !awaits_call {
                 next_part.thought_signature = pending_signature.take().map(Into::into);
             }

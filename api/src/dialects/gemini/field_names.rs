@@ -26,7 +26,7 @@ pub(super) fn objects<'a>(
 
 /// Whether `name`, converted to camel case, equals `camel`.
 fn matches_camel_case(name: &str, camel: &str) -> bool {
-    /// The path of every nested part repeats the name, so it cannot be arbitrarily long.
+    /// Extra underscores are limited, because a field's name is copied into the error path of every part below it.
     const MAX_UNDERSCORES: usize = 16;
     if name.len() > camel.len() + MAX_UNDERSCORES {
         return false;

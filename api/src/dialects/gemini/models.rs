@@ -47,6 +47,7 @@ pub(super) enum SignaturePolicy {
 }
 
 pub(super) fn thinking_support(model: &str) -> ThinkingSupport {
+    // The first matching arm applies. The Pro models of Gemini 2.5 cannot disable thinking, so `off` is their minimum.
     let Some(ModelId { major, minor, variant }) = parse_model_id(model) else { return ThinkingSupport::Any };
     match (major, minor) {
         (0 | 1, _) | (2, 0..=4) => ThinkingSupport::Never,

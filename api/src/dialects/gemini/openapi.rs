@@ -37,9 +37,11 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
     let is_wrapped =
         is_nullable && members.iter().any(|(name, _)| ["enum", "anyOf", "$ref"].contains(&&*keyword(name)));
 
+    // Such a schema is wrapped as `{"anyOf": [{…}, {"type": "null"}]}`.
     out.push_str(if is_wrapped { r#"{"anyOf":[{"# } else { "{" });
     for (name, value) in members.each().take_while(|_| depth > 0) {
         let name = keyword(name);
+        // `text` is the value without its quotes, if the value is a string.
         let text = value.json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         if matches!(
             (&*name, text),

@@ -18,6 +18,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let response: ResponseRead<'_> = parse(body, "Gemini response")?;
     let is_blocked =
         response.prompt_feedback.is_some_and(|feedback| non_empty(feedback.block_reason).is_some());
+    // Missing call IDs are generated from the response's ID and creation time. No time is read from Gemini.
     let mut ids = CallIds::of(&response.response_id, 0);
     let mut choices =
         response.candidates.into_iter().flatten().map(|candidate| decode_candidate(candidate, &mut ids));
@@ -123,6 +124,7 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 fn encode_blocks(blocks: &[Block]) -> Vec<PartWritten<'_>> {
     let mut parts: Vec<PartWritten<'_>> = Vec::new();
     for mut part in blocks.iter().flat_map(encode_block) {
+        // A signature without thinking was encoded as a part with empty text.
         let is_alone = matches!(&parts[..], [first] if first.text.as_deref() == Some(""));
         if is_alone && part.function_call.is_some() {
             part.thought_signature = parts.pop().and_then(|first| first.thought_signature);

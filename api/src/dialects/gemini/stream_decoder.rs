@@ -19,7 +19,7 @@ pub(super) struct Decoder {
     /// The number of tool calls so far.
     calls: usize,
     ids: CallIds,
-    /// The latest sources. They are sent once, because SDKs cannot merge them.
+    /// The latest sources of a Google search. They are sent once, at the end, because SDKs cannot merge them.
     grounding_metadata: Option<Json>,
 }
 
@@ -70,7 +70,7 @@ impl Decoder {
         let chosen =
             candidate.logprobs_result.map(LogprobsRead::into_tokens).filter(|chosen| !chosen.is_empty());
         out.extend(chosen.map(Event::Logprobs));
-        // Metadata without any quote has no members.
+        // An empty object must not replace earlier sources. An object with members contains a quote.
         if let Some(sources) = candidate.grounding_metadata
             && sources.get().contains('"')
         {

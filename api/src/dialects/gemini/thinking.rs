@@ -104,6 +104,7 @@ pub(super) fn decode(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable
     let mode = match config.optional::<i64>("thinkingBudget")? {
         None => None,
         Some(0) => Some(ReasoningMode::Off),
+        // A negative budget, normally -1, lets the model decide.
         Some(tokens) => Some(u64::try_from(tokens).map_or(ReasoningMode::Adaptive, ReasoningMode::Budget)),
     };
     let level =

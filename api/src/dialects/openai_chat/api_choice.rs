@@ -36,13 +36,15 @@ pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     if !tools_exclude_reasoning(model) {
         return false;
     }
+    // For the remaining models, chat completions rejects the effort `max`, and tools together with reasoning.
     let effort = request.reasoning.effort_level();
     let has_tools = !request.tools.is_empty();
     let wants_max = effort == Some(Effort::Max) && has_max_effort(model);
     if !can_disable_reasoning(model) {
         return has_tools || wants_max;
     }
-    // A chat request that sets no effort passes through.
+    // This model can disable reasoning, so it needs the Responses API only if the request may reason. A chat request
+    // that sets no effort stays with chat completions, and so does any request for logprobs.
     let is_passthrough = client == Wire::ChatCompletions && request.reasoning.effort.is_none();
     let reasons = !is_passthrough && effort != Some(Effort::None);
     reasons && (has_tools || wants_max) && request.logprobs.is_none()

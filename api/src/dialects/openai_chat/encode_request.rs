@@ -191,6 +191,7 @@ pub(super) fn effort(needs: EffortNeeds, model: &str) -> Option<Effort> {
         return Some(Effort::None);
     }
     let effort = models::closest_effort(model, needs.requested);
+    // Only the Responses API accepts `max`, so chat completions gets the next lower effort.
     if effort == Some(Effort::Max) && models::has_max_effort(model) {
         return Some(Effort::Xhigh);
     }

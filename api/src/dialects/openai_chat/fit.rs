@@ -27,6 +27,7 @@ pub(crate) fn responses(body: &mut Fitting<'_>, model: &str) {
 
 /// Moves the client's output cap to `field`, if the model may reject the other field. Returns whether it did.
 pub(crate) fn move_cap(body: &mut Fitting<'_>, model: &str, field: MaxTokensField) -> bool {
+    // `other` is the field that the client may have used instead of `field`.
     let other = match field {
         // OpenAI's older models accept both fields.
         MaxTokensField::MaxCompletionTokens

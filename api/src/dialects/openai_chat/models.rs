@@ -38,6 +38,7 @@ pub(in crate::dialects) fn closest_effort(model: &str, requested: Option<Effort>
     else {
         return requested;
     };
+    // This is the lowest supported effort that is at least the requested one, or else the highest.
     efforts.iter().find(|effort| **effort >= requested).or(efforts.last()).copied()
 }
 
@@ -46,6 +47,7 @@ pub(in crate::dialects) fn is_reasoning(model: &str, effort: Option<Effort>) -> 
     match (efforts(model), effort) {
         (None | Some([]), _) | (Some(_), Some(Off)) => false,
         (Some(_), Some(_)) => true,
+        // Without an effort, a model reasons if it cannot disable reasoning, or if reasoning is its default.
         (Some(efforts), None) => !efforts.contains(&Off) || tools_exclude_reasoning(model),
     }
 }
@@ -69,12 +71,14 @@ pub(in crate::dialects) fn never_reasons(model: &str) -> bool {
 fn efforts(model: &str) -> Option<&'static [Effort]> {
     let generation = generation(model);
     let model = base_name(model);
+    // A name from GPT-7 on counts as OpenAI's, even if `is_openai_model` does not know it yet.
     if !is_openai_model(model) && generation < (7, 0) {
         return None;
     }
     let is = |variant: &str| model.contains(variant);
     let reasons_since_o1 = model.starts_with('o') && !is("o1-mini") && !is("o1-preview");
 
+    // The first matching arm applies. The arms implement the table at the top of this file.
     Some(match generation {
         _ if is("-chat") => &[],
         _ if is("-deep-research") => &[Medium],

@@ -1,4 +1,5 @@
-//! The signatures that OpenAI-compatible APIs require back in a tool loop.
+//! The signatures that OpenAI-compatible APIs require back in a tool loop. A *signature* is opaque data that a provider
+//! returns with a model's thinking, and expects again in the next request.
 //!
 //! | API | field | signature in the canonical model |
 //! | --- | --- | --- |
@@ -76,6 +77,7 @@ impl SignatureReplay {
             return lists.into_iter().next();
         }
 
+        // Several lists are joined into one.
         let without_brackets = lists.iter().map(|list| &list.get().as_bytes()[1..list.get().len() - 1]);
         let joined = json_list(without_brackets);
         drop(lists); // Lowers the peak memory, because parsing makes another copy.
@@ -129,9 +131,11 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
     // A real call and its result are longer than two placeholders, so this only limits the growth of empty calls.
     let max_calls = Splice::room(&messages) / (placeholder.len() + r#","extra_content":"#.len());
     for call in scan::elements(&messages).filter_map(unsigned_call).take(max_calls) {
+        // An existing `extra_content` has no signature, and is removed first.
         let has_members =
             splice.retain(scan::members(call), |_, member| !member.is("extra_content")).is_some();
         let key = if has_members { r#","extra_content":"# } else { r#""extra_content":"# };
+        // Replacing an empty slice inserts at its position.
         let before_closing_brace = &call[call.len() - 1..][..0];
         splice.replace(before_closing_brace, key.into());
         splice.replace(before_closing_brace, placeholder.clone());

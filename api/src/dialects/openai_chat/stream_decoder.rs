@@ -110,6 +110,7 @@ impl Decoder {
             out.push(Event::Failed(ApiError::generation_failed("its stream is empty")));
             return;
         }
+        // A call was cut off. The reason `Unknown` is reported to the client as a truncation.
         if self.phase != Phase::Stopped
             && self.calls.iter().any(|call| call.has_arguments && !call.arguments.is_complete())
         {
@@ -175,7 +176,7 @@ impl Decoder {
         }
     }
 
-    /// Ends the thinking with the reasoning details that have arrived, if there are any.
+    /// Ends the thinking by emitting the `reasoning_details` that have arrived, if any, as its signature.
     fn sign(&mut self, out: &mut Vec<Event>) {
         if let Some(signature) = self.details.take_signature() {
             self.thinking = false;
@@ -203,6 +204,7 @@ impl Decoder {
         let name = non_empty(function.name).unwrap_or_default();
         let text = non_empty(function.arguments).unwrap_or_default();
 
+        // A delta continues the last call that has its index, and also its ID if the delta has one.
         let known = self.calls.iter().rposition(|call| {
             let same = id.is_none() || id == call.upstream_id;
             call.upstream_index == upstream_index && same

@@ -65,6 +65,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
             let parts = content(&mut item, "output", part)?;
             (Role::User, vec![result(&mut item, parts)?])
         }
+        // A search that OpenAI ran only adds the tools that it found.
         Some("tool_search_call" | "tool_search_output") if is_hosted(&item) => {
             tools.add(item.objects("tools")?)?;
             item.ignore(&["arguments", "call_id"]);

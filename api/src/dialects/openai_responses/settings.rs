@@ -1,5 +1,5 @@
-//! The request settings that a response repeats. `ResponseResource` of Open Responses requires all of them, and most of
-//! their members, also where the request has none.
+//! The request settings that a response of the Responses API repeats. The Open Responses specification
+//! (`ResponseResource`) requires all of them, and most of their members, even if the request omits them.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +39,7 @@ pub(super) const DEFAULTS: [(&str, &str); 18] = [
 const MAX_BYTES: usize = 64 * 1024;
 
 /// The settings of a request, as its response has them.
+/// Each value is completed with the members that the request may omit.
 pub(super) fn of_request(fields: &Fields<'_>) -> Result<BTreeMap<&'static str, Json>, Untranslatable> {
     let mut settings = BTreeMap::new();
     for (name, _) in DEFAULTS {

@@ -126,6 +126,7 @@ impl Item {
         if self.status != "in_progress" {
             return;
         }
+        // Whether this is the first fragment of a message's or a reasoning item's text.
         let is_first = match &mut self.block {
             Block::Text(text) | Block::Thinking { text, .. } => {
                 text.push_str(fragment);
@@ -138,6 +139,8 @@ impl Item {
             }
             Block::Image(_) | Block::RedactedThinking { .. } => return,
         };
+        // The names of the event that adds the item's part before its first text, and of the delta event. A tool call
+        // has no part, so its empty name is never written.
         let (part, delta) = match &self.block {
             Block::Text(_) => ("response.content_part.added", "response.output_text.delta"),
             Block::Thinking { .. } => {
@@ -182,6 +185,7 @@ impl Item {
     }
 
     fn write_content_done(&self, sink: &mut EventSink<'_>) {
+        // The names of the events that finish the text and the part that holds it.
         let (text_done, part) = match &self.block {
             Block::Text(text) | Block::Thinking { text, .. } if text.is_empty() => return,
             Block::Text(_) => ("response.output_text.done", "response.content_part.done"),
@@ -195,6 +199,7 @@ impl Item {
             Block::ToolCall { name, arguments, .. } => return self.write_call_done(name, arguments, sink),
         };
         let text = self.text();
+        // Only a message's events have `logprobs`.
         let logprobs =
             self.content_event().logprobs.map(|_| self.logprobs.iter().map(TokenWritten::from).collect());
         sink.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() });
@@ -256,6 +261,7 @@ impl Item {
     }
 }
 
+/// The kind of the client's tool that the model calls as the function `name`.
 fn kind(name: &str, retained: &Retained) -> ToolKind {
     retained.tools.get(name).map_or(ToolKind::Function, |client_tool| client_tool.kind)
 }

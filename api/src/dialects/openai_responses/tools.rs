@@ -24,7 +24,7 @@ use crate::error::Untranslatable;
 
 /// The APIs' limit on the length of a function name.
 const MAX_NAME_BYTES: usize = 64;
-/// Each tool of a namespace keeps a copy of its name.
+/// The max length of a namespace's name. It is limited because each tool of the namespace keeps a copy.
 const MAX_NAMESPACE_BYTES: usize = 256;
 
 /// The parameter schema of a custom tool.
@@ -171,7 +171,9 @@ impl ToolSet {
         rest.drop_hints(TOOL_HINTS);
         rest.allow_only("async", &["false"], "asynchronous tools are not supported.")?;
         let known = self.names.contains(&function.name);
+        // A plain tool is a top-level function. It needs no entry in `client_tools`, because nothing is converted.
         let is_plain = client_tool.kind == ToolKind::Function && client_tool.namespace.is_none();
+        // Whether the earlier tool of this name, if there is one, is the same tool.
         let same = self.client_tools.get(&function.name).map_or(is_plain, |before| *before == client_tool);
         if known && !same {
             let reason = format!("the tool's translated name `{}` is used by another tool.", function.name);

@@ -38,14 +38,19 @@ pub struct Adapter {
     stream: bool,
 }
 
+/// The cloud API that the client calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Client {
     Azure,
     Vertex,
+    /// Bedrock's `InvokeModel` with a body in Anthropic's format.
     Invoke,
+    /// Bedrock's `InvokeModel` for a Titan embedding model.
     Titan,
     Converse,
+    /// Gemini's `embedContent`.
     GeminiEmbedding,
+    /// Gemini's `batchEmbedContents`.
     GeminiEmbeddings,
 }
 
@@ -117,6 +122,7 @@ impl Adapter {
             draft.set("model", self.model.clone().into());
             return Ok(draft.finish()?.concat());
         }
+        // This only validates that the body is a JSON object.
         json::object(&body, |_, _| {}).map_err(|error| Untranslatable::new(error.message))?;
         let mut draft = Draft::read(match self.client {
             Client::Azure | Client::Vertex | Client::Invoke => body,
@@ -149,6 +155,8 @@ impl Adapter {
         peek.is_adapted = self.client == Client::Converse;
     }
 
+    /// Translates a Converse request to the format of `endpoint`. No backend has been chosen yet, so the target is a
+    /// stand-in without edits or limits.
     fn translate_converse(
         &self,
         headers: &mut HeaderMap,
@@ -188,7 +196,8 @@ impl Adapter {
     }
 }
 
-/// At the clouds, Anthropic's version and beta flags are in the body.
+/// Moves Anthropic's beta flags from the body, where Bedrock and Vertex AI have them, to the `anthropic-beta` header.
+/// Also removes `anthropic_version` from the body.
 fn move_to_headers(draft: &mut Draft, headers: &mut HeaderMap) -> Result<(), Untranslatable> {
     draft.remove("anthropic_version");
     let Some(betas) = draft.value("anthropic_beta") else { return Ok(()) };

@@ -87,6 +87,7 @@ impl ResponseAdapter {
         Ok(frames.into())
     }
 
+    /// Converts the body of a successful response that is not streamed.
     fn whole(&self, body: Bytes) -> Result<Bytes, Malformed> {
         let reply = || serde_json::from_slice::<Reply<'_>>(&body).ok();
         let converted = match self.client {
@@ -98,6 +99,7 @@ impl ResponseAdapter {
         converted.map(Bytes::from).ok_or_else(|| Malformed::new("the response has no embedding"))
     }
 
+    /// Converts an error body to Google's or Bedrock's format.
     fn error(&self, body: &[u8]) -> Bytes {
         let error = ApiError {
             status: self.status,
@@ -113,7 +115,8 @@ impl ResponseAdapter {
     }
 }
 
-/// Bedrock's streams have neither comments nor pings.
+/// Encodes a server-sent event as a frame of Bedrock's binary stream. Returns no bytes for a comment or a ping, which
+/// that stream does not have.
 fn to_frame(client: Client, event: &Event<'_>) -> Vec<u8> {
     let json = (":content-type", "application/json");
     let of_type =
