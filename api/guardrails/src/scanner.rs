@@ -266,8 +266,8 @@ impl Scan<'_> {
         let max_bytes = if pattern.is_custom() { CUSTOM_BYTES_AFTER_ESCAPE } else { usize::MAX };
         let input = Input::new(rest).range(..rest.floor_char_boundary(max_bytes)).anchored(Anchored::Yes);
         let Some(found) = pattern.regex.search(&input) else { return };
-        // The context ends with the escape's backslash, so that the `n` of `\n` is not read as part of a word.
 
+        // The context ends with the escape's first byte, so that the `n` of `\n` is not read as part of a word.
         let candidate =
             Candidate { before: context(self.text, escape.start + 1), text: &rest[..found.end()] };
         if let Some(value) = (pattern.check)(candidate) {
