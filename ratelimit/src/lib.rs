@@ -19,7 +19,7 @@
 //! | --- | --- |
 //! | budget | a limit on one unit per window, with a selector and the dimensions that divide it into buckets |
 //! | bucket | a budget's counter for one key in one window |
-//! | lease | the share of a bucket that one session may spend; its totals (granted, settled, overrun, returned) only grow |
+//! | lease | the part of a bucket that one session may spend; its totals (granted, settled, overrun, returned) only grow |
 //! | quota state | the replicated state machine of budgets, buckets and leases: [`QuotaState`] |
 //! | leader | the Raft leader, which applies a wallet's batches to the quota state and responds to them |
 //! | session | one run of a node's process, which owns its leases; unrelated to a client's or an operator's session |

@@ -63,6 +63,7 @@ impl SpendHistory {
             return None;
         }
 
+        // Measure from the newest sample that is a quarter of a window old, or else from the oldest sample.
         let quarter_ago = self.0.iter().rfind(|(at, _)| now.since(*at) >= length_ms / 4);
         let from = quarter_ago.or(self.0.first()).filter(|(at, _)| now.since(*at) >= min_ms);
         let (then, before) = from.copied().unwrap_or((window.start, 0));

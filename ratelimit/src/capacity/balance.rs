@@ -1,4 +1,9 @@
 //! A node's balance on one meter, in milliseconds of the provider's rate, and the draws on its leases that repay it.
+//!
+//! A meter is something that the provider limits per minute, such as tokens. A request is charged the time in which
+//! that limit refills what it uses: at 60,000 tokens per minute, 500 tokens cost 500 ms. Charges make the balance
+//! negative, which is a debt. A *draw* spends from the node's leases to repay it, and a *step* is the max size of one
+//! draw.
 
 use super::{MINUTE_MS, Meter, UNITS_PER_MS, real, whole};
 use crate::time::NodeTime;
@@ -9,7 +14,8 @@ use crate::wallet::{RefusalReason, Refused};
 const MIN_STEP_MS: f64 = 100.0;
 /// The pause after a denial. The wallet caches denials, so a retry rarely reaches the leader.
 const RETRY_MS: u64 = 20;
-/// The largest draw that only empties the bucket. Its denial shows that less than this is left.
+/// The largest draw that only empties the budget's bucket after a 429 (see `discard_burst`). Its denial shows that less
+/// than this is left.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
 /// How often the size of a draw may double.
 const MAX_DOUBLINGS: u8 = 6;
@@ -91,8 +97,8 @@ impl Balance {
         self.large_ms = (self.large_ms - repaid_ms).min(debt_ms).max(0.0);
     }
 
-    /// Lets time pass. While the leader is unreachable, time repays the debt. A large credit expires while no request
-    /// is waiting.
+    /// Lets time pass. While the leader is unreachable, time repays the debt, at the fraction `usable` of the
+    /// provider's rate. A large credit expires while no request is waiting.
     pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting: usize) {
         if self.is_unreachable && self.ms < 0.0 {
             self.add((elapsed_ms * usable).min(-self.ms));
@@ -112,7 +118,8 @@ impl Balance {
         self.ms < 0.0 || self.discard_ms > 0.0
     }
 
-    /// Starts a draw for the debt and for requests that wait. A step covers the time that a lease takes to arrive.
+    /// Starts a draw for the debt and for `waiting_ms`, the cost of the requests that wait. Returns its amount, or
+    /// `None` if no draw is due.
     pub(super) fn start_draw(
         &mut self,
         waiting_ms: f64,
@@ -125,6 +132,7 @@ impl Balance {
         }
         self.is_drawing = true;
 
+        // A step must last while the next lease is on its way.
         let first_step_ms = MIN_STEP_MS.max(2.0 * real(latency_ms));
         let step_ms = first_step_ms * f64::from(1_u32 << self.doublings);
         let wanted_ms = if self.discard_ms > 0.0 {
@@ -132,6 +140,7 @@ impl Balance {
         } else {
             waiting_ms - self.ms
         };
+        // The bucket holds at most one burst, so a draw stays well below that.
         let ms = wanted_ms.clamp(MIN_STEP_MS, step_ms).min(real(burst_ms) / 2.0);
         Some(whole(ms * real(UNITS_PER_MS)))
     }

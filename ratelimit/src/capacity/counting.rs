@@ -110,8 +110,11 @@ impl Meter {
 }
 
 impl Counting {
-    /// The default of [`super::Settings::burst_ms`]. A provider's token bucket holds a minute, of which half is left
-    /// for overdrafts. Where tokens are counted in windows, a burst comes on top of the window's rate.
+    /// The default of [`super::Settings::burst_ms`].
+    ///
+    /// Most providers have a token bucket that holds a minute. The burst takes half of it, and the other half is left
+    /// for what nodes admit before they have paid for it. Azure and Gemini count tokens in windows, where a burst comes
+    /// on top of the window's rate and so must be small.
     pub const fn default_burst_ms(self) -> u64 {
         if matches!(self, Self::Azure | Self::Gemini) { 2_000 } else { 30_000 }
     }
@@ -120,6 +123,7 @@ impl Counting {
     pub(super) fn count(self, size: Size, Tokens { input, cached, output }: Tokens) -> Amounts {
         let estimate = real(size.input);
         let uncached = (input - cached).max(0.0);
+        // The amounts on the meters `Tokens` and `InputTokens`. The variants of `Counting` explain each rule.
         let (tokens, input) = match self {
             Self::OpenAi => (estimate.max(size.max_output.map_or(0.0, real)), estimate),
             Self::Azure => (estimate + size.max_output.map_or(output, real), estimate),

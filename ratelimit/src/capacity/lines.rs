@@ -1,4 +1,6 @@
 //! The requests that wait on one node, in one FIFO line per flow and priority.
+//!
+//! A flow is the requests of one class and one owner, such as a team. Capacity is shared fairly between flows.
 
 use std::collections::{BTreeMap, BTreeSet};
 

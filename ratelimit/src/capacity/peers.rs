@@ -1,4 +1,14 @@
 //! What nodes tell each other about a queue.
+//!
+//! Requests wait in a queue on each node for one provider limit. Nodes exchange reports so that they admit these
+//! requests in about the same order. The reports use these terms:
+//!
+//! - A *meter* is something that the provider limits per minute, such as requests or input tokens.
+//! - The *cost* of a request is the time in which the provider's limit refills what the request uses.
+//! - A node's *debt* on a meter is the cost that it has admitted, but not yet paid from its leases.
+//! - A *flow* is the requests of one class and one owner, such as a team.
+//! - A flow's *service* is the tokens that it has recently received.
+//! - A request's *rank* is its place in the order: by priority, and then by the least service.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +29,7 @@ pub struct Report {
     pub(super) at: NodeTime,
     /// The request that is next on the sender, if it has to wait.
     pub(super) first: Option<FirstWaiter>,
-    /// The rank of the request that is last on the sender.
+    /// The lowest rank that has recently had to wait on the sender.
     pub(super) last: Option<Rank>,
     /// The sender's waiting requests, by priority.
     pub(super) backlog: Vec<Backlog>,

@@ -1,5 +1,8 @@
 //! What nodes learn about a provider account from its responses: its limits, how much of them other users take, and
 //! when to pause. Nodes exchange this state, and the newest observation wins.
+//!
+//! A meter is something that the provider limits per minute, such as requests or tokens. Its *status* comes from the
+//! rate limit headers. For a provider without such headers, a *ceiling* on tokens is learned from its 429s.
 
 use serde::{Deserialize, Serialize};
 
@@ -135,6 +138,7 @@ impl Provider {
         let is_repeated = self.throttled_ms.is_some_and(|since_ms| since_ms < REPEAT_MS);
         self.throttled_ms = Some(0);
 
+        // The backoff grows once per pause, however many running requests get a 429 during it.
         if self.pause_ms == 0 {
             self.backoff_ms = if is_repeated {
                 (2 * self.backoff_ms).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS)
@@ -206,6 +210,8 @@ impl Provider {
     fn ceiling(&self) -> Option<f64> {
         let Observed { value: rate, age_ms } = self.ceiling?;
         let age = real(age_ms) / real(CEILING_TTL_MS);
+        // `age` runs from 0 to 1. The linear term probes gently, and the sixth power takes over late: the factor is
+        // 1.03 at a quarter of the lifetime, 1.3 at half, and 17 at the end.
         let growth = 1.0 + 0.1 * age + 16.0 * age.powi(6);
         Some(rate * growth)
     }

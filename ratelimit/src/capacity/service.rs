@@ -2,6 +2,9 @@
 //!
 //! This is the Virtual Token Counter (Sheng et al., "Fairness in Serving Large Language Models", OSDI 2024) with
 //! counters that decay. Decayed counters of different nodes can be added, and those of idle flows vanish.
+//!
+//! A flow is the requests of one class and one owner, such as a team. Among equal priorities, the flow with the least
+//! service goes first.
 
 use std::collections::BTreeMap;
 
@@ -113,6 +116,7 @@ impl Counters {
             Served {
                 flow: flow.clone(),
                 tokens: counter.served,
+                // At a steady load, `busy_ms / FLOW_DECAY_MS` is the fraction of the rate that the whole node takes.
                 share: counter.served / total * self.busy_ms / FLOW_DECAY_MS,
             }
         })
@@ -155,6 +159,7 @@ impl Service {
 
     /// Raises the counter of a flow that starts to wait. `lowest` is the least service of the flows that wait already.
     pub(super) fn lift(&mut self, flow: &Flow, lowest: f64, settings: &Settings) {
+        // Only the rank's service is used, so any priority will do.
         let missing = lowest * LIFT - self.rank(flow, 0, settings).service;
         if missing > 0.0 {
             let elsewhere = self.others.flows.get(flow).map_or(0.0, |counter| counter.lifted);

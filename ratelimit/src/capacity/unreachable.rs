@@ -2,6 +2,9 @@
 //!
 //! Such a node may be down or only partitioned. If it is down, its clients move, and their flows grow on the other
 //! nodes. Until they do, each side of a partition leaves the other its last share.
+//!
+//! A flow is the requests of one class and owner. Here, its *share* is the fraction of the provider's rate that it
+//! took.
 
 use std::collections::BTreeMap;
 

@@ -86,6 +86,7 @@ impl Writer {
     /// Appends the records of `frames`, which another writer has encoded.
     pub fn append_frames(&mut self, mut frames: &[u8], out: &mut Vec<u8>) {
         while let Some((header, rest)) = frames.split_first_chunk::<FRAME_HEADER_BYTES>() {
+            // Only the length is reused. The checksum is computed again, to continue this file's chain.
             let length = [header[0], header[1], header[2], header[3]];
             let (body, later_frames) = rest.split_at(u32::from_le_bytes(length) as usize);
             frames = later_frames;

@@ -152,6 +152,7 @@ fn header(input: &[u8]) -> Result<Header, JournalError> {
     let Some(header) = input.first_chunk::<HEADER_BYTES>() else {
         return Err(JournalError::TooShort { bytes: input.len() });
     };
+    // The magic is in bytes 0..8, the version in 8..10, the file number in 10..18, and the checksum in the rest.
     if header[..8] != MAGIC {
         return Err(JournalError::Magic { got: header[..8].to_vec() });
     }
@@ -178,6 +179,7 @@ struct Frame {
 
 /// Decodes the frame at the start of `input`. `None` at the end of the journal.
 fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, FrameError> {
+    // A frame header of zeros marks the end. The rest is preallocated space, and must be zero too.
     if input.iter().take(FRAME_HEADER_BYTES).all(|byte| *byte == 0) {
         return if input.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(FrameError::NotEmpty) };
     }

@@ -12,6 +12,9 @@
 //! ```
 //!
 //! Lease items depend on the quota state's view of the leases. They are added from batch n + 2 onward.
+//!
+//! An *item* reports the totals of one lease, and a *row* is a usage total for the ledger. To *forfeit* an amount is to
+//! count it as spent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,6 +83,7 @@ pub fn settle_previous_session(
         }
     }
 
+    // The number of the last batch in `contents`, which begins with batch n.
     let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
     // The journal's end is missing if the quota state has applied more batches than the journal and an earlier recovery
     // can account for.
@@ -210,6 +214,8 @@ fn lease_items(
     for record in &unfinished.leases {
         let journal = spent.remove(&FundingSource::Lease(record.lease)).unwrap_or_default();
         let known = merged_totals(record, journal);
+        // The rest of a lease is returned only if the journal proves that it is unspent: the journal is complete, and
+        // knows of all spend that the quota state knows of.
         let proven = complete && journal.leased >= record.settled && journal.overrun >= record.overrun;
         if proven {
             let returned = record.granted.saturating_sub(known.settled);
@@ -227,6 +233,7 @@ fn lease_items(
 
 /// An item for spend that preceded the first lease. The quota state resolves the bucket name to a lease.
 fn without_lease(bucket: BucketName, spent: Spent) -> Item {
+    // `item` reads only the totals, so the lease ID is a placeholder.
     let none = LeaseId { slot: 0, generation: 0 };
     let overrun = spent.leased.saturating_add(spent.overrun);
     let total = LeaseRecord { lease: none, granted: 0, settled: 0, overrun, returned: 0 };

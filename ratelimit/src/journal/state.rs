@@ -1,5 +1,8 @@
 //! The state that results from applying journal records in order. Replay rebuilds it from a file. The writer may also
 //! maintain it, and a checkpoint is then a copy of it.
+//!
+//! `hold` is the ID of a reservation. A *row* is a usage total for the ledger, and a *funding source* is the lease or
+//! bucket that an amount was taken from.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -181,6 +184,7 @@ impl JournalState {
 
     /// The state as checkpoint entries.
     pub fn entries(&self) -> Vec<CheckpointEntry> {
+        // The two extra entries are `Opened` and `Batches`.
         let count = 2 + self.spent.len() + self.open.len() + self.rows.len() + self.in_flight.len();
         let mut entries = Vec::with_capacity(count);
         entries.push(CheckpointEntry::Opened(self.opened));

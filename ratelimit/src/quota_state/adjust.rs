@@ -38,6 +38,7 @@ impl QuotaState {
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
             self.add_debt(slot, 0); // Brings the debt up to date before the free amount changes.
             self.buckets[slot].adjusted += change.amount;
+            // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`).
             if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
                 self.excess.remove(&slot); // A reset forgives all spend.
             }

@@ -1,5 +1,8 @@
 //! Applies a session's batch exactly once. The sequence number is checked first and the response is stored, so a batch
 //! that is resent after a lost response or a leader change has no effect and gets the original response.
+//!
+//! A batch has one *item* per lease, with the lease's totals and a request for more, and *rows* of usage for the
+//! ledger. A slot is an index into the table of leases or of buckets.
 
 use super::QuotaState;
 use super::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
@@ -81,6 +84,7 @@ impl QuotaState {
             Err(rejected) => return ItemResponse::Rejected(rejected),
         };
         self.apply_totals(slot, item);
+        // An item that wants a share makes the lease one. Any other item makes it an ordinary lease.
         self.set_demand(slot, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
         let bucket = self.leases[slot].bucket;
         let response = match item.keep {
@@ -101,7 +105,7 @@ impl QuotaState {
         response
     }
 
-    /// Finds or creates the lease that an item refers to. Nothing is created for an invalid item.
+    /// Finds or creates the lease that an item refers to, and returns its slot. Nothing is created for an invalid item.
     fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
         let bucket = match &item.target {
             Target::Lease(lease) | Target::Share { lease, .. } => {
@@ -185,16 +189,17 @@ impl QuotaState {
         self.cover_overrun(slot);
         let now = self.now;
         let lease = &mut self.leases[slot];
+        // Any item for the lease counts as the reply to a recall.
         if matches!(lease.recall, Recall::Requested(_)) {
             lease.recall = Recall::Acknowledged(now);
         }
     }
 
-    /// Refills a rolling bucket up to now. Call this before recording spend, because a bucket that was full gained
-    /// nothing in the meantime.
+    /// Refills ("mints") a rolling bucket up to now. Call this before recording spend, because a bucket that was full
+    /// gained nothing in the meantime.
     pub(super) fn mint(&mut self, bucket: u32) {
         if self.group_state().is_some() {
-            return self.refill(bucket);
+            return self.refill(bucket); // A regional group refills by its own rules.
         }
         self.mint_until(bucket, self.now);
     }

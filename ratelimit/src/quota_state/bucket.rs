@@ -1,4 +1,6 @@
 //! A bucket: the spent, leased and free amounts of one budget for one key in one window.
+//!
+//! A rolling bucket never resets `spent`. Instead, its allowed total grows with each refill, which is called minting.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +28,8 @@ pub(crate) struct Bucket {
     pub(crate) outstanding: Amount,
     /// Net operator adjustments.
     pub(crate) adjusted: i64,
-    /// Set for rolling windows, and in a regional quota state, where it holds what the global quota state has lent.
+    /// The allowed total, where it is not simply the limit: all refills of a rolling window, or in a regional quota
+    /// state, what the global quota state has lent.
     pub(crate) minted: Option<Box<Minted>>,
     /// The slot of the first lease in the bucket's linked list, or `NONE`.
     pub(crate) first_lease: u32,
@@ -134,6 +137,7 @@ impl Bucket {
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
 
+        // Leased amounts still count as content, so that the bucket and its leases together stay within the burst.
         let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
         let headroom = Amount::try_from(headroom).unwrap_or(0);
         let own = BucketPart {

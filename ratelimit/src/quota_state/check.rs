@@ -103,6 +103,7 @@ impl QuotaState {
         let Some(entry) = self.budgets.get(&bucket.budget) else {
             return Err(Violation(format!("bucket {slot} has no budget")));
         };
+        // Only a lowered limit, spend beyond a lease, or a budget that is not enforced can overdraw a bucket.
         let excused = entry.lowered || entry.overran || entry.budget.enforcement == Enforcement::Shadow;
         let free = bucket.free(entry.rule(&bucket.key));
         if free < 0 && !excused {

@@ -8,8 +8,8 @@ use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
 
 impl QuotaState {
-    /// Records spend beyond a lease, as a debt if necessary. The amount is capped at what a bucket can count, so that
-    /// an absurdly large usage figure from a provider does not block the rest of the report.
+    /// Records spend beyond the lease at `slot`, as a debt if necessary. The amount is capped at what a bucket can
+    /// count, so that an absurdly large usage figure from a provider does not block the rest of the report.
     pub(super) fn record_overrun(&mut self, slot: u32, amount: Amount) {
         if fault::planted(PlantedFault::OverrunForgotten) {
             return;

@@ -95,6 +95,7 @@ impl QuotaState {
         let old_default = BucketLimit::of(old);
         let old_overrides = entry.overrides();
         let overrides = overrides.unwrap_or(&old_overrides);
+        // Any change of the overrides may lower the limit of some bucket.
         let lowered = BucketLimit::of(new).is_below(old_default) || *overrides != old_overrides;
         let raised = new.limit > old.limit;
         let buckets = self.buckets_of(id);
@@ -124,6 +125,7 @@ impl QuotaState {
                 old_limit.apply_to(&mut old_rule);
                 self.resize(slot, &old_rule);
             } else if let Some(entry) = self.budgets.get(&id) {
+                // Up to data format 7, a bucket keeps its content unless its own override has changed.
                 let bucket = &mut self.buckets[slot];
                 let rule = entry.rule(&bucket.key);
                 let old_capacity = old_limit.capacity;

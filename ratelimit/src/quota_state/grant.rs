@@ -1,5 +1,8 @@
 //! Decides how much a session is granted, or why it is denied. Grant sizes follow guided self-scheduling: the last part
 //! of a bucket is handed out in ever smaller leases, and finally only as needed.
+//!
+//! A session is *silent* if it has stopped responding, so that its leases cannot be recalled. `group_state` is set only
+//! in the quota state of a regional group.
 
 use super::QuotaState;
 use super::bucket::Bucket;
@@ -49,11 +52,13 @@ pub(super) struct Shortfall {
     is_held: bool,
 }
 
-/// The amount to grant: `want`, capped at a share of `free` unless `need` is larger. Less than `need` is useless, so
-/// the result is then 0.
+/// The amount to grant: `want`, capped at one holder's portion of `free` unless `need` is larger. Less than `need` is
+/// useless, so the result is then 0.
 pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> Amount {
-    let share = free / (SHARES_PER_HOLDER * u64::from(holders.max(1)));
-    let granted = request.want.max(request.need).min(request.need.max(share)).min(free);
+    let portion = free / (SHARES_PER_HOLDER * u64::from(holders.max(1)));
+    let asked = request.want.max(request.need);
+    let cap = request.need.max(portion);
+    let granted = asked.min(cap).min(free);
     if granted < request.need { 0 } else { granted }
 }
 
@@ -148,7 +153,8 @@ impl QuotaState {
         self.mint(bucket_slot);
         if self.group_state().is_some() {
             self.mark_used(bucket_slot);
-            // In a region, idle leases are missed sooner and another request costs less.
+            // A group counts every session as a holder, which makes grants smaller. It has only a part of the bucket,
+            // so an idle lease is missed sooner, and another request within the region is cheap.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
         }
         // A lease's totals are capped like a bucket's. The holder closes the lease when idle and opens another.
@@ -174,6 +180,7 @@ impl QuotaState {
         if request.need.saturating_add(idle) > capacity {
             return Decision::Deny(Verdict::TooLarge { limit: capacity });
         }
+        // If nothing is missing, the bucket has enough, but leases or advances hold it.
         if missing == 0 && may_recall {
             return Decision::Recall;
         }
@@ -181,6 +188,7 @@ impl QuotaState {
             return Decision::Deny(Verdict::Held);
         }
 
+        // The bucket is exhausted. If silent sessions hold enough, retry sooner, because they may come back.
         let until = bucket.available_at(rule, self.now, missing);
         let may_return = silent > 0 && missing <= silent;
         let until = if may_return { until.min(self.now.plus(SILENT_RETRY_MS)) } else { until };
@@ -196,6 +204,7 @@ impl QuotaState {
         let mut is_held = own.outstanding() > idle;
         let mut may_recall = withheld.advanced > 0;
         let mut silent = withheld.silent;
+        // Start with the free amount that is not withheld for good, plus what the lease's own requests have reserved.
         let mut recoverable =
             self.free(own.bucket) - silent - withheld.reserved_unspent + i128::from(own.outstanding() - idle);
         for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
@@ -257,6 +266,7 @@ impl QuotaState {
         except: Option<SessionId>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
+        // `except` is the session that needs the amount. Without one, the recall is for the bucket itself.
         let urgency = if except.is_some() { Urgency::Needed } else { Urgency::Owed };
         self.recall_groups(bucket, except, urgency);
 
@@ -270,6 +280,7 @@ impl QuotaState {
                 // The holder may not have received the last recall.
                 Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
             };
+            // Groups were recalled above, and shares are resized below.
             if !due
                 || lease.outstanding() == 0
                 || Some(lease.session) == except

@@ -209,6 +209,8 @@ impl QuotaState {
             let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
             let bucket = &self.buckets[slot];
             let withheld = self.withheld(slot, NO_SESSION);
+            // What the bucket could pay if all leases were returned. The advances of unresponsive groups and the
+            // regions' reserves stay out of reach.
             let at_best = self.free(slot) + i128::from(bucket.outstanding)
                 - withheld.silent
                 - withheld.reserved_unspent;
@@ -250,9 +252,10 @@ impl QuotaState {
                 self.mint(slot);
                 (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
             }
-            (Window::Rolling(_), None) => return,
+            (Window::Rolling(_), None) => return, // The bucket closed because it was full again.
             (Window::Fixed(_) | Window::Lifetime, Some(_)) => unused,
             (Window::Fixed(_) | Window::Lifetime, None) => {
+                // The bucket has closed, so correct the budget's history. Forfeited amounts are never refunded.
                 let closed = entry.closed.get_mut(&part.start).unwrap_or(&mut entry.earlier);
                 closed.spent -= unused.min(closed.spent.saturating_sub(closed.forfeited));
                 return;

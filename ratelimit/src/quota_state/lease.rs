@@ -1,4 +1,4 @@
-//! A lease: the share of a bucket that one session may spend. Its amounts are totals since it began and only grow.
+//! A lease: the part of a bucket that one session may spend. Its amounts are totals since it began and only grow.
 
 use serde::{Deserialize, Serialize};
 

@@ -10,6 +10,15 @@
 //! For each bucket, `spent + outstanding + free = allowed`. A grant moves an amount from free to outstanding, a
 //! settlement from outstanding to spent, and a return back to free. A job moves its reservation from free to spent, and
 //! its refund back. Nothing else moves amounts. In particular, a timeout never frees an amount.
+//!
+//! # Terms
+//!
+//! - A *slot* is the index of a bucket or a lease in its table.
+//! - An *item* is the entry for one lease in a node's batch. A *row* is a usage total for the ledger.
+//! - A bucket's *rule* is its budget, with the bucket's override applied.
+//! - To *mint* is to refill a rolling bucket.
+//! - A session that has stopped responding is *silent*, and is then *fenced*: no request waits for its leases.
+//! - To *forfeit* a lease is to count its balance as spent, because its holder will never report.
 
 mod adjust;
 mod batch;

@@ -65,7 +65,7 @@ impl QuotaState {
 
     /// Finds or opens the named bucket in the window that begins at `start`, which must be current or begin soon.
     pub(super) fn bucket_ahead(&mut self, name: &BucketName, start: Timestamp) -> Result<u32, Rejected> {
-        self.current_window(name)?;
+        self.current_window(name)?; // Fails unless the budget exists.
         let window = self.budgets[&name.budget].budget.window.span_at(start);
         let is_near = |window: &Span| self.now < window.end && window.start <= self.now.plus(MAX_AHEAD_MS);
         self.bucket_in(name, window.filter(is_near).ok_or(Rejected::NoWindow)?)
@@ -135,8 +135,9 @@ impl QuotaState {
         }
     }
 
-    /// Opens a new lease on a bucket. A session only requests a lease by bucket name if it has no active lease on that
-    /// bucket. It may still have a retired lease there, into which running requests settle.
+    /// Opens a new lease on the bucket at the slot `bucket`, and returns the lease's slot. A session only requests a
+    /// lease by bucket name if it has no active lease on that bucket. It may still have a retired lease there, into
+    /// which running requests settle.
     pub(super) fn open_lease(&mut self, bucket: u32, session: SessionId) -> Result<u32, Rejected> {
         let state = &self.buckets[bucket];
         let lease = Lease::new(bucket, session, state.first_lease);
@@ -225,6 +226,7 @@ impl QuotaState {
             }
             return;
         }
+        // A bucket that does not refill stays open until its window ends or, in a per-session budget, until it is idle.
         if bucket.minted.is_none() {
             if let Some(idle_ms) = entry.budget.idle_ms() {
                 let at = now.plus(idle_ms).min(bucket.window.end);

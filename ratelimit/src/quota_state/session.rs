@@ -15,7 +15,7 @@ use crate::window::Refill;
 /// long a disconnected node keeps using a revoked key, an old limit or an old price.
 pub const VALIDITY_MS: u64 = 30_000;
 /// A session that sends no batch for this long is fenced: requests stop waiting for its leases. This is one second
-/// after its validity ends on the slowest plausible clock (a drift of 200 ppm).
+/// after its validity ends, even if the node's clock and the leader's each drift by 200 ppm.
 pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + VALIDITY_MS * 400 / 1_000_000 + 1_000;
 /// A fenced node forfeits its leases on rolling buckets that fill within this time.
 const MAX_FORFEITED_FILL_MS: u64 = 10 * 60_000;
@@ -234,6 +234,7 @@ impl QuotaState {
             if let Some(session) = self.sessions.get_mut(&id) {
                 session.status = SessionStatus::Fenced;
             }
+            // Only nodes forfeit, and only since data format 4, which sets `rules`.
             if self.rules.is_some() && !self.regions.is_group(id) {
                 self.forfeit_rolling(id);
             }

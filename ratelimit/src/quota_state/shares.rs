@@ -10,6 +10,12 @@
 //!
 //! A share is a lease, so the quota state's invariants apply. Sizes are max-min fair, and requests that wait for an
 //! ordinary lease come first. A regional group holds the shares of its nodes as one share of the global bucket.
+//!
+//! A holder states its demand in an *item*, the entry for one lease in a node's batch, and learns its size from the
+//! response. A group does the same with reports and notices (see `regions`).
+//!
+//! In this file, `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount
+//! is what its holder has not spent or returned yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,13 +30,14 @@ use crate::window::{Refill, Window};
 
 /// Shares make room for a denied request for this long, which covers the retry of a distant node.
 const NEED_TTL_MS: u64 = 3_000;
+const SECOND_MS: u64 = 1_000;
 
 /// The state of all shares.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shares {
-    /// The leases that are shares.
+    /// By lease, the holder of each lease that is a share.
     holders: BTreeMap<u32, Holder>,
-    /// The waiting requests of each ordinary lease, in buckets that shares or groups compete for.
+    /// By lease, what its requests are waiting for. Only kept for buckets that shares or groups compete for.
     needs: BTreeMap<u32, Need>,
     /// In a regional quota state, by bucket, the group's share of the global bucket.
     borrowed: BTreeMap<u32, Share>,
@@ -49,7 +56,7 @@ struct Holder {
     demand: ShareDemand,
     /// The share that was last sent to the holder.
     announced: Share,
-    /// The holder was asked to send an item, and has not done so yet.
+    /// The holder was notified that its share must change, and has not stated its demand since.
     is_notified: bool,
 }
 
@@ -77,12 +84,12 @@ impl Shares {
         self.holders.contains_key(&lease)
     }
 
-    pub(super) fn borrowed(&self, bucket: u32) -> Option<Share> {
-        self.borrowed.get(&bucket).copied()
+    pub(super) fn borrowed(&self, slot: u32) -> Option<Share> {
+        self.borrowed.get(&slot).copied()
     }
 
-    pub(super) fn set_borrowed(&mut self, bucket: u32, share: Share) {
-        self.borrowed.insert(bucket, share);
+    pub(super) fn set_borrowed(&mut self, slot: u32, share: Share) {
+        self.borrowed.insert(slot, share);
     }
 
     pub(super) fn forget_lease(&mut self, lease: u32) {
@@ -90,8 +97,8 @@ impl Shares {
         self.needs.remove(&lease);
     }
 
-    pub(super) fn forget_bucket(&mut self, bucket: u32) {
-        self.borrowed.remove(&bucket);
+    pub(super) fn forget_bucket(&mut self, slot: u32) {
+        self.borrowed.remove(&slot);
     }
 }
 
@@ -109,16 +116,18 @@ impl QuotaState {
         holder.is_notified = false;
         self.shares.needs.remove(&lease);
 
-        let lease = &mut self.leases[lease];
-        if lease.denied_need > 0 {
-            lease.denied_need = 0;
-            self.buckets[lease.bucket].denied -= 1;
+        // A share is never denied, so forget a denial from when the lease was an ordinary one.
+        let record = &mut self.leases[lease];
+        if record.denied_need > 0 {
+            record.denied_need = 0;
+            self.buckets[record.bucket].denied -= 1;
         }
     }
 
     /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
     pub(super) fn set_need(&mut self, lease: u32, need: Amount) {
-        let has_groups = self.rules.is_some() && !self.groups().is_empty();
+        let has_format_4 = self.rules.is_some();
+        let has_groups = has_format_4 && !self.groups().is_empty();
         if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
             self.shares.needs.insert(lease, Need { amount: need, since: self.now });
         } else {
@@ -132,33 +141,38 @@ impl QuotaState {
         if amount == 0 {
             return;
         }
-        let Some(minted) = &mut self.buckets[slot].minted else { return };
-        minted.total = minted.total.saturating_add(amount);
+        // The refill is new to the bucket, so the bucket's total grows along with the lease.
+        let Some(refills) = &mut self.buckets[slot].minted else { return };
+        refills.total = refills.total.saturating_add(amount);
         self.add_grant(lease, amount);
         self.report_refilled(slot, amount);
     }
 
     /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
     pub(super) fn refilled_elsewhere(&self, slot: u32) -> RefilledElsewhere {
+        // A part of the rate is ceded (left) to disconnected groups, which refill on their own. That does not apply to
+        // a bucket of which no group takes an advance.
         let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
         let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
         RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(slot) }
     }
 
-    /// The part of a rolling bucket's capacity that its holders refill: the shares and, in a fast bucket, everything
-    /// that regional groups hold.
+    /// The part of a rolling bucket's capacity that its holders refill: the shares and, if the bucket fills within
+    /// seconds, all leases and advances of regional groups.
     fn delegated(&self, slot: u32) -> Amount {
         let bucket = &self.buckets[slot];
         let has_no_holders = self.shares.holders.is_empty() && self.groups().is_empty();
-        if bucket.minted.is_none() || has_no_holders {
+        let is_refilled = bucket.minted.is_some();
+        if !is_refilled || has_no_holders {
             return 0;
         }
 
-        let groups_refill = self.rules.is_some() && self.refill_of(slot).is_fast_rolling();
+        let has_format_4 = self.rules.is_some();
+        let groups_refill = has_format_4 && self.refill_of(slot).is_fast_rolling();
         let mut delegated: Amount = 0;
-        for (lease, state) in self.bucket_leases(bucket) {
-            if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(state.session)) {
-                delegated = delegated.saturating_add(state.outstanding());
+        for (lease, record) in self.bucket_leases(bucket) {
+            if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(record.session)) {
+                delegated = delegated.saturating_add(record.outstanding());
             }
         }
         if groups_refill {
@@ -169,19 +183,20 @@ impl QuotaState {
         delegated
     }
 
-    /// Grants a share what it lacks, as far as that is free, and starts to collect the rest.
+    /// Grants a share what it lacks, as far as that is free, and recalls the rest from other holders.
     pub(super) fn grant_share(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) -> Verdict {
         let slot = self.leases[lease].bucket;
         let session = self.leases[lease].session;
         if self.budgets[&self.buckets[slot].budget].deleted {
             return Verdict::NotKept;
         }
-        if self.group_state().is_some() {
+        let is_regional = self.group_state().is_some();
+        if is_regional {
             self.mark_used(slot);
         }
 
         let all = self.allocate(slot);
-        let share = all.iter().find(|(holder, _)| *holder == lease).map(|(_, share)| *share);
+        let share = all.iter().find(|(other, _)| *other == lease).map(|(_, share)| *share);
         let share = share.unwrap_or_default();
         self.fill_share(lease, share);
 
@@ -189,13 +204,14 @@ impl QuotaState {
         if is_short {
             self.recall(slot, Some(session), notifications);
         }
-        if self.group_state().is_some() && (is_short || share.is_limited) {
-            self.mark_urgent(slot);
+        if is_regional && (is_short || share.is_limited) {
+            self.mark_urgent(slot); // Ask the global quota state for more at once.
         }
         Verdict::Share { size: share.size }
     }
 
-    /// Resizes the shares of groups, and prompts nodes whose shares must change to send an item.
+    /// Acts on the shares of a bucket that can grow or must shrink. A group is sent its new size. A node only learns
+    /// its size from a response, so it is notified to state its demand again.
     pub(super) fn rebalance_shares(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
         if !self.has_shares(slot) {
             return;
@@ -212,9 +228,9 @@ impl QuotaState {
                 self.fill_share(lease, share);
             } else if !holder.is_notified {
                 self.shares.holders.insert(lease, Holder { is_notified: true, ..holder });
-                let lease = self.lease_id(lease);
+                let id = self.lease_id(lease);
                 let reason = NotificationReason::Changed;
-                notifications.push(LeaseNotification { session, lease, reason });
+                notifications.push(LeaseNotification { session, lease: id, reason });
             }
         }
     }
@@ -256,6 +272,7 @@ impl QuotaState {
         let is_changed = holder.announced != share;
         holder.announced = share;
 
+        // A node learns the result from the response to its batch, but a group needs a notice.
         if !self.regions.is_group(self.leases[lease].session) {
             self.add_grant(lease, granted);
         } else if is_changed || granted > 0 {
@@ -266,22 +283,23 @@ impl QuotaState {
     /// The active holders of a bucket's shares, as (demand, lease).
     fn holders_of(&self, slot: u32) -> impl Iterator<Item = (ShareDemand, u32)> {
         let active =
-            self.bucket_leases(&self.buckets[slot]).filter(|(_, lease)| self.is_active(lease.session));
+            self.bucket_leases(&self.buckets[slot]).filter(|(_, record)| self.is_active(record.session));
         active.filter_map(|(lease, _)| Some((self.shares.holders.get(&lease)?.demand, lease)))
     }
 
-    /// The demands for a bucket, smallest per node first, each with its lease. Holders in the previous window that have
-    /// not asked for this one yet are included without a lease. Otherwise the first to ask would have to give their
-    /// part back.
+    /// The demands for a bucket, smallest per node first, each with its lease.
+    ///
+    /// In windows of one second, holders in the previous window that have not asked for this one yet are included
+    /// without a lease. Otherwise the first holder to ask would get their part, and would have to give it back.
     fn claimants(&self, slot: u32) -> Vec<(ShareDemand, Option<u32>)> {
         let mut all: Vec<_> = self.holders_of(slot).map(|(demand, lease)| (demand, Some(lease))).collect();
         let bucket = &self.buckets[slot];
         if !all.is_empty()
             && self.refill_of(slot) == Refill::EverySecond
             && let Some(previous) =
-                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(1_000)))
+                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(SECOND_MS)))
         {
-            let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, lease)| lease.session).collect();
+            let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, record)| record.session).collect();
             let expected = self
                 .holders_of(previous)
                 .filter(|(_, lease)| !present.contains(&self.leases[*lease].session));
@@ -306,10 +324,14 @@ impl QuotaState {
             .fold(0, Amount::saturating_add)
     }
 
-    /// Divides a bucket among the holders of its shares. A holder keeps a surplus until someone else needs it.
+    /// Divides a bucket among the holders of its shares, and returns each lease with its share. It changes nothing.
+    ///
+    /// Waiting requests are served from the pool first, and the holders divide the rest. For example, if 100 are left
+    /// and three nodes want 10, 60 and 80, they get 10, 45 and 45.
     fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
         let claimants = self.claimants(slot);
         let need = self.total_need(slot);
+        // What is withheld from a holder depends on its region. One holder stands in for all of them.
         let Some(any_lease) = claimants.iter().find_map(|(_, lease)| *lease) else { return Vec::new() };
         let pool = self.pool(slot, any_lease);
         let count = claimants.len() as u64;
@@ -317,10 +339,11 @@ impl QuotaState {
         // Max-min fairness: the smallest demand comes first, and leaves what it does not want to the others.
         let mut left = pool.saturating_sub(need);
         let mut nodes_left: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
-        let mut lacking = need;
-        let mut held = 0;
+        let mut still_to_grant = need;
+        let mut already_held = 0;
         let mut shares = Vec::with_capacity(claimants.len());
         for (ShareDemand { wanted, min, nodes }, lease) in claimants {
+            // Every remaining node is due an equal part. A share too small for one request is raised, or else is 0.
             let fair = Amount::try_from(u128::from(left) * u128::from(nodes) / nodes_left).unwrap_or(left);
             let useful = fair.max(min).min(wanted);
             let size = if useful <= left { useful } else { 0 };
@@ -328,55 +351,69 @@ impl QuotaState {
             nodes_left -= u128::from(nodes);
 
             let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
-            lacking = lacking.saturating_add(size.saturating_sub(outstanding));
-            held += outstanding;
+            still_to_grant = still_to_grant.saturating_add(size.saturating_sub(outstanding));
+            already_held += outstanding;
             if let Some(lease) = lease {
                 shares.push((lease, Share { size, is_limited: size < wanted }));
             }
         }
 
-        // Half of what nobody wants is spread evenly.
+        // Half of what nobody wants is spread evenly. The other half stays free for ordinary leases and new shares.
         let extra = left / (2 * count);
-        let is_contended = held > pool || lacking > self.grantable(slot, self.leases[any_lease].session);
+        // A holder keeps a surplus, unless the holders have too much in total or the free amount cannot serve the rest.
+        let grantable = self.grantable(slot, self.leases[any_lease].session);
+        let is_contended = already_held > pool || still_to_grant > grantable;
         for (lease, share) in &mut shares {
+            // Only a group has both a share and waiting requests. What was set aside for them is added to its share.
+            let for_waiting = self.need_of(*lease).min(pool);
             let kept = if is_contended { 0 } else { self.leases[*lease].outstanding() };
-            share.size = (share.size + extra + self.need_of(*lease).min(pool)).max(kept);
+            share.size = (share.size + extra + for_waiting).max(kept);
         }
         shares
     }
 
     /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
-    fn pool(&self, slot: u32, holder: u32) -> Amount {
+    /// Reserves are seen from the region that holds `any_lease`.
+    fn pool(&self, slot: u32, any_lease: u32) -> Amount {
         let bucket = &self.buckets[slot];
         let is_deleted = self.budgets[&bucket.budget].deleted;
         if is_deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() {
             return 0;
         }
 
+        // Leases can be recalled only from holders that still respond.
         let free = self.free(slot);
-        let leases = self.bucket_leases(bucket).filter(|(_, lease)| self.is_active(lease.session));
-        let active: i128 = leases.map(|(_, lease)| i128::from(lease.outstanding())).sum();
-        let withheld = self.withheld(slot, self.leases[holder].session);
+        let active = self.bucket_leases(bucket).filter(|(_, record)| self.is_active(record.session));
+        let recallable: i128 = active.map(|(_, record)| i128::from(record.outstanding())).sum();
+        let withheld = self.withheld(slot, self.leases[any_lease].session);
+        let unresponsive_advances = withheld.silent;
+
         let pool = match self.group_state() {
-            // A partitioned group has only what it holds and can refill.
+            // A partitioned group has only what it holds, and the spend that it can refill by itself.
             Some(group_state) if group_state.is_partitioned(self.now) => {
-                free + active + i128::from(self.unrefilled(slot))
+                free + recallable + i128::from(self.unrefilled(slot))
             }
-            // A connected group has its share of the global bucket, and can get more unless that is limited.
+            // A connected group divides its own share of the global bucket.
             Some(_) => match self.shares.borrowed(slot).unwrap_or_default() {
+                // The group has asked for more than it got, so this is all there is.
                 Share { size, is_limited: true } => i128::from(size),
+                // The group can ask for more, so it counts on getting all that its nodes want and wait for.
                 Share { size, is_limited: false } => {
                     let wanted = self.total_demand(slot).unwrap_or_default().wanted;
                     i128::from(size.max(wanted.saturating_add(self.total_need(slot))))
                 }
             },
+            // In a global rolling bucket that is not overdrawn, all spend will be refilled. The whole capacity counts,
+            // except for what unresponsive holders have.
             None if self.is_rolling(slot) && free >= 0 => {
-                let silent = i128::from(bucket.outstanding) - active + withheld.silent;
-                i128::from(base_capacity(self.rule_of(slot))) - silent
+                let unresponsive_leases = i128::from(bucket.outstanding) - recallable;
+                i128::from(base_capacity(self.rule_of(slot))) - (unresponsive_leases + unresponsive_advances)
             }
-            None => free + active - withheld.silent - withheld.reserved_unspent,
+            // In any other global bucket, only the unspent amount counts, without the reserves of other regions.
+            None => free + recallable - unresponsive_advances - withheld.reserved_unspent,
         };
-        // A credit must not raise the rate, as it would if a holder refilled it.
+        // An operator's credit can lift a bucket above its capacity. Shares do not get that part, because a holder that
+        // refilled it would exceed the rate.
         Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(slot)))
     }
 }

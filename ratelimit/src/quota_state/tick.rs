@@ -49,7 +49,8 @@ impl QuotaState {
     }
 
     /// Closes the bucket of a per-session budget if no node has leased it since its check was scheduled, and no job
-    /// will settle into it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
+    /// will settle into it. Its debt ends with it. Returns whether it was closed. `with_jobs` caches the buckets that
+    /// jobs have reserved from.
     fn close_if_idle(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
         let bucket = &self.buckets[slot];
         let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
@@ -57,6 +58,7 @@ impl QuotaState {
             let parts = self.jobs.open.values().flat_map(|job| &job.parts);
             parts.filter_map(|part| self.find(&part.bucket, part.start)).collect()
         };
+        // Rolling buckets, ended windows and the buckets of a regional group are left to `close_if_over`.
         let is_idle = is_session
             && bucket.minted.is_none()
             && self.now < bucket.window.end

@@ -152,6 +152,7 @@ impl QuotaState {
 
     fn build_view(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
         let rule = self.rule_of(slot);
+        // What regional groups hold but have not leased to a node is shown as free, not as outstanding.
         let in_groups = self.left_in_groups(slot);
         BucketView {
             name: bucket.name(),

@@ -5,6 +5,9 @@
 //!  0 ──────── received ── ahead ──┬── lead ──▶ reserved      an extension is requested before the reservation runs out
 //!                                 └ the response is truncated here if no extension was granted
 //! ```
+//!
+//! The *lead* is how early an extension is requested, as a time of streaming. It halves with each refusal and doubles
+//! with each grant.
 
 use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
@@ -178,7 +181,7 @@ impl Growth {
     /// Records that the reservation was extended to `to` tokens.
     pub fn grown(&mut self, to: u64) {
         self.is_pending = false;
-        self.lead_ms = (2 * self.lead_ms + 1).min(self.full_lead_ms);
+        self.lead_ms = (2 * self.lead_ms + 1).min(self.full_lead_ms); // The 1 lets a lead of 0 recover.
         self.reserved = self.reserved.max(to);
     }
 

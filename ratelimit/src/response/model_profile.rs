@@ -119,6 +119,7 @@ impl ModelProfile {
         if ms >= MIN_TIMED_MS {
             self.last_timed_ms.store(ms, Ordering::Relaxed);
         }
+        // A short response gives only a lower bound, so it may raise the rate but not lower it.
         if ms >= MIN_TIMED_MS || rate > self.rate() {
             update_max(&self.rate, rate);
         }
@@ -183,6 +184,7 @@ impl ModelProfile {
     /// is `default_permille` thousandths.
     pub fn calibrate_input(&self, estimated: u64, default_permille: u64) -> u64 {
         match load_nonzero(&self.input_ratio) {
+            // The same estimate as last time suggests the same request, so the ratio applies even if it is below 1.
             Some(ratio) if self.last_estimate.load(Ordering::Relaxed) == estimated => {
                 estimated.saturating_mul(ratio).div_ceil(1_024)
             }
@@ -213,6 +215,7 @@ fn bin_index(tokens: u64) -> usize {
     if tokens < EXACT_BINS {
         return usize::try_from(tokens).unwrap_or(0);
     }
+    // The two bits after the leading one select the quarter of the doubling.
     let doublings = tokens.ilog2();
     let quarter = (tokens >> (doublings - 2)) & 3;
     let bin = u64::from(doublings - EXACT_BINS.ilog2()) * 4 + quarter + EXACT_BINS;
@@ -227,6 +230,7 @@ fn bin_max(bin: usize) -> u64 {
     }
     let doublings = (bin - EXACT_BINS) / 4 + u64::from(EXACT_BINS.ilog2());
     let quarter = (bin - EXACT_BINS) % 4;
+    // A doubling runs from 4 to 8 quarters of its start, so the next bin begins at `4 + quarter + 1` of them.
     ((5 + quarter) << (doublings - 2)) - 1
 }
 

@@ -18,7 +18,7 @@ const MIN_HORIZON_MS: u64 = 250;
 const MAX_HORIZON_MS: u64 = 10_000;
 /// A grant arrives within this many round trips.
 const ROUND_TRIPS: u64 = 4;
-/// Cost model: one batch item costs as much as holding a typical request's amount for this long.
+/// Cost model: one request to the leader for a lease costs as much as holding a typical request's amount for this long.
 const ITEM_COST_MS: u64 = 500;
 /// Fixed-point scale of rates, because many local buckets spend less than one unit per second.
 const RATE_SCALE: u128 = 1 << 16;
@@ -89,7 +89,8 @@ impl Demand {
     /// How long a lease should last.
     pub(super) fn horizon_ms(&self, sizing: Sizing) -> u64 {
         let trips = ROUND_TRIPS.saturating_mul(sizing.round_trip_ms);
-        // Economic order quantity: T = sqrt(2c/(h*r)), where r is requests per second.
+        // The economic order quantity balances the cost of asking for a lease against the cost of holding an unused
+        // amount: T = sqrt(2 * `ITEM_COST_MS` / r), where r is the request rate. `order` is T squared.
         let typical = u128::from(sizing.typical.max(1));
         let order = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * RATE_SCALE).checked_div(self.rate);
         let order_ms = order.and_then(|order| u64::try_from(order.isqrt()).ok());
@@ -116,6 +117,7 @@ fn decay_weight(passed_ms: u64) -> u128 {
 
 /// The weighted average of two values. `weight` is that of `old`, scaled by 2^16.
 fn blend(old: u128, new: u128, weight: u128) -> u128 {
+    // The cap keeps the weighted sum from overflowing.
     let max = u128::MAX >> 18;
     (old.min(max) * weight + new.min(max) * ((1 << 16) - weight)) >> 16
 }

@@ -112,6 +112,7 @@ impl Denials {
             };
             !is_contradicted && now < old.expires_at
         });
+        // Evict from the middle, because the smallest and the largest needs answer the most queries.
         if self.needs.len() >= MAX_DENIALS {
             self.needs.remove(MAX_DENIALS / 2);
         }

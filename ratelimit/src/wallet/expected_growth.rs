@@ -2,6 +2,8 @@
 //!
 //! A provider keeps generating while the cluster stalls, so a stream cannot wait for a lease. The amount is leased but
 //! not reserved: other requests may use it, and the leader recalls it if another node needs it.
+//!
+//! The *reporter* is the part of the wallet that talks to the leader.
 
 use std::sync::Arc;
 // These values never decide whether an amount may be spent, so the model checker need not track them.
@@ -93,7 +95,8 @@ impl StreamDemand {
         self.obtainable.store(amount, Ordering::Relaxed);
     }
 
-    /// Records that the leader granted `more` in response to a request for `want`.
+    /// Records that the leader granted `more` in response to a request for `want`. A partial grant shows what it can
+    /// spare. After a full grant, twice as much is assumed.
     pub(super) fn record_grant(&self, more: Amount, want: Amount) {
         if more < want {
             self.set_obtainable(more);

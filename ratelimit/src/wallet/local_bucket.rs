@@ -1,5 +1,8 @@
 //! A local bucket: a node's current lease on one bucket, and the leader's cached denials for that bucket. The lease is
 //! replaced when the window ends. Callers keep a consumer's local buckets, so that a request needs no lookup.
+//!
+//! The *reporter* is the part of the wallet that talks to the leader. An *allowance* is what a budget that is not
+//! strict lets a node spend without a lease.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 

@@ -1,5 +1,8 @@
 //! A request's reservation across all its budgets. It is taken atomically and ends exactly once. It is released on
 //! drop, so no code path can leak one.
+//!
+//! A reservation has one *part* per budget. A *portion* is what a part has taken from one lease. The *allowance* is
+//! what a budget that is not strict lets a node spend without a lease.
 
 use std::mem;
 use std::sync::Arc;
@@ -142,6 +145,7 @@ pub(super) fn reserve(
             }
         }
     }
+    // The index of any local bucket serves to spread reservations over the locks of the shared state.
     let id = shared.begin(portions.last().map_or(0, |portion| portion.handle.index));
     let own = if portions.is_empty() { Some(Arc::clone(shared)) } else { None };
     Ok(WalletReservation { id, parts: parts.len(), portions, shared: own })

@@ -1,6 +1,8 @@
 //! State that reservations update without locking the reporter: the rows of finished requests, the lists of changed
 //! local buckets, and the draining flag. The rows are split into stripes, each with its own lock. A stripe is the only
 //! data here that every request writes.
+//!
+//! The reporter is the part of the wallet that talks to the leader. A row is a usage total for the ledger.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -78,7 +80,8 @@ impl SharedState {
         }
     }
 
-    /// Allocates a unique reservation ID. `hint` spreads the reservations of different local buckets over the stripes.
+    /// Allocates a unique reservation ID. `hint` is any number that differs between local buckets, and selects the
+    /// stripe. The ID modulo `STRIPES` is that stripe.
     pub(super) fn begin(&self, hint: u32) -> u64 {
         let stripe = u64::from(hint) % STRIPES;
         let count = self.stripe(stripe).started.fetch_add(1, Ordering::Relaxed);

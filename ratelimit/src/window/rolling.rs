@@ -2,6 +2,8 @@
 //!
 //! The arithmetic is exact. Fractions of a unit are carried as a remainder, so the result does not depend on how often
 //! the bucket is refilled. The remainder is independent of the limit and survives a change of the limit.
+//!
+//! To *mint* is to refill: to add to the total that the bucket has ever allowed.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,8 @@
 //! One node's queue for one provider limit: requests and observations go in, admissions and draws come out.
+//!
+//! A request is charged to the node's balance on each meter (a per-minute limit, such as tokens) when it is admitted.
+//! Charges are times: how long the provider's limit takes to refill the amount. A negative balance is a debt, which
+//! *draws* on the node's leases repay. A *slot* is the right to run one request. `capacity` defines the other terms.
 
 mod order;
 mod status;
@@ -75,14 +79,18 @@ pub struct Queue {
     settings: Arc<Settings>,
     lines: Lines,
     balances: [Balance; Meter::ALL.len()],
+    /// The tokens that each flow has recently received.
     service: Service,
+    /// The tokens that this node has admitted within the last minute.
     volume: Volume,
     provider: Provider,
     peers: Peers,
     unreachable: Unreachable,
+    /// The average usage of recent requests, from which charges are predicted.
     typical: Typical,
     /// The last failure to admit a request. It outlasts the request, because requests that spill over never wait.
     blocked: Option<Blocked>,
+    /// The last time that a request was allowed extra debt because it passed a lower priority.
     outranking: Option<Outranking>,
     /// The rank of the large requests whose debt is being repaid.
     debtor: Option<Rank>,
@@ -202,6 +210,7 @@ impl Queue {
             events.push(Event::Evict(ticket));
         }
 
+        // Repay the debts. The meter that blocks the queue also draws for the requests that wait.
         let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
         let backlog_ms = self.lines.iter().map(|(.., line)| line.cost_ms).sum();
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
@@ -252,6 +261,7 @@ impl Queue {
             self.charge(correction);
         }
 
+        // Correct the flow's service and the node's volume too. A rejected request has served nobody.
         let served = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
         let extra_tokens = served - charged[Meter::Tokens as usize];
         let extra_ms = self.longest_ms(counted) - self.longest_ms(charged);
@@ -277,6 +287,7 @@ impl Queue {
     /// Records that the provider has refused a request for its rate limit. Finish the request first.
     pub fn record_throttle(&mut self, retry_after_ms: Option<u64>, now: NodeTime) {
         self.advance(now);
+        // The tokens that the provider has accepted are known only if no part of the cluster is cut off.
         let is_partial =
             self.peers.has_lost_one(now) || self.balances.iter().any(|balance| balance.is_unreachable);
         let accepted = if is_partial {
@@ -334,6 +345,8 @@ impl Queue {
         let charged = self.predict(&request);
         let tokens = charged[Meter::Tokens as usize];
         let reserved_tokens = (request.counting.reserves(request.size) - tokens).max(0.0);
+        // Nodes that have stopped reporting keep a fraction of the limit. Charging more leaves it to them: to leave
+        // half, every request costs double.
         let left_to_unreachable = self.unreachable.reserved(&request, &self.service, &self.settings);
         let markup = 1.0 / (1.0 - left_to_unreachable);
 

@@ -1,4 +1,12 @@
 //! Decides which request is next, and whether it may go now.
+//!
+//! A request's *rank* orders it: a *starved* class, which has less than its minimum share, goes first, then the higher
+//! priority, then the flow with the least *service* (recent tokens).
+//!
+//! A node admits requests before it has paid for them from its leases. The unpaid cost is its *debt*, measured as the
+//! time in which the provider's limit refills it. The *overdraft* is the debt up to which a request is still admitted.
+//! A request that ranks ahead of waiting ones gets a larger overdraft, so it passes while they wait. A *slot* is the
+//! right to run one request where concurrency is limited.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,7 +22,8 @@ use crate::time::NodeTime;
 const OVERDRAFT_MS: f64 = 200.0;
 /// The full overdraft on a token meter, unless half the burst is more. A request that outranks waiting ones gets it.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
-/// A priority that goes on to build up a backlog repays its overdraft with this part of the rate, and keeps the rest.
+/// After a priority has used the full overdraft, its extra overdraft shrinks by this many milliseconds per millisecond.
+/// The priority thus repays it with this part of the provider's rate, and keeps the rest.
 const REPAYMENT: f64 = 0.25;
 /// A node whose debt exceeds the ordinary overdraft by this much is repaid before others admit their backlog.
 const OVERDRAWN_MS: f64 = 500.0;
@@ -204,7 +213,8 @@ impl Queue {
         least_service(all, priority)
     }
 
-    /// Lifts the flows that have just begun to wait, which could not know about the flows of other nodes.
+    /// Raises the service counters of flows that have just begun to wait (see `Service::lift`). When they began, this
+    /// node did not know yet which flows wait on other nodes.
     pub(super) fn lift_new_lines(&mut self) {
         let others: Vec<Rank> = self.peer_firsts().chain(self.peer_lasts()).collect();
         for (priority, flow, line) in self.lines.iter() {
@@ -255,6 +265,7 @@ impl Queue {
             }
         }
 
+        // Some providers set tokens aside for running requests. A request that ranks ahead may exceed the cap by half.
         let has_extra_overdraft = self.extra_overdraft_ms(Meter::Tokens, rank, fraction) > 0.0;
         let max_reserved = if has_extra_overdraft { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
         if self.reserved_ms() > max_reserved * real(MINUTE_MS) {
@@ -272,7 +283,8 @@ impl Queue {
         None
     }
 
-    /// The fraction of the full overdraft that the request's rank earns it.
+    /// The fraction of the full overdraft that the request's rank earns it: all of it for passing a lower priority, and
+    /// half for a starved class or for a clear lead in service.
     fn overdraft_fraction(&self, candidate: Candidate) -> f64 {
         if self.outranks(candidate) {
             1.0
@@ -311,7 +323,8 @@ impl Queue {
         self.cost_ms(Meter::Tokens, elsewhere + self.reserved_tokens)
     }
 
-    /// Whether a request on another node goes first. A request of a starved class never waits for one.
+    /// Whether a request on another node goes first: it is clearly ahead, or its class is starved and this request is
+    /// part of a backlog. A request of a starved class never waits for one.
     fn is_behind_peer(&self, Candidate { rank, is_backlog, .. }: Candidate) -> bool {
         if rank.is_starved {
             return false;

@@ -1,4 +1,8 @@
 //! Describes a queue for refusals, logs and operators.
+//!
+//! Costs and debts are times: how long the provider's limit takes to refill what waiting requests will use, and what
+//! admitted requests have not paid for yet. A slot is the right to run one request. A flow is the requests of one class
+//! and owner.
 
 use std::collections::BTreeMap;
 

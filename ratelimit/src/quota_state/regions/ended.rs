@@ -63,7 +63,8 @@ impl QuotaState {
             return Err(Rejected::invalid("group", "a group that has ended"));
         }
         if !self.ended_groups.contains_key(&group) && !sessions.is_empty() {
-            self.record_ended(group, u64::MAX, Vec::new()); // The group closed, so its log has no rows left.
+            // The group closed normally, so its log has no rows left. `u64::MAX` marks all its reports as applied.
+            self.record_ended(group, u64::MAX, Vec::new());
         }
         if let Some(ended) = self.ended_groups.get_mut(&group).filter(|ended| ended.listed_by.is_none()) {
             ended.listed_by = Some(by);

@@ -61,6 +61,7 @@ impl QuotaState {
             let eligible = own.iter().filter(|node| node.state != NodeState::Ineligible).count();
             let is_wanted = eligible >= VOTERS && allows_group(&own, SINGLE_REGION_MIN_NODES / 2);
             let remaining = nodes.iter().filter(|node| known.voters.contains(&node.id)).count();
+            // A group has no quorum while it is forming, or once half of its voters have left the cluster.
             let has_no_quorum = known.phase == Phase::Forming || 2 * remaining <= known.voters.len();
             if has_no_quorum && !self.is_active(group) {
                 commands.push(RegionCommand::GiveUp { group });
@@ -86,6 +87,7 @@ impl QuotaState {
     /// In a regional quota state, the nodes whose sessions should be given up: those that the cluster has forgotten
     /// and, so that a closing group can end, those that no longer respond. They report their rows when they return.
     pub fn nodes_to_forget(&self, is_forgotten: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
+        // Closing groups give up nodes only since data format 4, which sets `rules`.
         let is_closing =
             self.rules.is_some() && self.group_state().is_some_and(|group_state| group_state.is_closing);
         let nodes = self.sessions().map(|(_, node, ..)| node);

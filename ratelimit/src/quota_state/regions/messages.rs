@@ -1,5 +1,8 @@
 //! Messages between the global quota state and regional quota states. Since data format 3, the logs of both quota
 //! states store them. See `regions` for the terms.
+//!
+//! A group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it. Its *grant
+//! permit* is the deadline until which it may use advances. A *row* is a usage total for the ledger.
 
 use std::collections::BTreeMap;
 
@@ -185,7 +188,7 @@ pub(super) enum NoticeKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Advance {
     pub(super) amount: Amount,
-    /// The group's share of a rolling budget's limit.
+    /// The part of a rolling budget's limit at which the group refills while it is disconnected.
     pub(super) rate: Amount,
 }
 

@@ -1,4 +1,6 @@
 //! The cluster-wide settings of regional quota. Since data format 4.
+//!
+//! A group's *grant permit* is the deadline until which it may grant leases. Its reports to the leader renew it.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +19,8 @@ const RENEWAL_MS: u64 = 10 * 60_000;
 /// The settings of regional quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
-    /// The max time for which a partitioned region keeps serving. The min time is 14 % shorter.
+    /// The max time for which a partitioned region keeps serving. The min time is 14 % shorter, because a partition can
+    /// begin just before a renewal.
     pub partition_ms: u64,
 }
 
@@ -31,10 +34,12 @@ impl Rules {
     /// The valid values of `partition_ms`.
     pub const PARTITION_MS: RangeInclusive<u64> = 60_000..=7 * DAY_MS;
 
+    /// The length of a grant permit. It includes the margin by which a group stops early.
     pub(super) const fn grant_permit_ms(self) -> u64 {
         self.partition_ms + SKEW_MS
     }
 
+    /// The interval between renewals, which scales with `partition_ms`.
     pub(super) const fn renewal_ms(self) -> u64 {
         self.partition_ms * RENEWAL_MS / (GRANT_PERMIT_MS - SKEW_MS)
     }

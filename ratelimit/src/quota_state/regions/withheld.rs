@@ -1,4 +1,6 @@
 //! The part of a bucket's free amount that a session cannot be granted: advances and other regions' reserves.
+//!
+//! An advance is withheld until its group claims it, which turns it into a lease. `slot` is the index of a bucket.
 
 use super::messages::RegionReserves;
 use crate::budget::{BucketName, BudgetId};
@@ -96,7 +98,8 @@ impl QuotaState {
             }
         }
 
-        // A reserve is untaken as far as its region has not leased it, and unspent unless a silent holder has it.
+        // Of each reserve that is left, `untaken` is the part that its region has no lease or advance for. `unspent`
+        // also includes what the region could return, which is everything but the holdings of unresponsive sessions.
         let mut own_untaken = 0;
         let mut own_unspent = 0;
         for region in self.reserved(bucket.budget).into_iter().flat_map(RegionReserves::keys) {
@@ -121,7 +124,8 @@ impl QuotaState {
             }
         }
 
-        // Reserves created late in a window may exceed the remainder. Each region's own reserve then takes priority.
+        // Reserves created late in a window may exceed what is left. The requester's own reserve then takes priority,
+        // so other regions' reserves are capped at what remains after it.
         let free = self.free(slot) - all.silent;
         all.reserved = all.reserved.min(free - all.advanced - own_untaken).max(0);
         all.reserved_unspent =

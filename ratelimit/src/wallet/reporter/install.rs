@@ -1,4 +1,8 @@
 //! Applies the leader's response to one item: installs the lease in its local bucket, and acts on the verdict.
+//!
+//! An *item* is the entry for one lease in a batch to the leader. A local bucket always has a current *balance*, which
+//! has no lease until the first grant. Its *allowance* is what a budget that is not strict lets a node spend without a
+//! lease.
 
 use std::sync::Arc;
 
@@ -40,8 +44,9 @@ impl Clocks {
         self.now.plus(moment.since(self.at))
     }
 
-    /// The node time at which this node's own clock, which now shows `own`, reaches `moment`, but within the bounds
-    /// above. Between those bounds, a distant node would lose most of a one-second window.
+    /// The node time at which cluster time reaches `moment` according to this node's own clock, which now shows `own`.
+    /// The result stays between `earliest` and `latest`. With only those bounds, a distant node would lose most of a
+    /// one-second window.
     fn likeliest(self, moment: Timestamp, own: Timestamp) -> NodeTime {
         let at = NodeTime((self.now.0 + moment.0).saturating_sub(own.0));
         at.max(self.earliest(moment)).min(self.latest(moment))
@@ -66,6 +71,7 @@ impl LocalBucketState {
                     self.set_share_size(lease, size, item.target.wanted());
                 }
             }
+            // The local bucket is about to ask for a share, so it needs neither a retry nor a cached denial.
             Verdict::Wait | Verdict::Held if self.note_contention(now) => {}
             Verdict::Wait => self.retry_at = now.plus(MIN_RETRY_MS.max(2 * round_trip_ms)),
             Verdict::Held => self.deny(context, Denied::Contended, now.plus(CONTENDED_TTL_MS), now),
@@ -100,6 +106,7 @@ impl LocalBucketState {
         if let Some(share) = &mut tracked.share {
             share.refilled -= item.target.refilled();
         }
+        // An item that wants no share has told the leader that the lease is an ordinary one.
         if item.target.wanted() == 0 {
             tracked.share = None;
         }
@@ -140,9 +147,11 @@ impl LocalBucketState {
         tracked.window = Some(window);
         let more = tracked.install(granted, covered);
         let balance = &tracked.handle.balance;
-        // No request waits for a shadow budget, so it is never scarce.
+        // An unlimited allowance means a shadow budget. No request waits for it, so it is never scarce.
         balance.set_scarce(scarce && self.local_bucket.terms().allowance() != MAX_AMOUNT);
 
+        // Convert the window to node time. An ordinary lease gets the period that is certainly within the window. A
+        // share goes by this node's own clock, which loses less of a short window.
         let (from, mut until) = match own_time {
             _ if window.end == Timestamp::NEVER => (clocks.latest(window.start), NodeTime(u64::MAX)),
             Some(own) => (clocks.likeliest(window.start, own), clocks.likeliest(window.end, own)),
@@ -211,6 +220,7 @@ impl LocalBucketState {
         self.leases.len() - 1
     }
 
+    /// Records that the current lease has grown by `more`, which may be 0.
     fn on_grant(&mut self, context: ItemContext, more: Amount, now: NodeTime) {
         self.granted(more, context.request.map_or(0, |request| request.want));
         let Some(request) = context.request else { return };
@@ -278,6 +288,7 @@ impl LocalBucketState {
         }
     }
 
+    /// Caches a denial for requests of every size. A denied need of 0 covers all larger ones.
     fn deny_all(&self, expires_at: NodeTime, now: NodeTime) {
         self.local_bucket.deny(DenialQuery { amount: 0, need: 0 }, Denied::NoBucket, expires_at, now);
     }

@@ -2,6 +2,8 @@
 //!
 //! Spend from a rolling share stays outstanding at the quota state until the node has refilled it. The node then
 //! reports the spend and the refill together, so the quota state always counts the share's whole capacity as leased.
+//!
+//! An *item* is the entry for one lease in a batch to the leader.
 
 use super::tracked::TrackedLease;
 use crate::time::{NodeTime, Timestamp};
@@ -21,7 +23,7 @@ pub(super) struct LeaseShare {
     pub(super) size: Option<Amount>,
     /// The amount that was refilled and is not yet reported.
     pub(super) refilled: Amount,
-    /// The spend that was refilled or is left to the leader.
+    /// The spend that may be reported as settled: this node has refilled it, or has left its refill to the leader.
     reportable: Amount,
     /// The spend that was waiting to be refilled at the time in `minted`.
     deficit: Amount,
@@ -58,7 +60,8 @@ impl TrackedLease {
         self.share.as_ref().is_some_and(|share| share.wanted > 0)
     }
 
-    /// The part of the bucket that the lease occupies.
+    /// The part of the bucket that the lease occupies: what is available or reserved, and the spend that awaits a
+    /// refill.
     pub(super) fn capacity(&self) -> Amount {
         let parts = self.handle.balance.lease.parts();
         (parts.granted - parts.withdrawn).saturating_sub(self.totals().settled)

@@ -57,6 +57,7 @@ impl LocalBucketState {
         let need = amount.saturating_sub(sizing.avail);
         let is_need_due = need > 0 && now >= self.retry_at;
 
+        // A provider's capacity is leased only as it is needed, because an idle lease would keep it from refilling.
         if terms.refill == Refill::Paced {
             return is_need_due.then_some(LeaseRequest { want: need, need, amount });
         }
@@ -107,6 +108,7 @@ impl LocalBucketState {
     /// The amount to add to the lease.
     fn want(&self, sizing: Sizing, now: NodeTime) -> Amount {
         let for_requests = self.want_for_requests(sizing);
+        // Streams get an amount in advance only while no other node is short of this bucket.
         let is_contended = now < self.recalled_until || self.local_bucket.has_denials(now);
         if is_contended {
             return for_requests;
@@ -143,7 +145,8 @@ impl LocalBucketState {
         self.demand.want(sizing).max(sizing.typical).max(self.local_bucket.wanted_for_streams())
     }
 
-    /// The unreserved balance that a lease of a slow bucket should have.
+    /// The unreserved balance that a lease of a slow bucket should have: the largest of a minimum, the spend during an
+    /// election, and the reservations that are expected.
     fn target_balance(&self, sizing: Sizing) -> Amount {
         let recent_spend = self.spend.expected_in_ms(COVERED_SPEND_MS);
         let for_election = recent_spend.min(self.local_bucket.limit() / PRECAUTION_DIVISOR);
@@ -151,6 +154,7 @@ impl LocalBucketState {
         // Where many requests run at once, their number fluctuates. A single request gives no reason to expect another.
         let held = self.current().handle.balance.lease.parts().held().unwrap_or(0);
         let for_concurrency = held.saturating_sub(sizing.typical) / 4;
+        // Reservations are far larger than spend, so they count only as far as spend or concurrency justifies them.
         let expected = self.demand.want(Sizing { avail: 0, backlog: 0, ..sizing });
         let for_reservations = expected.min(recent_spend.max(for_concurrency));
 
@@ -167,11 +171,13 @@ impl LocalBucketState {
     /// lease.
     fn distant_floor(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
+        // The wallet has the cluster time only if it may use shares, which it does if the cluster spans regions.
         let is_distant = handle.shared.cluster_time(now).is_some();
         if is_distant { handle.balance.typical().max(1) } else { 0 }
     }
 
-    /// The balance below which a lease never shrinks.
+    /// The balance below which a lease never shrinks: enough for the next few requests, and for one whole reservation
+    /// if that is negligible compared with the limit.
     fn min_kept(&self, now: NodeTime) -> Amount {
         let for_target = self.min_target_balance().saturating_mul(KEPT_TARGETS);
         let reservation = self.current().handle.balance.typical();

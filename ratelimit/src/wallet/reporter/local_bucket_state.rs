@@ -1,4 +1,5 @@
-//! The reporter's state for one local bucket: its leases, waiters and spend rate. It sends nothing itself.
+//! The state that the reporter, which talks to the leader, keeps for one local bucket: its leases, waiters and spend
+//! rate. A *balance* holds a lease and an *allowance*, which is what the node may spend without a lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ const MAX_SESSION_LEASE_MS: u64 = 30_000;
 /// A lease that is unused for this many horizons needs no successor in the next window.
 const UNUSED_HORIZONS: u64 = 2;
 
-/// The amounts to request from the leader.
+/// The amounts to request from the leader: `need` unblocks a waiting request, and `want` also covers expected ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaseRequest {
     pub(super) want: Amount,

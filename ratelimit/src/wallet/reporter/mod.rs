@@ -1,5 +1,8 @@
 //! The reporter: the part of the wallet that talks to the leader. It has one owner and at most one batch in flight. A
 //! request that the current lease can pay for never reaches this code.
+//!
+//! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`. An *item* is the
+//! entry for one lease in a batch to the leader. A *row* is a usage total for the ledger.
 
 mod install;
 mod lease_share;
@@ -55,7 +58,7 @@ pub(super) struct Reporter {
     /// Local buckets whose spend is too small to report yet, each listed once. They are checked again at `minor_at`.
     minor: Vec<u32>,
     minor_at: NodeTime,
-    /// Local buckets whose idle leases the next report returns.
+    /// Local buckets whose idle leases, or the unneeded parts of their leases, the next report returns.
     released: BTreeSet<u32>,
     report_at: NodeTime,
     report_soon_at: NodeTime,
@@ -71,6 +74,7 @@ pub(super) struct Reporter {
     /// Leases with a `Changed` notification since the in-flight batch was built. The leader sends at most one such
     /// notification per denial.
     changed: BTreeSet<LeaseId>,
+    /// The max items per batch. It is halved whenever the leader refuses a batch as too large.
     max_items: usize,
     round_trip_ms: u64,
     /// The cluster time of the last applied batch.
@@ -78,9 +82,12 @@ pub(super) struct Reporter {
     /// The leader no longer knows the session.
     is_lost: bool,
     pub(super) heartbeats: Heartbeats,
+    /// The waiting requests, by ticket.
     waiters: BTreeMap<u64, Waiter>,
+    /// The deadline and ticket of each waiting request.
     deadlines: BTreeSet<(NodeTime, u64)>,
     next_ticket: u64,
+    /// The next timer event and the index of each entry that has one.
     timers: BTreeSet<(NodeTime, u32)>,
     /// Indexes into `entries`, by lease.
     leases: BTreeMap<LeaseId, u32>,
@@ -194,6 +201,7 @@ impl Reporter {
             // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses
             // it.
             let in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
+            // A reference count of 1 means that only this entry refers to the local bucket.
             if entry.is_evictable() && !in_flight && Arc::strong_count(&entry.local_bucket) == 1 {
                 let index = entry.local_bucket.index;
                 self.names.remove(entry.local_bucket.name());

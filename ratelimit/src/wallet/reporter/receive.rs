@@ -1,4 +1,7 @@
 //! Applies the leader's responses and notifications. Grants carry totals, so handling a response twice has no effect.
+//!
+//! An *item* is the entry for one lease in a batch to the leader. A *row* is a usage total for the ledger.
+//! `fault::planted` marks deliberate bugs for the simulator, and is always false in a release.
 
 use std::sync::Arc;
 
@@ -67,6 +70,7 @@ impl Reporter {
             self.requeue_rows(flight.batch.rows.clone());
         }
 
+        // After a long enough gap between batches, the leader has given up on this node ("fenced" it).
         let was_fenced = self.applied_at.is_some_and(|before| response.at.since(before) > FENCED_AFTER_MS);
         self.applied_at = Some(response.at);
         if was_fenced {
@@ -74,6 +78,7 @@ impl Reporter {
         }
 
         let valid_until = flight.sent_at.plus(self.settings.validity_ms);
+        // The validity never moves back. It is at least 1, because 0 means that the leader has never responded.
         self.shared.set_valid_until(valid_until.max(self.shared.valid_until()).max(NodeTime(1)));
         self.heartbeat_at = flight.sent_at.plus(self.settings.validity_ms / HEARTBEATS);
 
@@ -106,6 +111,7 @@ impl Reporter {
         let round_trip_ms = self.round_trip_ms;
         let validity_ms = self.settings.validity_ms;
         let shared = Arc::clone(&self.shared);
+        // The response is stale if a notification about its lease has overtaken it.
         let is_stale = matches!(response, ItemResponse::Lease(state) if self.changed.contains(&state.lease));
         let Some(entry) = self.entry(context.index) else { return };
         let window = entry.current().window;
@@ -136,6 +142,7 @@ impl Reporter {
                 let entry_is_sharing = entry.is_sharing();
                 let has_more = item.keep == Keep::Open && entry.has_unreported(context);
                 if let Some(tracked) = entry.find(state.lease) {
+                    // A notification for a share asks for another item. Marking the lease as recalled sends one.
                     let is_prompted = is_stale && entry.leases[tracked].is_share();
                     if state.recalled || is_prompted {
                         entry.leases[tracked].recalled = true;
@@ -200,7 +207,7 @@ impl Reporter {
             self.unsure_rows += flight.batch.rows.len() as u64;
         }
         self.is_lost = true;
-        self.shared.set_valid_until(NodeTime(1));
+        self.shared.set_valid_until(NodeTime(1)); // A time in the past, so the leases have expired.
         let shared = Arc::clone(&self.shared);
         for entry in self.entries.iter_mut().flatten() {
             entry.drop_all_leases(&shared);
@@ -223,7 +230,7 @@ impl Reporter {
         self.sequence = 0;
         self.applied_at = None;
         self.heartbeat_at = now;
-        self.shared.set_valid_until(NodeTime(0));
+        self.shared.set_valid_until(NodeTime(0)); // The new session has had no response yet.
         self.shared.set_urgent();
     }
 
@@ -240,6 +247,7 @@ impl Reporter {
         let Some(tracked) = entry.find(notification.lease) else { return };
         match notification.reason {
             NotificationReason::Recalled => entry.leases[tracked].recalled = true,
+            // The share's size must change, and the node learns it by sending an item, as after a recall.
             NotificationReason::Changed if entry.leases[tracked].is_share() => {
                 entry.leases[tracked].recalled = true;
             }

@@ -1,5 +1,8 @@
 //! Builds batches from the local buckets that have changed. One batch is in flight at a time, and it is resent until it
 //! gets a response.
+//!
+//! A batch has *items*, each with the totals and the request for one lease, and *rows* of usage for the ledger. `index`
+//! identifies a local bucket in the reporter.
 
 use std::mem;
 
@@ -85,7 +88,8 @@ impl Reporter {
         let rows = self.take_rows();
         let is_standby = self.heartbeats == Heartbeats::WithLeases && self.leases.is_empty();
         if is_standby && now >= self.shared.valid_until() {
-            // The silence is the wallet's own, so the next request must ask the leader and not assume that it is gone.
+            // The leases expired because this wallet sent no heartbeats. Go back to the state before the first
+            // response, so that the next request asks the leader instead of assuming that it is unreachable.
             self.shared.set_valid_until(NodeTime(0));
         }
         if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || is_standby) {
@@ -181,6 +185,7 @@ impl Reporter {
                 }
             }
         }
+        // Stop deferring one check early, so that spend is still reported within `report_minor_ms`.
         let minor_ms = self.settings.report_minor_ms - recheck_ms;
         for index in spent {
             let Some(entry) = self.entry(index) else { continue };
@@ -279,7 +284,7 @@ impl LocalBucketState {
             let Some(id) = tracked.id() else { continue };
             let Some(mut item) = update_item(tracked, request, closes, now) else { continue };
             if item.target.wanted() > 0 {
-                item.need = request_size;
+                item.need = request_size; // For a share, `need` is its smallest useful size.
             }
             draft.push(item, ItemContext { index, target: ItemTarget::Lease(id), request });
         }

@@ -4,6 +4,9 @@
 //!
 //! If the bucket is too small to give every node a share for one request, a share that waits for a rare request starves
 //! other nodes. Then only a node with about one request per refill keeps a share.
+//!
+//! There are two kinds of share. The node refills the share of a rolling bucket by itself. With `Refill::EverySecond`,
+//! it gets a separate share of each window in advance. An *item* is the entry for one lease in a batch to the leader.
 
 use std::collections::VecDeque;
 
@@ -120,7 +123,7 @@ impl LocalBucketState {
         self.share_demand().is_some_and(|demand| demand.refill != Refill::EverySecond)
     }
 
-    /// Records that a request has begun to wait.
+    /// Records that a request has begun to wait. A second wait soon after the first makes sharing due.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
         let busy_ms = match self.local_bucket.terms().refill.fast_fill_ms() {
             Some(fill_ms) if !self.is_divisible() => max_request_interval_ms(fill_ms).min(BUSY_MS),
@@ -133,7 +136,8 @@ impl LocalBucketState {
         *waited_at = Some(now);
     }
 
-    /// Records that others hold the rest of the bucket. Returns whether the local bucket will ask for a share instead.
+    /// Records that others hold the rest of the bucket, which makes sharing due at once in one-second windows. Returns
+    /// whether the local bucket will ask for a share instead of retrying.
     pub(super) fn note_contention(&mut self, now: NodeTime) -> bool {
         if self.local_bucket.terms().refill == Refill::EverySecond
             && let Sharing::Off { start_before, .. } = &mut self.sharing
@@ -159,6 +163,8 @@ impl LocalBucketState {
             <= self.bucket_capacity()
     }
 
+    /// Whether a share is possible: the budget is strict and refills within seconds, the first waiter fits into the
+    /// bucket, and the wallet has shares enabled (it then has the cluster time) and is not shutting down.
     fn can_share(&self, now: NodeTime) -> bool {
         let terms = self.local_bucket.terms();
         let shared = &self.current().handle.shared;
@@ -353,7 +359,8 @@ impl LocalBucketState {
 
         let RecentDemand { asked, elapsed_ms } = demand.record(taken.saturating_add(backlog), now);
         let time_for = |amount: Amount| amount.saturating_mul(demand.fill_ms) / share.size;
-        // A queue absorbs a burst, but under sustained overload it would only delay every request.
+        // `excess_ms` is how far the share has fallen behind the recent demand. A queue absorbs a burst, but under
+        // sustained overload it would only delay every request.
         let excess_ms = time_for(asked).saturating_sub(elapsed_ms);
         let is_overloaded = excess_ms > MAX_QUEUE_MS || (excess_ms > 0 && time_for(backlog) > MAX_QUEUE_MS);
         let wait_ms = time_for(backlog.saturating_add(amount));
@@ -411,7 +418,8 @@ impl DemandHistory {
         let for_rate = hundredths_per_fill(recent.asked, recent.elapsed_ms.max(1_000)) * 11 / 10;
         let for_backlog = hundredths_per_fill(backlog, CATCH_UP_MS);
 
-        // The rounding keeps one request per refill at a size of 1.
+        // Round up from 0.15, so that one request per refill, which is 1.1 with the margin, still needs a size of only
+        // 1.
         Amount::try_from((for_rate + for_backlog + 85) / 100).unwrap_or(MAX_AMOUNT)
     }
 
@@ -426,7 +434,8 @@ impl DemandHistory {
     }
 }
 
-/// The longest interval between requests at which they use most of a share for one request.
+/// The longest interval between requests at which they use most of a share for one request: a fifth more than the share
+/// takes to refill.
 const fn max_request_interval_ms(fill_ms: u64) -> u64 {
     fill_ms + fill_ms / 5 + 1
 }

@@ -11,6 +11,7 @@ impl Reporter {
     /// Runs the timers that are due, and returns the waits that have ended.
     pub(in crate::wallet) fn tick(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
+        // A share with new spend must start to refill, so its timer runs now.
         for index in self.shared.take_spent_shares() {
             self.set_timer(index, Some(now));
         }
@@ -35,11 +36,11 @@ impl Reporter {
         entry.sample_demand(now);
         let is_used = entry.is_used(now, round_trip_ms);
         let is_idle = entry.is_idle(now, round_trip_ms);
-        let is_owed = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
+        let must_report_unleased = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
 
         let mut is_urgent = entry.maintain_shares(now) || has_switched_lease || entry.has_surplus(now);
-        let mut can_wait = entry.check_for_unneeded(now, round_trip_ms);
-        if is_owed {
+        let mut has_amount_to_return = entry.check_for_unneeded(now, round_trip_ms);
+        if must_report_unleased {
             entry.owed_at = None; // Set again when the spend is reported.
             is_urgent = true;
         }
@@ -50,12 +51,12 @@ impl Reporter {
         }
         if is_idle && entry.can_release() {
             entry.release_lease(&shared);
-            can_wait = true; // Not urgent: the leader recalls a lease that another node needs.
+            has_amount_to_return = true; // Not urgent: the leader recalls a lease that another node needs.
         }
 
         if is_urgent {
             self.make_urgent(index);
-        } else if can_wait {
+        } else if has_amount_to_return {
             self.released.insert(index);
         }
         self.reschedule(index, now);

@@ -1,4 +1,7 @@
 //! One lease of this node, and the totals already reported for it.
+//!
+//! A node's *allowance* is what a budget that is not strict lets it spend without a lease. Such spend is *overrun*. The
+//! leader *covers* overrun by charging it to the bucket, and the node may then use that part of its allowance again.
 
 use std::sync::Arc;
 
@@ -84,6 +87,7 @@ impl TrackedLease {
             self.restored += restorable;
             balance.allowance.refill(restorable);
         }
+        // The leader's total does not include what a share has refilled and not reported yet.
         let unreported = self.share.as_ref().map_or(0, |share| share.refilled);
         balance.lease.grant(granted.min(MAX_AMOUNT) + unreported)
     }

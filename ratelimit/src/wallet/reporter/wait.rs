@@ -1,5 +1,8 @@
 //! Requests that wait for a lease, in a FIFO queue per local bucket. They are served under the reporter's lock, so that
 //! other requests cannot take their grants first.
+//!
+//! The reporter is the part of the wallet that talks to the leader, and `index` identifies a local bucket in it. A
+//! request has one *part* per budget.
 
 use smallvec::SmallVec;
 use std::sync::Arc;

@@ -1,6 +1,11 @@
 //! The regional group's side of regional quota (see `regions` for the terms). A regional quota state has ordinary
 //! sessions and leases, but its buckets hold what the global quota state has lent instead of the budget's limit.
 //! `notices` applies notices, `report` drafts reports, and `refuse` decides denials.
+//!
+//! The group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it. Its *grant
+//! permit* is the deadline until which it may use advances. A bucket's `minted.total` is all that the group has
+//! borrowed or refilled, less what it has returned. `slot` is the index of a bucket. `rules` is set once the cluster
+//! has data format 4.
 
 mod notices;
 mod refuse;
@@ -230,6 +235,8 @@ impl QuotaState {
         self.rules.is_some() && self.refill_of(slot).is_fast_rolling()
     }
 
+    /// Refills a bucket that fills within seconds. The group's part of it is what the group has not leased out, plus
+    /// the spend that it may refill. That part gets the same fraction of the rate as it is of the burst.
     fn refill_fast(&mut self, slot: u32) {
         let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(slot) };
         let capacity = headroom.saturating_add(self.unlent(slot));
@@ -265,15 +272,18 @@ impl QuotaState {
         self.group_state_mut().urgent.insert(slot);
     }
 
-    /// Marks a bucket as changed for the next report.
+    /// Marks a bucket as changed for the next report, and returns any surplus to the global quota state.
     pub(in crate::quota_state) fn mark_changed(&mut self, slot: u32) {
         let now = self.now;
+        // During a recall, pass on what nodes have returned.
         if let Some(Recalled { keep, .. }) = self.borrowed_mut(slot).recalled.filter(|one| now < one.until) {
             self.return_to_global(slot, self.unlent(slot), keep);
         }
+        // Keep no more than the group's share.
         if let Some(share) = self.shares.borrowed(slot) {
             self.return_to_global(slot, self.unlent(slot), share.size);
         }
+        // Report at once if the bucket runs low, unless the global quota state is known to have nothing to lend.
         if self.restock_amount(slot) > 0
             && self.current_availability(slot).is_none_or(|availability| availability.soon > 0)
         {

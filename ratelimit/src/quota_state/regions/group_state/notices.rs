@@ -1,4 +1,7 @@
 //! Applies the global quota state's messages (notices) to a regional quota state, once each and in order.
+//!
+//! A budget's *terms* are its definition and the group's advance. A bucket's `minted.total` is what the group has
+//! borrowed. `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
 
 use std::collections::BTreeSet;
 
@@ -24,6 +27,7 @@ impl QuotaState {
         batch: &Notices,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
+        // Only an empty quota state can become regional. One that has had budgets or sessions is the global one.
         if self.group_state().is_none() && (self.next_budget > 0 || self.next_session > 0) {
             return Err(Rejected::invalid("command", "a command for the global ledger"));
         }
@@ -31,6 +35,7 @@ impl QuotaState {
             return Ok(()); // Another leader already applied these notices.
         }
 
+        // The budgets whose terms change, and the buckets whose shares do. Both are handled after the last notice.
         let mut changed = BTreeSet::new();
         let mut resized = BTreeSet::new();
         for Notice(kind) in &batch.notices {
@@ -166,6 +171,7 @@ impl QuotaState {
             minted.total = minted.total.saturating_add(granted).saturating_add(covered);
         }
 
+        // A larger capacity, or an unresponsive holder that has come back, can change the answer to a denied request.
         let may_denials_be_stale = before.is_some_and(|before| {
             before.capacity < availability.capacity || before.silent > availability.silent
         });
@@ -190,12 +196,15 @@ impl QuotaState {
     ) {
         let now = self.now;
         let unlent = self.unlent(slot);
-        // A node that is down returns its lease much later, and the group must not lend that again. Its lease on a fast
-        // rolling bucket is forfeited instead.
+        // A recall of an owed amount has no deadline: a node that is down returns its lease much later, and the group
+        // must not lend that again. The exception is a bucket that fills within seconds, where such a lease is
+        // forfeited.
         let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(slot);
         let borrowed = self.borrowed_mut(slot);
         let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
         borrowed.quiet_until = now.plus(TOP_UP_MS);
+        // The more urgent the recall and the less the group uses the bucket, the more it returns: what exceeds an even
+        // split between the regions, half, or everything.
         let amount = match urgency {
             Urgency::None => 0,
             Urgency::Wanted { even } if is_in_use => unlent.saturating_sub(even),

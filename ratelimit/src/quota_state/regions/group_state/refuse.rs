@@ -40,15 +40,20 @@ impl QuotaState {
         let lacking = request.need.saturating_sub(self.unlent(slot));
         let is_partitioned = self.group_state_mut().is_partitioned(now);
         let verdict = match global {
+            // The request would not even fit into a full bucket.
             Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
                 Verdict::TooLarge { limit: capacity }
             }
+            // The bucket would lack the amount even if every holder in every region returned its part.
             Some(global) if local.missing > global.at_best => self.exhausted(slot, local, global),
+            // The group is cut off, but its own nodes hold enough, or it will refill enough.
             _ if is_partitioned && (local.missing == 0 || self.can_refill(slot, local.missing)) => {
                 Verdict::Held
             }
             _ if is_partitioned => Verdict::Unreachable,
+            // The amount exists, but is in use, so a recall would not bring enough.
             Some(global) if lacking > global.soon => Verdict::Held,
+            // The global quota state can probably lend it, or has not been asked recently.
             Some(_) | None => Verdict::Wait,
         };
 
@@ -71,6 +76,7 @@ impl QuotaState {
             }
             Window::Fixed(_) | Window::Lifetime => bucket.window.end,
         };
+        // If unresponsive ("silent") holders have enough, retry sooner, because they may come back.
         let may_return = missing <= local.silent.saturating_add(global.silent);
         Verdict::Exhausted { until: if may_return { until.min(now.plus(SILENT_RETRY_MS)) } else { until } }
     }

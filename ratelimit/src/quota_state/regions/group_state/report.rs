@@ -1,5 +1,8 @@
 //! Drafts a regional group's next report to the global quota state: bucket deltas, requests and rows. The report
 //! becomes part of the group's state before it is sent, so a new leader sends the same report.
+//!
+//! A *delta* is the change to one bucket since the last report. A bucket's first delta *claims* the advance that the
+//! group took, which turns it into a lease. `slot` is the index of a bucket.
 
 use std::mem::take;
 
@@ -77,6 +80,7 @@ impl QuotaState {
         let newly_forfeited = forfeited - own.forfeited;
         own.spent = total_spent;
         own.forfeited = forfeited;
+        // New spend is an overrun as far as it overdraws what the group has borrowed, and was not reported as one yet.
         let overrun = lacking.saturating_sub(own.owed).min(spent);
         own.owed += overrun;
         let delta = BucketDelta {
@@ -127,6 +131,7 @@ impl QuotaState {
             return BucketRequest::Share { demand, need };
         }
 
+        // Ask for what the denied requests lack: `need` serves all of them, and `min_need` the smallest.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let denied =
             self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
@@ -139,7 +144,9 @@ impl QuotaState {
         BucketRequest::More { want, need, min_need }
     }
 
-    /// An unleased bucket is closed once it holds a full advance. Otherwise another check is scheduled.
+    /// The request for a bucket that no node has a lease on. It is closed once it holds a full advance, because the
+    /// group takes a full advance when it opens the bucket again. Until then, the group asks for the rest with a
+    /// backoff.
     fn idle_request(&mut self, slot: u32) -> BucketRequest {
         let now = self.now;
         let unlent = self.unlent(slot);

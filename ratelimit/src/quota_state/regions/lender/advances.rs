@@ -1,5 +1,11 @@
 //! Sizes and renews advances: the amounts that regional groups may spend without asking the global quota state.
 //! Advances are changed in an order that never lets two quota states spend the same amount.
+//!
+//! An advance is *announced* when it is sent to the group, along with the budget's definition (together, the *terms*).
+//! It is *withheld* from all other holders until the group *claims* it, by reporting that it took it, or confirms a
+//! smaller one. A *grant permit* is the deadline until which a group may use its advances. To *mint* is to refill a
+//! rolling bucket. `id` is a group's session. `slot` is the index of a bucket. `rules` is set once the cluster has data
+//! format 4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,8 +66,8 @@ impl QuotaState {
         }
     }
 
-    /// Renews the grant permit and updates the advances of a group that has reported. Its demand has changed for
-    /// `outgrown`.
+    /// Renews the grant permit and updates the advances of a group that has reported. `outgrown` are the budgets for
+    /// which its spend now justifies another advance.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
         if let Some(rules) = self.rules {
             let demand = self.demand.entry(id).or_default();
@@ -92,11 +98,13 @@ impl QuotaState {
         let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
         let before = announced.map_or(self.groups()[&id].until, |(until, _)| until);
         let until = self.now.plus(rules.grant_permit_ms());
+        // Do nothing if the new deadline would be only slightly later than the last one.
         if before <= until && until.since(before) < rules.renewal_ms() {
             return;
         }
         let group = self.group_mut(id);
         group.until = group.until.max(until); // A shorter grant permit applies once the group has confirmed it.
+        // The advances now also apply to the windows that begin in the added time.
         self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
         self.group_mut(id).push_notice(NoticeKind::GrantPermit { until });
         let notice = self.groups()[&id].notice_count();
@@ -165,7 +173,8 @@ impl QuotaState {
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
             let announced = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
             if has_buckets && announced.is_none() && advance.is_some() {
-                // This lets the group open buckets that cannot fit the advance.
+                // The group does not know this budget yet. Send it without an advance first, so that the group can act
+                // on the recalls below and open the buckets that have no room for the advance.
                 self.send_terms(id, budget, Some(Advance::default()));
             }
             let has_budget_changed = self.group_mut(id).changed.remove(&budget);
@@ -186,6 +195,7 @@ impl QuotaState {
                 raised.insert(budget);
             }
             *announced = advance;
+            // A larger advance is withheld at once. A smaller one waits for `lower_withheld`.
             *withheld = Advance {
                 amount: withheld.amount.max(announced.amount),
                 rate: withheld.rate.max(announced.rate),
@@ -239,7 +249,8 @@ impl QuotaState {
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
         let rule = &self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
         let group = &self.groups()[&id];
-        // A group keeps a bucket open until it holds a full advance again, so an exhausted session would never expire.
+        // There is no advance on a budget that is not listed or not enforced. Nor is there one on a per-session budget:
+        // a group keeps a bucket open until it holds a full advance again, so an exhausted session would never expire.
         let takes_none =
             !rule.is_listed() || rule.enforcement == Enforcement::Shadow || rule.idle_ms().is_some();
         if takes_none || group.phase == Phase::Closing {
@@ -263,6 +274,8 @@ impl QuotaState {
             left_by_others.min(own_reserve + equal_share.clamp(min, max))
         };
 
+        // A disconnected group refills a rolling bucket at its part of the rate. A bucket that fills within seconds
+        // needs no such part, because its holders always refill it (see `shares`).
         let refill = Refill::of(rule);
         let has_rate =
             matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
@@ -301,7 +314,8 @@ impl QuotaState {
         }
     }
 
-    /// Refills rolling buckets at the old rate until `at`, and afterwards at the rate not ceded to disconnected groups.
+    /// Updates the part of each rate that is ceded (left) to disconnected groups. Rolling buckets are refilled at the
+    /// old rate until `at`, and afterwards at the rate that remains.
     pub(super) fn cede_rates(&mut self, at: Timestamp) {
         let is_changed = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
         let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_changed).collect();
@@ -315,6 +329,7 @@ impl QuotaState {
         self.derive_ceded();
     }
 
+    /// Recomputes the ceded rate of every budget from the groups.
     pub(in crate::quota_state) fn derive_ceded(&mut self) {
         let all: Vec<Amount> = self.budgets.keys().map(|budget| self.ceded(*budget)).collect();
         self.budgets.values_mut().zip(all).for_each(|(entry, ceded)| entry.ceded = ceded);

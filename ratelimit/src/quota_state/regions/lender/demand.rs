@@ -68,6 +68,7 @@ impl QuotaState {
             let peak = last.entry(self.buckets[self.leases[lease].bucket].budget).or_default();
             *peak = spent.max(*peak);
         }
+        // A peak halves with each period, unless the last period's spend was higher.
         demand.peaks.retain(|budget, peak| {
             *peak = last.get(budget).copied().unwrap_or(0).max(*peak / 2);
             *peak > 0

@@ -55,6 +55,8 @@ impl QuotaState {
 
         let state = self.groups()[&group].advances.get(&budget);
         let has_advance = state.is_some_and(|state| state.withheld != Advance::default());
+        // A group that has an advance may act on the old terms or the new ones, so only keys that are exempt in both
+        // are certain. Without an advance, it has nothing to take.
         let confirmed = if has_advance { &old.confirmed & &announced } else { announced.clone() };
         if !announced.is_empty() {
             self.exemptions.insert((group, budget), Exemption { announced, confirmed });

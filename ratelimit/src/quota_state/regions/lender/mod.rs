@@ -1,5 +1,9 @@
 //! The global quota state's side of regional quota (see `regions` for the terms): creates, closes and abandons regional
 //! groups. `advances` decides what each group may spend without asking, and `reports` applies the groups' reports.
+//!
+//! A group sends numbered *reports*, and receives numbered *notices*. Its *grant permit* is the deadline until which it
+//! may use its advances. It *claims* an advance by reporting that it took it. Until then, the advance is *withheld*
+//! from other holders.
 
 mod advances;
 mod demand;
@@ -145,7 +149,7 @@ impl QuotaState {
             Phase::Open => {
                 let group = self.group_mut(id);
                 group.phase = Phase::Closing;
-                group.regions = 0;
+                group.regions = 0; // Forces its advances to be recomputed.
                 group.push_notice(NoticeKind::Close);
             }
             Phase::Closing | Phase::Lost => {}
@@ -153,6 +157,7 @@ impl QuotaState {
         Ok(())
     }
 
+    /// Gives up a group that will never report again. Its leases count as spent, and its advances stay withheld.
     pub(super) fn abandon_group(&mut self, id: SessionId) -> Result<(), Rejected> {
         if self.live_group(id)?.phase == Phase::Forming {
             return self.close_group(id);
@@ -176,6 +181,7 @@ impl QuotaState {
         Ok(())
     }
 
+    /// Removes an abandoned group at an operator's request, which frees its advances.
     pub(super) fn release_group(
         &mut self,
         id: SessionId,
@@ -201,6 +207,8 @@ impl QuotaState {
             let mut advances = std::mem::take(&mut self.group_mut(id).advances);
             let until = self.group_mut(id).until;
             let before = advances.len();
+            // Keep an advance only while the current window is one in which the group could have spent it. A rolling
+            // bucket has refilled such spend.
             advances.retain(|budget, state| {
                 let window =
                     self.budgets.get(budget).filter(|entry| !entry.deleted).map(|entry| &entry.budget.window);
@@ -213,6 +221,7 @@ impl QuotaState {
                 self.remove_group(id);
                 continue;
             }
+            // End the empty leases that recorded the claims of the advances that were just freed.
             if advances.len() < before {
                 let is_over =
                     |lease: &u32| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);

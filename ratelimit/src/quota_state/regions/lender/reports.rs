@@ -1,5 +1,9 @@
 //! Applies a regional group's report to the global quota state and serves the requests in it. An amount that a group is
 //! waiting for is sent as soon as it is available, without another request.
+//!
+//! A report has one *delta* per changed bucket. A bucket's first delta *claims* the group's advance, which turns it
+//! into a lease. A holder is *silent* if it has stopped responding. `id` is a group's session, and `lease` is the index
+//! of a lease. `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
 
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +60,7 @@ impl QuotaState {
         if report.sequence <= group.reports {
             return Ok(());
         }
+        // The report must be the next one, and can only confirm notices that were sent.
         if report.sequence != group.reports + 1
             || !(group.confirmed..=group.notice_count()).contains(&report.notices_applied)
         {
@@ -136,11 +141,13 @@ impl QuotaState {
             BucketRequest::Close => self.end_lease(lease),
             BucketRequest::TopUp(amount) if amount <= unneeded => self.lend(lease, amount),
             BucketRequest::More { want, need, min_need } => {
+                // `even` is each competitor's part of all that no node has leased. The group is restocked up to that,
+                // but its waiting requests may take everything that is free.
                 let unlent = free.saturating_add(Amount::try_from(self.left_in_groups(slot)).unwrap_or(0));
                 let even = unlent / self.competitors(lease);
-                let share = even.saturating_sub(delta.idle);
-                let granted =
-                    if free < min_need { 0 } else { want.min(share).min(unneeded).max(need).min(free) };
+                let below_even = even.saturating_sub(delta.idle);
+                let restock = want.min(below_even).min(unneeded);
+                let granted = if free < min_need { 0 } else { restock.max(need).min(free) };
                 let waits = (granted < min_need).then_some(WaitingNeed { smallest: min_need, total: need });
                 self.group_mut(id).leases.entry(lease).or_default().waits = waits;
                 self.lend(lease, granted);
@@ -150,10 +157,13 @@ impl QuotaState {
                 } else if free - granted < want
                     && (delta.idle.saturating_add(granted) < even - even / 3 || self.has_unused(slot))
                 {
+                    // The bucket is running out. Rebalance, because this group has less than two thirds of an even
+                    // part, or another group does not use what it holds.
                     self.recall_groups(slot, Some(id), Urgency::Wanted { even });
                 }
             }
             BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
+                // Nothing is lent, but the group must learn that more of its overrun is covered.
                 if self.groups()[&id].leases[&lease].covered < self.leases[lease].covered {
                     self.lend(lease, 0);
                 }
@@ -234,6 +244,7 @@ impl QuotaState {
         if let Some(minted) = &mut bucket.minted {
             minted.total = minted.total.saturating_add(delta.refilled);
         }
+        // The group has already taken its advance and its refills, so they are granted whatever is free.
         let taken = bucket.grantable(i128::from(delta.claim.unwrap_or(0)) + i128::from(delta.refilled));
         self.add_grant(lease, taken.min(MAX_AMOUNT.saturating_sub(self.leases[lease].granted)));
 
@@ -252,6 +263,7 @@ impl QuotaState {
             // Possible after a recovery that lost log entries. The snapshot must still pass the invariant checks.
             self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
         }
+        // A recall is answered once the group has returned something, or has nothing to return.
         if let Recall::Requested(at) = self.leases[lease].recall
             && (delta.returned > 0 || delta.idle == 0)
         {
@@ -309,6 +321,8 @@ impl QuotaState {
             }
             at_best += i128::from(lease.outstanding());
             soon += i128::from(match self.group_lease(lease_slot) {
+                // A group that uses the bucket spends some more before a recall arrives, and returns half of the rest.
+                // Any other holder may return everything, unless it was recalled already.
                 Some(lent) if lent.is_in_use => lent.idle.saturating_sub(capacity / RECALL_LAG_DIVISOR) / 2,
                 Some(_) | None if lease.recall == Recall::No => lease.outstanding(),
                 Some(_) | None => 0,
