@@ -75,7 +75,9 @@ impl ErrorFormat {
 
         let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
         let challenge = match rpc_error.status {
-            StatusCode::UNAUTHORIZED => self.challenge(is_invalid_token.then_some("invalid_token"), &self.scopes),
+            StatusCode::UNAUTHORIZED => {
+                self.challenge(is_invalid_token.then_some("invalid_token"), &self.scopes)
+            }
             StatusCode::FORBIDDEN if !scopes.is_empty() => {
                 self.challenge(Some("insufficient_scope"), &scopes)
             }

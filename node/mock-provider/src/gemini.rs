@@ -81,6 +81,7 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     request.reasoning = match (thinking["thinkingBudget"].as_i64(), thinking["thinkingLevel"].as_str()) {
         (Some(_), Some(_)) => return Err(ApiError::field("thinkingConfig", "a budget or a level, not both")),
         (Some(budget), None) => {
+            // A negative budget lets the model decide.
             u64::try_from(budget).map_or(THINKING_TOKENS, |budget| budget.min(THINKING_TOKENS))
         }
         (None, Some("LOW")) => THINKING_TOKENS / 2,

@@ -32,7 +32,7 @@ pub(crate) enum Persona {
 pub(crate) struct Completion {
     pub(crate) parts: Vec<Part>,
     pub(crate) finish: FinishReason,
-    /// Reasoning tokens that are billed in addition to the parts.
+    /// Reasoning tokens that are billed, but appear in none of the parts.
     pub(crate) silent_tokens: u64,
 }
 
@@ -126,6 +126,7 @@ pub(crate) fn generate(
     generation: &GenerationOptions,
     fingerprint: u64,
 ) -> Completion {
+    // The numbers that are mixed into this seed are arbitrary. They give each part its own random sequence.
     let seed = mix(generation.seed, fingerprint);
     let mut parts = Vec::new();
     if request.reasoning > 0 {
@@ -180,6 +181,7 @@ fn explicit_calls(request: &ModelRequest) -> Vec<(&Tool, Map<String, Value>)> {
     while let Some(at) = rest.find('{') {
         let word = rest[..at].rsplit(is_name_separator).find(|word| !word.is_empty()).unwrap_or_default();
         rest = &rest[at..];
+        // Skip only the `{`, unless it starts the arguments of a call.
         let mut length = 1;
         if let Some(tool) = request.tools.iter().find(|tool| tool.name.eq_ignore_ascii_case(word)) {
             let mut objects = Deserializer::from_str(rest).into_iter();
@@ -197,7 +199,8 @@ fn is_name_separator(c: char) -> bool {
     !c.is_alphanumeric() && c != '_' && c != '-'
 }
 
-/// Returns the tools that `tool_choice` forces or that the user's message mentions.
+/// Returns the tools that `tool_choice` forces or that the user's message mentions. The word "tool" or "tools" selects
+/// the first tool, and the word "twice" asks for two calls.
 fn chosen_tools(request: &ModelRequest) -> Vec<&Tool> {
     let message = request.user_message.to_lowercase();
     let mentions = |word: &str| message.split(is_name_separator).any(|w| w == word);

@@ -1,5 +1,6 @@
-//! Work that a provider bills although neither the request's text nor the response shows it: silent reasoning, media
-//! and hosted tools. The script sets the amounts, and the request's limits apply to them.
+//! Work that a provider bills although neither the request's text nor the response shows it: reasoning that is never
+//! sent (*silent* reasoning), media, and tools that the provider runs. The failure script (see `script`) sets the
+//! amounts, and the request's limits apply to them.
 
 use serde_json::Value;
 
@@ -67,6 +68,7 @@ pub(crate) fn insert_silence(events: &mut Events, reasoning_tokens: u64) {
 /// no conversations, so it checks only the form of the ID.
 pub(crate) fn check_conversation(id: &Value) -> Result<(), ApiError> {
     let Some(id) = id.as_str() else { return Ok(()) };
+    // `ResponseMeta::id` issues a prefix such as `resp_`, followed by 24 hex digits.
     let digits = id.split_once('_').map_or("", |(_, digits)| digits);
     if digits.len() == 24 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(());

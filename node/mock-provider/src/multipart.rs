@@ -10,6 +10,8 @@ use super::audio;
 use super::error::ApiError;
 use super::text::fingerprint;
 
+/// The blank line between the headers of a field and its value.
+const HEADERS_END: &[u8] = b"\r\n\r\n";
 const PNG_SIGNATURE: &[u8] = b"\x89PNG\r\n\x1a\n";
 
 /// Returns the form's fields, or `None` if the body is not a multipart form.
@@ -22,12 +24,13 @@ pub(crate) fn read(headers: &HeaderMap, body: &Bytes) -> Result<Option<Value>, A
         |expected: &str| ApiError::bad_request(format!("invalid multipart form: expected {expected}"));
     let (_, boundary) = parameters.split_once("boundary=").ok_or_else(|| invalid("a boundary"))?;
     let delimiter = format!("\r\n--{}", boundary.trim_matches('"'));
+    // The first delimiter has no line break before it, and the last one is followed by `--`.
     let mut rest =
         body.strip_prefix(&delimiter.as_bytes()[2..]).ok_or_else(|| invalid("a boundary at the start"))?;
     let mut fields = Map::new();
     while !rest.starts_with(b"--") {
-        let headers_end = memmem::find(rest, b"\r\n\r\n").ok_or_else(|| invalid("headers for each field"))?;
-        let value = &rest[headers_end + 4..];
+        let headers_end = memmem::find(rest, HEADERS_END).ok_or_else(|| invalid("headers for each field"))?;
+        let value = &rest[headers_end + HEADERS_END.len()..];
         let end = memmem::find(value, delimiter.as_bytes()).ok_or_else(|| invalid("a closing boundary"))?;
         let (name, value) = field(&String::from_utf8_lossy(&rest[..headers_end]), &value[..end])
             .ok_or_else(|| invalid("a name for each field"))?;
@@ -37,7 +40,7 @@ pub(crate) fn read(headers: &HeaderMap, body: &Bytes) -> Result<Option<Value>, A
         } else if fields.insert(name, value).is_some() {
             return Err(invalid("each field once"));
         }
-        rest = &rest[headers_end + 4 + end + delimiter.len()..];
+        rest = &rest[headers_end + HEADERS_END.len() + end + delimiter.len()..];
     }
     Ok(Some(Value::Object(fields)))
 }

@@ -51,6 +51,7 @@ pub(crate) struct Playback {
     sleep: Option<Pin<Box<Sleep>>>,
     /// Bytes that are ready to send, already split as the `bytes=` option requires.
     outbox: VecDeque<Bytes>,
+    /// Whether the next poll returns `Pending` once, so that the previous chunk is flushed.
     should_yield: bool,
     stage: Stage,
 }
@@ -63,6 +64,7 @@ enum Stage {
     Ended,
 }
 
+/// What the body does next.
 enum Step {
     Send(Bytes),
     Wait(Instant),
@@ -118,6 +120,7 @@ impl Playback {
         }
     }
 
+    /// Advances by one frame, or injects the fault if it is due.
     fn step(&mut self) -> Step {
         match self.stage {
             Stage::Playing => {}

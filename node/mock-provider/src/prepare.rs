@@ -69,6 +69,8 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
         validate::check_version(&route, &body)?;
     }
 
+    // The model comes from an Azure deployment, a Google or Amazon path, or the body. Only Azure accepts one in both
+    // the path and the body.
     let named = match (route.deployment.as_ref().or(route.model.as_ref()), body["model"].as_str()) {
         (Some(_), Some(_)) if route.model.is_some() => {
             return Err(ApiError::field("model", "no model in the body, because the path has one"));

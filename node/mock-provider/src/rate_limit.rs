@@ -19,7 +19,8 @@ const BEDROCK_OUTPUT_RATE: u64 = 5;
 pub enum Vendor {
     /// Token buckets. A request counts the larger of `max_tokens` and a quarter of its characters.
     OpenAi,
-    /// Windows of a minute, and of ten seconds for requests. A request counts the sum of the two.
+    /// Windows of a minute, and of ten seconds for requests. A request counts `max_tokens` plus a quarter of
+    /// its characters.
     Azure,
     /// Token buckets for uncached input and for output.
     Anthropic,
@@ -197,6 +198,7 @@ impl RateLimiter {
         std::array::from_fn(|index| {
             let limit = self.limit.per_minute[index]?;
             let remaining = self.capacity(index)?.saturating_sub(self.used[index]) / MINUTE_MS;
+            // A token bucket refills `limit` units of `used` in each millisecond.
             let reset_ms = self.window_left_ms(index).unwrap_or(self.used[index] / limit);
             Some(Standing { limit, remaining, reset_ms })
         })

@@ -178,6 +178,7 @@ impl Exchange<'_> {
             }
         };
 
+        // Applies `--rate-limit`, and pairs the reply with its rate limit headers. Prebuilt replies are exempt.
         let throttled = |reply: Reply| {
             let ReplySource::Generated { body, .. } = &accepted.source else {
                 return Ok((Vec::new(), reply));
@@ -293,6 +294,7 @@ impl Exchange<'_> {
         };
         let output = u32::try_from(reply.usage.output).unwrap_or(u32::MAX);
         self.delay(&config.options, config.token_interval.saturating_mul(output)).await;
+        // A body that is not streamed has no events, so each fault takes another form here.
         match config.fault.map(|fault| fault.kind) {
             Some(FaultKind::Error) => {
                 config.tracker.end(Outcome::Failed);

@@ -33,8 +33,9 @@ pub(crate) enum Endpoint {
     InputTokens,
     /// vLLM's `/tokenize`.
     Tokenize,
-    /// Token counting at Google (`CountContents`) and Amazon (`CountConverse`).
+    /// Google's token counting.
     CountContents,
+    /// Amazon's token counting.
     CountConverse,
     Rerank,
     CohereChat,
@@ -82,7 +83,7 @@ pub(crate) fn infer_dialect(dialects: Dialects, path: &str, headers: &HeaderMap)
             Dialect::Cohere
         }
         Dialects::All if parse_amazon_path(path).is_some() => Dialect::Amazon,
-        // `rawPredict` and `streamRawPredict` serve Anthropic's models.
+        // `rawPredict` and `streamRawPredict`, which both end with `awPredict`, serve Anthropic's models.
         Dialects::All if parse_google_path(path).is_some_and(|(_, verb)| !verb.ends_with("awPredict")) => {
             Dialect::Gemini
         }
@@ -144,6 +145,8 @@ fn parse_amazon_path(path: &str) -> Option<(&str, &str)> {
     rest.rsplit_once('/')
 }
 
+/// Returns a path's endpoint, the HTTP method that it accepts, and its dialect. Model lists have the same path in
+/// several dialects, so they get the `inferred` one.
 fn endpoint(path: &str, inferred: Dialect) -> Option<(Endpoint, Method, Dialect)> {
     #[rustfmt::skip]
     const POSTS: [(&str, Endpoint, Dialect); 18] = [

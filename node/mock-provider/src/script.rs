@@ -151,6 +151,7 @@ impl Schedule {
 }
 
 impl Script {
+    /// The action of the sequential steps for the request with this number, counted from 0.
     fn step(&self, number: u64) -> &Action {
         let mut remaining = number;
         let last = self.steps.len().saturating_sub(1);

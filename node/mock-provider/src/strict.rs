@@ -86,6 +86,7 @@ fn anthropic(model: &str, body: &Value) -> Result<(), ApiError> {
     if body["metadata"]["user_id"].as_str().is_some_and(|user| user.contains('@')) {
         return reject("metadata.user_id: it looks like an email address");
     }
+    // Only Claude models up to version 4.5 accept a prefill, which is a final assistant message.
     let is_older = ["-3-", "-4-0", "-4-1", "-4-5"].iter().any(|version| model.contains(version));
     if !is_older && array_items(&body["messages"]).last().is_some_and(|last| last["role"] == "assistant") {
         return reject(
@@ -143,6 +144,7 @@ fn check_sampling(model: &str, body: &Value, effort: &Value) -> Result<(), ApiEr
     if never_reasons && !effort.is_null() {
         return reject("Unrecognized request argument supplied: reasoning_effort");
     }
+    // Models whose reasoning is optional call their lowest effort `none`, and the others call it `minimal`.
     let unsupported = if reasoning_is_optional { "minimal" } else { "none" };
     if effort == unsupported {
         return reject(&format!(
@@ -155,6 +157,7 @@ fn check_sampling(model: &str, body: &Value, effort: &Value) -> Result<(), ApiEr
     {
         return Ok(());
     }
+    // The model reasons, so these parameters must be absent or 1.
     for name in ["temperature", "top_p", "stop", "presence_penalty", "frequency_penalty", "max_tokens"] {
         if !(body[name].is_null() || body[name] == 1 || body[name] == 1.0) {
             return reject(&format!("Unsupported parameter: '{name}' is not supported with this model."));

@@ -47,6 +47,7 @@ pub(crate) fn prose(seed: u64, tokens: u64) -> Vec<String> {
     for index in 0..tokens {
         let starts = left_in_sentence == 0;
         if starts {
+            // A sentence has 5 to 12 tokens, including its period.
             left_in_sentence = 5 + rng.next_u64() % 8;
         }
         left_in_sentence -= 1;

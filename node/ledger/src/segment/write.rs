@@ -115,7 +115,7 @@ fn write_lines<W: Write + Send>(
                 if query.period.is_some() { line.hours } else { (line.last_hour, line.last_hour + 1) };
             FlatRow { texts, hours, counters: line.counters }
         });
-        // A sum can mix rows with different prices, so its `prices` column is 0.
+        // Sums do not track the version of the price list, so the `prices` column is 0.
         write_row_group(file, &flat.collect::<Vec<_>>(), batch.iter().map(|_| 0))?;
     }
     Ok(())

@@ -47,6 +47,7 @@ pub(super) fn wrap_anthropic_events(events: &Events, usage: &Usage) -> Events {
                 json!({"inputTokenCount": usage.input, "outputTokenCount": usage.output});
         }
         let inner = BASE64_STANDARD.encode(event.to_string());
+        // `p` imitates the padding field of Bedrock's events.
         frames.event("chunk", &json!({"bytes": inner, "p": "abcdefgh"}), *token_count);
     }
     frames.finish()
@@ -64,6 +65,7 @@ fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
     }
     let number = |number: usize| u32::try_from(number).expect("a frame is smaller than 4 GiB").to_be_bytes();
     let mut frame = Vec::new();
+    // The total length: 12 bytes of prelude with its CRC, the headers, the payload, and 4 bytes of final CRC.
     frame.extend_from_slice(&number(12 + block.len() + payload.len() + 4));
     frame.extend_from_slice(&number(block.len()));
     append_checksum(&mut frame);

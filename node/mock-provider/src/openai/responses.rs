@@ -116,6 +116,7 @@ pub(super) fn status(completion: &Completion) -> &'static str {
 pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
     let body = context.body;
     let mut request = ModelRequest::new(context.model);
+    // The JSON pointer is empty, because this API does not nest the function within its tool.
     super::read_tools(&mut request, body, "")?;
     if let Some(instructions) = body["instructions"].as_str() {
         request.prompt.add_fixed(MESSAGE_TOKENS);
@@ -167,6 +168,7 @@ fn read_item(request: &mut ModelRequest, item: &Value) -> Result<(), ApiError> {
         }
         // Reasoning from earlier turns is not billed again.
         Some("reasoning") => {}
+        // Stored items and screenshots have the fixed cost of an image.
         Some("item_reference" | "computer_call_output") => request.prompt.add_image(&item.to_string()),
         Some(_) => request.prompt.add_text(&item.to_string()),
     }

@@ -19,7 +19,9 @@ use crate::quota::{Account, Share};
 /// A request's reservation at one candidate (one of the backends in its route rule).
 pub(crate) struct ActiveReservation {
     pub(crate) reservation: Reservation,
+    /// The budgets, the price and the ledger row that the request is charged to.
     pub(crate) account: Arc<Account>,
+    /// The most that the request can use, apart from its capped output.
     pub(crate) bound: UsageBound,
     /// The number of choices (alternative completions) that the request asks for.
     pub(crate) choices: u64,
@@ -64,8 +66,9 @@ impl ActiveReservation {
         self.growing.as_ref().is_some_and(|growing| !growing.is_capped())
     }
 
-    /// Counts the request now in rolling request limits that refill within seconds. Until its end it would occupy the
-    /// burst, which would turn such a limit into a concurrency limit. `counted` has the buckets of earlier attempts.
+    /// Charges the request at its start to rolling request limits that refill within seconds. If it stayed reserved
+    /// until its end, such a limit would act as a concurrency limit. `counted` has the buckets that earlier attempts
+    /// have already charged.
     pub(crate) fn count_request_early(&mut self, counted: &mut Vec<BucketName>) {
         for (part, Share { budget, local_bucket, .. }) in self.account.shares.iter().enumerate() {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
@@ -105,10 +108,12 @@ impl ActiveReservation {
             && !growing.is_capped()
             && !stats.stopped
         {
+            // The stream was cut off. Charge what the provider has probably generated, up to the reservation.
             usage.output = growing.generated().min(growing.reserved()).max(usage.output);
         } else if let Some(max) = self.max_hidden_output
             && !stats.complete
         {
+            // The model may have reasoned unseen until its first output.
             usage.output = usage.output.saturating_add(self.generated_in(silence)).min(max).max(usage.output);
         }
         usage.total = usage.input.saturating_add(usage.output);
@@ -117,6 +122,8 @@ impl ActiveReservation {
     /// Estimates the usage of an attempt that ended after `time` without a response. `early` is the usage from the
     /// opening events of its stream.
     pub(crate) fn estimate_from_duration(&self, time: Duration, early: Option<MeteredUsage>) -> MeteredUsage {
+        // Reported usage is final. A full reservation or a background response is charged its worst case. An early
+        // estimate suffices unless the model may reason unseen. Otherwise the output is estimated from the time.
         let mut counted = match early {
             Some(early) if early.certainty == Certainty::Reported => return early,
             _ if self.features.is_full || self.features.is_background => return self.worst_case(),
@@ -141,6 +148,7 @@ impl ActiveReservation {
         self.account.usage_stats.model.rate().saturating_mul(ms) / 1_000
     }
 
+    /// The most that the reservation allows, marked as unknown usage.
     fn worst_case(&self) -> MeteredUsage {
         let usage = self.bound.total_usage(self.length);
         MeteredUsage { usage, extra: ExtraUsage::default(), certainty: Certainty::Unknown }
@@ -172,6 +180,7 @@ impl ActiveReservation {
         usage_stats.model.record_chunks(usage.output, stats.output_events);
         usage_stats.model.record_density(usage.output.saturating_sub(usage.reasoning), stats.output_bytes);
 
+        // Tool results add input that the tokenizer has not seen, so only requests without them calibrate it.
         let searches = stats.searches.billed;
         if self.features.has_hosted_tools {
             let uses = searches.web.max(searches.files).max(stats.details.calls.len() as u64);

@@ -37,6 +37,7 @@ pub(crate) struct Bill<'a> {
     /// The options that affect the price: those that the client requested, until the response reports different ones.
     terms: BillingTerms,
     is_batch: bool,
+    /// Whether the provider charges half for this batch.
     is_half_price: bool,
 }
 
@@ -97,7 +98,8 @@ impl<'a> Bill<'a> {
         self.is_half_price && !price.has_term(self.terms.tier)
     }
 
-    /// The factor of OpenAI's discount for a completion window, unless the price has a tier of that name.
+    /// The price multiplier, in billionths, for a request whose service tier is one of OpenAI's discounted completion
+    /// windows. `None` if the price has a tier of that name, which then applies instead.
     fn window_factor(&self, price: &Price) -> Option<Factor> {
         let percent = self.terms.tier.window_percent()?;
         if price.has_term(self.terms.tier) {
@@ -128,6 +130,7 @@ impl<'a> Bill<'a> {
         if price.per_audio_minute.is_some() && price.origin != PriceOrigin::Own && bound.audio_ms == 0 {
             return None;
         }
+        // `learned` has the higher prices that earlier responses turned out to cost, if there were any.
         let tokens = self.highest_cost(price, &bounds).max(self.account.learned.cost([input, output]));
         let audio = price.audio_cost(bound.audio_ms);
         let (_, other_calls) = bound.other_calls;
@@ -157,6 +160,7 @@ impl<'a> Bill<'a> {
         output: u64,
     ) -> Result<Amount, AmountError> {
         let max_usage = &bound.total_usage(output);
+        // The other modes reserve one unit, except for a batch.
         if budget.reservation_mode != ReservationMode::MaxCost && !self.is_batch {
             return Ok(1);
         }
@@ -210,9 +214,11 @@ impl<'a> Bill<'a> {
     pub(crate) fn price_version_hash(&self) -> u32 {
         // FNV-1a: the ledger stores a number, which must be the same on every node.
         let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        // The lowest bit is set, so that a hash is never 0.
         self.price.map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
     }
 
+    /// Evaluates the budget's cost expression for this usage.
     fn evaluate(&self, budget: &CompiledBudget, usage: &Usage) -> Result<Amount, AmountError> {
         let expression: &Cost = budget
             .expression

@@ -126,7 +126,8 @@ impl ReservationGrowth {
         self.progress.tokens + self.growth.ahead(self.progress)
     }
 
-    /// Whether the last known balances cover `needed`, which means that the pending extension is only delayed.
+    /// Whether the pending extension is likely to be granted: every enforced budget's last known balance, divided
+    /// evenly among the nodes, covers the `needed` amount.
     fn is_extension_delayed(&self, account: &Account, needed: &[Amount]) -> bool {
         let Some(PendingExtension { amounts, .. }) = &self.pending else { return false };
         let mut shares = account.shares.iter().zip(needed.iter().zip(amounts));
@@ -189,6 +190,7 @@ impl ActiveReservation {
         let Self { reservation, account, bound, growing: Some(growing), .. } = self else {
             return Poll::Ready(Funds::Available);
         };
+        // What each budget must add to the reservation to go from `reserved` to `tokens` output tokens.
         let cost_between = |reserved: u64, tokens: u64| -> Vec<Amount> {
             let amounts = account.shares.iter().map(|share| {
                 let amount = |output| bill.max_charge(&share.budget, bound, output).unwrap_or_default();
@@ -212,8 +214,9 @@ impl ActiveReservation {
             }
             match growing.growth.poll(growing.progress, now) {
                 GrowthAction::Continue => return Poll::Ready(Funds::Available),
-                // The provider generates faster than the cluster grants extensions. The balance is read first,
-                // because it no longer includes an extension that has just been granted.
+                // The provider generates faster than the cluster grants extensions. Keep waiting if the extension is
+                // likely to be granted, or has just been decided. The order of the two checks matters: a grant lowers
+                // the balance, so the first check may fail just when the second succeeds.
                 GrowthAction::Wait
                     if growing.is_extension_delayed(
                         account,

@@ -1,5 +1,7 @@
 //! The cost of a job: a batch or a background response. Its reservation is in the global quota state and not in a
 //! node's wallet, so any node can settle it.
+//!
+//! A *part* of the reservation is the amount that it holds in one budget's bucket.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +30,7 @@ use crate::refusal::budget_state::BudgetState;
 /// A budget with a shorter window is a rate limit.
 const MIN_WINDOW_MS: u64 = 3_600_000;
 
-/// Further responses are recorded without the model that they name.
+/// The max number of ledger rows of a job. Further responses are added to the row of the requested model.
 const MAX_ROWS: usize = 64;
 
 /// The max cost of a job.
@@ -214,6 +216,8 @@ fn limits_rate(budget: &CompiledBudget) -> bool {
 impl Admission {
     /// The reservation as a job. `None` if a limit needs this node to see the response end.
     pub(crate) fn as_job(&self, requested: &str) -> Option<JobCost> {
+        // A job can take over reservations of max cost, and request counts. Token rate limits, limits that charge usage
+        // only afterwards, and concurrency limits need the end of the response.
         let is_movable = |Share { budget, .. }: &Share| match budget.reservation_mode {
             ReservationMode::MaxCost => budget.budget.unit == Unit::Requests || !limits_rate(budget),
             ReservationMode::OneUnit => budget.budget.unit == Unit::Requests,
@@ -251,6 +255,7 @@ impl Admission {
     pub(crate) fn hand_over(mut self) {
         self.attempt = AttemptState::NotStarted;
         let Some(active) = self.active.take() else { return };
+        // Each rate limit is charged 1, and every other budget 0.
         let actual: Charges =
             active.account.shares.iter().map(|share| Amount::from(limits_rate(&share.budget))).collect();
         active.reservation.settle(&actual, Arc::clone(&active.account.key), Row::default());
@@ -287,6 +292,7 @@ impl JobCharges {
 
     /// The index of the model that a response names. A response may have a dated name where the request had an alias.
     fn model_of(&self, named: &str) -> usize {
+        // The longest common prefix wins. On a tie, a model whose whole name is that prefix is preferred.
         let likeness = |ModelCharge { upstream, .. }: &ModelCharge| {
             let common = upstream.bytes().zip(named.bytes()).take_while(|(one, other)| one == other).count();
             (common, common == upstream.len())
@@ -334,6 +340,7 @@ impl JobMeter<'_> {
         let typical_input = model.max.usage.input / model.max.requests.max(1);
         let mut counted = meter::count(stats, typical_input);
         let ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
+        // Add what the model usually generates in `hidden_time`, up to its max output.
         let room = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
         let output = (account.usage_stats.model.rate().saturating_mul(ms) / 1_000).min(room);
         counted.usage = counted.usage.plus(Usage { output, total: output, ..Usage::default() });

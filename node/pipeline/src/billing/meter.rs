@@ -73,6 +73,7 @@ fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
     Modalities { audio: tokens(audio), images: tokens(images) }
 }
 
+/// The token counts of a response. They are certain only if it is free, or complete with a reported input count.
 fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
     let observed = stats.output_events.max(stats.output_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));
     let observed = stats.estimate.map_or(observed, |likely| likely.output.max(observed));

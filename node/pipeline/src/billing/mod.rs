@@ -1,4 +1,8 @@
 //! What an admitted call has reserved, and what it is charged.
+//!
+//! A *candidate* is one of the backends of the call's route rule. An `Account` has the budgets, the price and the ledger
+//! row of a call at one candidate. Each of its `shares` is one budget with this node's local bucket for it, and is
+//! unrelated to the share of a rate limit.
 
 pub(crate) mod account;
 pub(crate) mod active;
@@ -56,7 +60,7 @@ pub(crate) struct Admission {
     pub(crate) slot: Option<Permit>,
     /// Boxed, because it is large and moves through every step.
     pub(crate) active: Option<Box<ActiveReservation>>,
-    /// The capacity that the current attempt has got.
+    /// The current attempt's admissions from the queues of the backend's Capacities.
     pub(crate) turns: Vec<Turn>,
     /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
@@ -67,6 +71,7 @@ pub(crate) struct Admission {
     pub(crate) was_sent: Arc<AtomicBool>,
     /// The usage that the current attempt reported before any output.
     pub(crate) early_usage: Option<Box<MeteredUsage>>,
+    /// Which API key and which kind of deployment the current attempt has used.
     pub(crate) delivery: Delivery,
     /// The buckets that have already counted this request.
     pub(crate) prepaid: Vec<BucketName>,
@@ -162,6 +167,7 @@ impl Admission {
     /// The options that keep the upstream's response within the reservation.
     pub(crate) fn request_options(&self) -> RequestOptions {
         let Some(active) = &self.active else { return RequestOptions::default() };
+        // The gateway counts the output as it arrives, so it needs a stream even if the client does not.
         let must_stream = active.cap.is_some() || active.is_growing();
         RequestOptions {
             output_cap: active.cap,
@@ -203,6 +209,8 @@ impl Admission {
             Some(OnDisconnect::Continues) => true,
             None => growing.is_some(), // A budget limits the output.
         };
+        // Disconnecting would leave the cost unknown if the provider goes on generating, if the worst case would be
+        // charged instead, or if the provider has not yet reported the size of the input.
         may_continue || features.is_full || (features.has_unknown_input && self.early_usage.is_none())
     }
 
@@ -413,6 +421,7 @@ impl Admission {
     /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.
     fn end_attempt(&mut self, final_attempt: FinalAttempt) {
         let mut attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
+        // The provider cannot have worked on a request whose body never went out.
         if matches!(attempt, AttemptState::Started { .. }) && !self.was_sent.load(Ordering::Relaxed) {
             attempt = AttemptState::Rejected;
         }

@@ -45,12 +45,14 @@ pub(crate) fn settle(
     account: &Arc<Account>,
     Charge { key, main: mut row, others, .. }: Charge,
 ) -> Option<PendingWrite> {
+    // A row that cannot be recorded on its own is added to the main row.
     for (key, other) in others {
         if !reservation.record(Arc::new(key), other) {
             row.merge(&other);
         }
     }
 
+    // For each limit that reserved only one unit: its index, and the usage beyond that reservation.
     let mut shortfall: SmallVec<[(usize, Amount); 2]> = SmallVec::new();
     for (index, share) in account.shares.iter().enumerate() {
         let extra = actual[index].saturating_sub(reservation.amount(index));
@@ -88,7 +90,8 @@ async fn reserve_available(
         let share = &account.shares[index];
         let mut available = quota::remaining_uncached(member, share).amount;
         if available == 0 {
-            // Asking for what other nodes have leased recalls it. Each of them would otherwise admit another request.
+            // The rest of the bucket may be leased to other nodes. Asking for it recalls those leases, with which each
+            // node would otherwise admit another request.
             available = quota::unspent(member, share).saturating_sub(reservation.amount(index));
         }
         let step = shortfall.min(available);

@@ -68,13 +68,15 @@ impl UsageBound {
         let mut results = 0_u64;
         for tool in &request.hosted {
             let count = tool.max_uses.unwrap_or(assumed);
+            // Adds `count` calls to another model, each of which reads the prompt and writes `output` tokens.
             let mut call = |model, output| {
                 let each = usage(if uses == ToolUses::WorstCase { max_input } else { prompt }, output);
                 let (sum, cost) = &mut bound.other_calls;
                 *sum = sum.plus(usage(each.input.saturating_mul(count), output.saturating_mul(count)));
                 *cost = cost.saturating_add(models.max_cost(model, each).saturating_mul(count));
             };
-            let result = match &tool.kind {
+            // The tokens that one use of the tool adds to the main model's input.
+            let result_tokens = match &tool.kind {
                 ToolKind::Call { model, max_tokens } => {
                     let output = max_tokens.unwrap_or_else(|| models.max_output(model.as_deref()));
                     call(model.as_deref(), output);
@@ -106,13 +108,15 @@ impl UsageBound {
                 }
             };
             turns = turns.saturating_add(count);
-            results = results.saturating_add(result.saturating_mul(count));
+            results = results.saturating_add(result_tokens.saturating_mul(count));
         }
 
         match uses {
+            // Each turn reads the prompt and each result is read once, all within one context window.
             ToolUses::Assumed(_) => {
                 Self { input: prompt.saturating_mul(turns).saturating_add(results).min(max_input), ..bound }
             }
+            // The first turn reads the prompt, each later one a full context window, and each may reach the cap.
             ToolUses::WorstCase => Self {
                 input: max_input.saturating_mul(turns - 1).saturating_add(prompt),
                 outputs: bound.outputs.saturating_mul(turns),

@@ -80,6 +80,7 @@ impl Caller {
 
     /// Like `authorize`, whatever the model.
     pub fn authorize_route(&self, rule: &Rule) -> Result<(), Refusal> {
+        // The model is checked last, so an empty name and ignoring `Forbidden::Model` leaves all other checks.
         let mut reasons = self.allowlists().filter_map(|allowed| allowed.check(rule, "").err());
         self.refuse(reasons.find(|reason| *reason != Forbidden::Model), "")
     }

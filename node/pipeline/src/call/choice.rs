@@ -1,4 +1,5 @@
-//! Chooses among a rule's candidate backends.
+//! Chooses among a rule's candidate backends. The *primaries* are the usable candidates with the best priority, and all
+//! others are *fallbacks*.
 
 use std::borrow::Cow;
 
@@ -33,7 +34,8 @@ pub(crate) fn choose_any(plan: &Plan, tried: &[bool]) -> Option<usize> {
     choose_by(plan, tried, |_| Readiness::Ready)
 }
 
-/// Flags all candidates but the primaries, which have the first priority among those that the call may use.
+/// Returns one flag per candidate, which is false only for the primaries: the candidates with the best priority among
+/// those that are not `skipped`, have a weight, and are allowed for the caller.
 pub(crate) fn fallbacks(plan: &Plan, skipped: &[bool]) -> Tried {
     let priorities = plan.rule.candidates.iter().zip(skipped).map(|(candidate, is_skipped)| {
         (!is_skipped && candidate.weight > 0 && plan.caller.may_use(candidate)).then_some(candidate.priority)

@@ -5,10 +5,11 @@ use tollgate_crds::Candidate;
 
 use crate::state::objects;
 
-/// Token counting has rate limits and permissions of its own.
+/// The name under which pauses of token counting are recorded, because it has rate limits and permissions of its own.
 /// <https://docs.anthropic.com/en/docs/build-with-claude/token-counting#pricing-and-rate-limits>
 const COUNTING: &str = "token counting";
-/// A key may lack the Realtime API and still work for model calls.
+/// The name under which pauses of the Realtime API are recorded. A key may lack that API and still work for model
+/// calls.
 pub(crate) const REALTIME: &str = "realtime";
 
 /// What a call is.
@@ -91,6 +92,7 @@ impl Kind {
         }
     }
 
+    /// Whether this kind of call goes through `step`.
     pub(crate) const fn passes(self, step: Step) -> bool {
         self.exemption(step).is_none()
     }

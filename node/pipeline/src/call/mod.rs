@@ -221,6 +221,7 @@ impl Call {
             return Ok(Either::Right(Full::new(std::mem::take(&mut self.body))));
         };
         let length = unread.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+        // Count the buffers, but no more than the body's size, or than the memory that every client may always hold.
         let buffers = length.unwrap_or(usize::MAX).min(STREAM_BUFFER_BYTES).min(self.memory.min_share());
         self.memory.grow(buffers)?;
         Ok(Either::Left(unread))

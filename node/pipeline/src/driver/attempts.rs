@@ -66,6 +66,8 @@ pub(super) async fn run<E: Exchange>(
         exchange.end_attempt(candidate, &error);
 
         let relevance = Relevance::of(&error, role);
+        // The client gets this error unless another candidate had a more relevant one. A request that the primary finds
+        // invalid, or an expired deadline, is always reported.
         let is_invalid =
             role == Role::Primary && matches!(error.cause, Cause::Request | Cause::ContextOverflow);
         let is_conclusive = is_invalid || error.is_past_deadline();

@@ -1,5 +1,7 @@
 //! Authorizes calls that name no model, such as those about stored objects. Such a call may use any rule that has the
 //! right backend and whose authentication it passes.
+//!
+//! A *grant* is the call, authorized for a group of such rules that have the same SecurityPolicy and namespace.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -70,6 +72,7 @@ impl Ingress<'_> {
             }
         }
 
+        // An unknown client gets an authentication error. A known one gets the first refusal, if it may see that.
         if grants.is_empty() {
             self.authenticate(call, ExternalCheck::Skipped).await?;
             if let Some(refusal) = refusal
@@ -100,6 +103,7 @@ impl Ingress<'_> {
         let matching: hashbrown::HashSet<usize> = matching.iter().flatten().map(|rule| rule.index).collect();
         granted.retain(|rule| matching.contains(&rule.index));
 
+        // A lookup is answered by the gateway itself, so it needs no backend.
         if call.kind != Kind::Lookup {
             // The caller needs the right to use at least one of the suitable backends.
             let candidates = granted.iter().flat_map(|rule| &rule.candidates);
@@ -139,7 +143,7 @@ impl Ingress<'_> {
             network::check_rules(access, call, &Authentication::default())?;
         }
 
-        // The ID does not tell the consumer's name, so an owner's uploads have a share of their own.
+        // The ID does not name the consumer, so the connection and the memory are counted under the upload's owner.
         let principal = self.gateway.principals.get(&origin.owner.to_hex());
         if let Some(connection) = call.connection.take() {
             connection.claim(&principal)?;
@@ -147,7 +151,8 @@ impl Ingress<'_> {
         call.memory.assign(&principal)?;
         call.is_authenticated = true;
 
-        // A service that reads no bodies has allowed all that it can see when the upload started.
+        // Only an authorization service that reads bodies is asked again. Any other has seen all that it can see when
+        // the upload started.
         let external = rule.access.as_ref().and_then(|access| access.external.as_ref());
         if let Some(settings) = external.filter(|settings| settings.max_body_bytes.is_some()) {
             self.ask_ext_auth(settings, call).await?;
@@ -278,6 +283,7 @@ pub(crate) async fn remove_other_tenants(
         let has_object = |Candidate { backend, .. }: &Candidate| {
             backend.name.namespace == *namespace && stored_at == Some(gateway.cipher().backend(&backend.name))
         };
+        // Keep a rule that belongs to no tenant or to the client's own, or that the client has chosen.
         !tenants.has_route(&rule.route)
             || tenant.as_ref().is_some_and(|tenant| tenant.name.namespace == *namespace)
             || of_model.is_some_and(|of_model| Arc::ptr_eq(of_model, rule))

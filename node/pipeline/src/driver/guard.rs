@@ -50,6 +50,7 @@ impl State {
                 if plan.pinned.is_some_and(|pinned| pinned != index) {
                     continue;
                 }
+                // The index 0 is a placeholder, because the rule and the candidate are replaced.
                 let request = BudgetRequest { rule, candidate, ..self.routed().budget_request(0) };
                 if coverage.includes(&plan.config.snapshot.quota, &request) {
                     return true;
@@ -133,11 +134,13 @@ impl State {
     /// Reads the body of an HTTPRoute's request if rules need it. Returns whether it can be checked.
     async fn open_http_body(&mut self, context: &mut RequestContext) -> Result<bool, Refusal> {
         let Some(guard) = self.guard().cloned() else { return Ok(false) };
+        // Guardrails cannot read a compressed response.
         self.call.headers.remove(header::ACCEPT_ENCODING);
         let has_body = !self.call.body.is_empty()
             || self.call.unread_body.as_ref().is_some_and(|body| !body.is_end_stream());
         let is_opaque = has_body && guardrails::is_opaque(&self.call.headers);
         let is_encoded = guardrails::content_type(&self.call.headers).contains("urlencoded");
+        // `unreadable` applies the Guardrails' policy for content that they cannot check, such as a tunnel's.
         let result = match self.call.upgrade {
             Some(_) => guard.unreadable(Phase::Request).and_then(|()| guard.unreadable(Phase::Response)),
             None if is_opaque || is_encoded => guard.unreadable(Phase::Request),

@@ -32,8 +32,10 @@ pub(super) async fn caller(
     context: &mut RequestContext,
 ) -> Result<Identified, Refusal> {
     let config = &**ingress.config;
+    // These calls can become long streams, which are authenticated again with the original credentials.
     let original = matches!(call.kind, Kind::McpMessage | Kind::Http).then(|| Arc::new(call.without_body()));
     let (mut auth, mut matched) = authenticate_for_rule(ingress, call).await?;
+    // An alias changes the model, which may select another rule with other authentication.
     if let Some(record) = &auth.identity
         && call.resolve_alias(&record.consumer)?
     {
@@ -55,6 +57,7 @@ pub(super) async fn caller(
     if let Some(changes) = changes {
         changes.apply(&mut call.headers);
     }
+    // The service's headers may select another rule, but not one for which the client was never authenticated.
     if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
         let before = matched.take();
         let after = route::find(config, call);
@@ -193,7 +196,8 @@ impl Ingress<'_> {
         Ok(())
     }
 
-    /// Counts the call's connection, memory and slot toward the share of its consumer.
+    /// Marks the call as authenticated, and counts its connection, memory and slot toward its consumer's portion of the
+    /// node's limits.
     pub(super) fn assign(
         self,
         call: &mut Call,

@@ -7,6 +7,9 @@
 //! Each value can only be made from the one before it, so a protocol that skips a step does not compile. [`Kind`] has
 //! the table of the steps that do not apply to a kind of call.
 //!
+//! A *candidate* is one of the backends of a route rule. A *slot* is a permit under the node's limit on concurrent
+//! requests.
+//!
 //! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
 
 mod attempts;

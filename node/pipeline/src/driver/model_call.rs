@@ -78,6 +78,7 @@ impl Admitted {
             let mut context = context.take();
             async move {
                 let routed = state.routed();
+                // Each request adds to the node's retry budget.
                 routed.gateway.retries.earn();
                 let failover = Failover::new(routed, &client, admission.candidate, admission.skipped.clone());
                 let mut call = ModelCall {
@@ -131,6 +132,7 @@ impl Admitted {
         let owner = scope.owner_with(plan.rule.objects.sharing);
         let recorder = if has_own_items { Recorder::new(&gateway.items, owner, &call.body) } else { None };
 
+        // A background response outlives this request, so a poller takes over its reservation.
         let mut handover: Option<Handover> = None;
         if call.peek.background
             && let Some(key) = output.key
@@ -140,6 +142,7 @@ impl Admitted {
                 Some(Box::new(move |admission, stats, request| poller.spawn(admission, stats, request)));
         }
 
+        // The rewriter replaces the provider's object IDs in the response with the gateway's.
         let rewriter = match (involvement, output.key) {
             (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
                 scope.for_model_response(&plan.rule.candidates[candidate], key, own_ids)

@@ -47,6 +47,7 @@ pub(super) async fn caller(
     let jwt = rule.as_ref().and_then(Matched::access).and_then(|access| access.jwt.as_ref());
     let skips_jwt = matches!(refusal, Refusal::BadToken { .. }) && jwt.is_some_and(|jwt| jwt.optional);
     let looks_up_keys = skips_jwt || matches!(refusal, Refusal::UnknownKey);
+    // The placeholder's refusal shows how the rule authenticates: by a key lookup, by a token, or by both.
     let takes_tokens =
         policy_keys.is_none() && (looks_up_keys || matches!(refusal, Refusal::BadToken { .. }));
     let identity = match named {

@@ -1,5 +1,6 @@
-//! Splits a batch that exceeds the backend's limit into parts, sends a few at a time, and joins the responses. If a
-//! part fails, the entire batch fails over to the next candidate, and the successful parts are still charged.
+//! Splits a request with more inputs than the backend accepts, such as texts to embed, into parts. Sends a few at a
+//! time, and joins the responses. If a part fails, the entire request fails over to the next candidate, and the
+//! successful parts are still charged.
 
 use bytes::Bytes;
 use futures_util::StreamExt;

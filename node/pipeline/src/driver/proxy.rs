@@ -42,6 +42,7 @@ impl Admitted {
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let rule = Arc::clone(&self.state.plan.rule);
+        // Of an HTTPRoute's backends, only an inference pool has a queue for capacity.
         if !self.state.plan.config.snapshot.quota.capacities.is_empty()
             && is_pool(&rule.candidates[self.admission.candidate].backend)
         {
@@ -65,7 +66,8 @@ impl Admitted {
         headers
             .extend(hop::end_to_end(response.headers()).map(|(name, value)| (name.clone(), value.clone())));
 
-        // Only a response of unknown length can last for ever, and an anonymous client has no key to lose.
+        // Watch for a revoked credential only if the response has no known length, so that it can last forever, and if
+        // the client has a credential to lose.
         let State { gateway, plan, .. } = &*self.state;
         let is_endless =
             status == StatusCode::SWITCHING_PROTOCOLS || response.body().size_hint().exact().is_none();

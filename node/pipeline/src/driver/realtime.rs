@@ -1,4 +1,5 @@
-//! Connects a Realtime session to one backend, and passes its events and turns through the steps.
+//! Connects a Realtime session to one backend, and passes its events and turns through the steps. A *turn* is one
+//! response of the model, which has its own reservation.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -251,7 +252,8 @@ impl RealtimeLink {
         Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).resolve(json)
     }
 
-    /// Authorizes an event that starts no response. `handshake` has the client's credentials.
+    /// Authorizes an event that starts no response, which *clears* it for sending. `handshake` has the client's
+    /// credentials.
     pub async fn clear(
         &mut self,
         ingress: Ingress<'_>,

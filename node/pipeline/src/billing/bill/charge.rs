@@ -2,6 +2,9 @@
 //!
 //! The cost comes from the first of: the operator's own price, the charge that the provider states, the catalog's price
 //! for the model that served, that for the model that was requested, and a fallback price.
+//!
+//! A *provisioned* response used throughput that was paid for in advance. A request has *spilled over* if Azure passed
+//! it from a provisioned deployment to one that is billed by tokens.
 
 use std::borrow::Cow;
 use std::sync::{Arc, PoisonError};
@@ -24,7 +27,7 @@ use crate::quota::{Billing, Circumstances, Delivery, source_of};
 /// The service tiers in a PriceList that no response names.
 const PROVISIONED: &str = "provisioned";
 const SPILLOVER: &str = "spillover";
-/// Max billings that an account remembers. Upstreams choose the model names.
+/// The max number of price lookups that an account caches. It needs a limit, because upstreams choose the model names.
 const MAX_BILLINGS: usize = 32;
 /// Max rows of a response besides the main one. Further calls are added to the main row.
 const MAX_OTHER_ROWS: usize = 8;
@@ -82,6 +85,7 @@ impl Bill<'_> {
     /// Prices a response. If it costs more than the requested model's price allows for, later reservations grow.
     pub(crate) fn charge(&self, outcome: &Outcome<'_>) -> Charge {
         let Outcome { counted, details, model, delivery, has_other_models, .. } = *outcome;
+        // A charge without a unit is trusted only from OpenRouter, where it is in dollars.
         let stated = details
             .stated
             .filter(|stated| stated.is_unit_known || self.candidate.backend.vendor() == Some("openrouter"));
@@ -104,6 +108,7 @@ impl Bill<'_> {
         };
         let bill =
             Bill { price: billing.price.as_ref(), terms: BillingTerms { tier, ..self.terms }, ..*self };
+        // The operator's own price and provisioned throughput take precedence over a stated charge.
         let stated = match stated {
             Some(stated) if billing.source == PriceSource::Provider => Some(stated.nano_usd),
             _ => None,
@@ -134,12 +139,14 @@ impl Bill<'_> {
         billing
     }
 
+    /// Chooses the price of a response, records where that price comes from, and builds the key of its ledger row.
     fn new_billing(&self, model: Option<&str>, circumstances: Circumstances) -> Billing {
         let Circumstances { delivery, has_stated_charge, is_provisioned, .. } = circumstances;
         let own_key = &self.account.key;
         let requested = self.candidate.model(&self.account.key.model);
         let found =
             self.find_price(&requested, model, circumstances).filter(|found| !found.price.is_provisional());
+        // Whether the price is that of the model that the response names.
         let is_by_served = found.as_ref().is_some_and(|found| Some(found.model) == model);
         let price = match found {
             Some(found) if Some(&found.price) != self.price => Some(found.price),
@@ -159,7 +166,8 @@ impl Bill<'_> {
 
         let mut key = Arc::clone(own_key);
         let own_account = own_key.value(Column::Account);
-        // Only the rows of model calls have an account.
+        // Only the rows of model calls have a provider account. Their key gets the served model, the price's source
+        // and, unless the client has paid with its own credential, the API key that was used.
         if !own_account.is_empty() {
             let is_client_paid = own_account.ends_with(CLIENT_IDENTITY);
             let account = match delivery.key {
@@ -204,6 +212,7 @@ impl Bill<'_> {
         let key = Arc::clone(&billing.key);
         let source = billing.source;
         let is_priced = self.price.is_some() || stated.is_some();
+        // In the ledger, 0 means that no price was known, so a stated charge without a price is recorded as 1.
         let prices = self.price_version_hash() | u32::from(is_priced);
         let certainty = counted.certainty;
         let row = |usage, cost_nano_usd| {
@@ -215,6 +224,7 @@ impl Bill<'_> {
             }
         };
         let searches = std::mem::take(&mut counted.extra.searches);
+        // The main call is among `details.calls`, which are added below, so it must not be counted twice.
         if details.includes_main_call {
             counted.usage = Usage::default();
             counted.extra = ExtraUsage::default();
@@ -285,6 +295,7 @@ impl Bill<'_> {
         } else {
             // The batch discount halves everything but the cached input.
             let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
+            // The midpoint is `cached + (full - cached) / 2`.
             full.midpoint(prices.cost(&cached, &ExtraUsage::default()))
         };
         tokens.saturating_add(price.audio_cost(audio_ms)).min(MAX_AMOUNT)
@@ -304,7 +315,8 @@ impl Bill<'_> {
         }
     }
 
-    /// Records the token prices of a response, if they exceed those that its reservation was based on.
+    /// Records the token prices of a response if they exceed those that its reservation was based on, so that later
+    /// reservations cover them. Otherwise records 0, which lets earlier, higher prices decay.
     fn learn(&self, usage: &Usage, stated: Option<Amount>) {
         let requested = self.account.price.as_ref();
         let learned = &self.account.learned;
@@ -336,6 +348,7 @@ fn raise_to_cover(
     total_tokens: u64,
     stated: Amount,
 ) -> [PerMillion; 2] {
+    // Prices are per million tokens, so both sides of the comparison are a million times the cost.
     let charged = u128::from(stated) * 1_000_000;
     let covered: u128 =
         prices.iter().zip(tokens).map(|(price, count)| u128::from(*price) * u128::from(count)).sum();
@@ -343,6 +356,7 @@ fn raise_to_cover(
         return prices;
     }
     prices.map(|price| {
+        // Prices of 0 cannot be scaled, so the charge is then spread evenly over all tokens.
         let raised = if covered == 0 {
             charged.div_ceil(u128::from(total_tokens))
         } else {
@@ -372,5 +386,6 @@ fn search_fees(price: &Price, searches: Searches) -> Amount {
         return 0;
     }
     let extra = ExtraUsage { searches, ..ExtraUsage::default() };
+    // `cost` includes the fee per request, which the main row already has.
     price.prices.cost(&Usage::default(), &extra).saturating_sub(price.prices.request)
 }

@@ -93,6 +93,7 @@ pub(crate) fn forwarded_headers(
     let mut headers = HeaderMap::with_capacity(client.len() + 4);
     for (name, value) in hop::end_to_end(client) {
         let is_own_key = has_own_key && credentials::is_api_key(name, value);
+        // An override header carries a client's credential for one backend, so no backend gets it as it is.
         let is_override =
             || rule.candidates.iter().any(|other| credentials::is_override_header(&other.backend, name));
         let is_dropped = NOT_FORWARDED.contains(name)
@@ -144,6 +145,7 @@ const EXTRA_HEADERS: usize = 13;
 pub(crate) fn response_headers(upstream: &HeaderMap, mode: Mode) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(upstream.len() + EXTRA_HEADERS);
     for (name, value) in hop::client_visible(upstream) {
+        // Only a body that passes unchanged keeps its length.
         if mode == Mode::Pass || *name != header::CONTENT_LENGTH {
             headers.append(name.clone(), value.clone());
         }
