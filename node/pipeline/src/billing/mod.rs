@@ -1,8 +1,8 @@
 //! What an admitted call has reserved, and what it is charged.
 //!
-//! A *candidate* is one of the backends of the call's route rule. An `Account` has the budgets, the price and the ledger
-//! row of a call at one candidate. Each of its `shares` is one budget with this node's local bucket for it, and is
-//! unrelated to the share of a rate limit.
+//! A *candidate* is one of the backends of the call's route rule. An `Account` has the budgets, the price and the
+//! ledger row of a call at one candidate. Each of its `shares` is one budget with this node's local bucket for it, and
+//! is unrelated to the share of a rate limit.
 
 pub(crate) mod account;
 pub(crate) mod active;
