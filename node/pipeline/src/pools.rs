@@ -1,4 +1,7 @@
-//! The node's limited resources, and how much of each a principal holds. [`is_fair_share`] limits that.
+//! The node's limited resources, and how much of each a *principal* (one consumer) holds.
+//!
+//! In this file, a *share* is a principal's portion of a pool, not a lease. [`is_fair_share`] limits it relative to
+//! what is still free, so that one principal cannot take the whole pool.
 
 use std::fmt;
 use std::hash::BuildHasher as _;
@@ -101,6 +104,7 @@ impl Pool {
         Ok(permit)
     }
 
+    /// Whether one principal may hold `held` while all principals together hold `used`.
     fn allows(&self, held: usize, used: usize) -> bool {
         held <= self.min_share || is_fair_share(held, self.limit.saturating_sub(used))
     }
@@ -197,6 +201,7 @@ impl Permit {
         (held, self.pool.used.fetch_add(amount, Ordering::Relaxed) + amount)
     }
 
+    /// Checks the amounts that this permit's principal (`held`) and all principals (`used`) would hold.
     fn check(&self, held: Option<usize>, used: usize) -> Result<(), Full> {
         let pool = &*self.pool;
         let fits =
@@ -205,6 +210,7 @@ impl Permit {
             return Ok(());
         }
 
+        // If the permit would not fit even in an empty pool, a retry cannot help.
         let fits_alone = fits(held.map(|_| self.amount), self.amount);
         let shortage = if self.amount > 1 && !fits_alone {
             Shortage::Never { needed: self.amount }
@@ -225,6 +231,7 @@ impl Drop for Permit {
 
 impl Principals {
     pub(crate) fn get(&self, name: &str) -> Principal {
+        // One byte of the hash is enough to choose a shard.
         let index = usize::from(self.hasher.hash_one(name).to_le_bytes()[3]) % SHARDS;
         let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(principal) = shard.get(name) {

@@ -2,6 +2,8 @@
 //!
 //! The caller is authenticated for each rule as a model call would be. Buckets are then found as for a call to each of
 //! the rule's models and backends, so only buckets that the caller could spend from are ever read.
+//!
+//! A *grant* is the result of one such authentication: the caller, and the rules that it may use.
 
 use std::collections::BTreeMap;
 

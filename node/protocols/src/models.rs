@@ -2,6 +2,9 @@
 //!
 //! A list has the models that rules name, then the known models behind wildcards. A lookup finds any model that the
 //! caller can request. Limits, prices and the models behind wildcards need the authentication of their own rule.
+//!
+//! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
+//! use.
 
 use std::collections::HashSet;
 
@@ -72,7 +75,8 @@ impl<'a> View<'a> {
         call: &'a mut Call,
         context: &mut RequestContext,
     ) -> Result<Self, Refusal> {
-        // Without a grant, the listener's requirements decide whether the client is refused.
+        // A failure only leaves the client without grants. The listener's own authentication below decides whether it
+        // is refused. That includes external authorization only if no grant has passed already.
         let grants = ingress.grants(call, Wanted::ALL, context).await.unwrap_or_default();
         let check = if grants.is_empty() { ExternalCheck::Now } else { ExternalCheck::Skipped };
         let identity = Box::pin(ingress.authenticate(call, check)).await?;

@@ -50,7 +50,8 @@ fn import(LitellmArgs { config, database, output, ignore_allowed_ips }: &Litellm
 }
 
 fn validate(name: &str, manifests: &str) -> Result<(), String> {
-    // The only variables without a default that can be unset are those of the master key, which the report names.
+    // An unset variable without a default gets its own name as a placeholder, so that validation can go on. Only those
+    // of the master key can be unset, and the report names them.
     let variable = |name: &str| {
         let placeholder = || manifests.contains(&format!("${{{name}}}")).then(|| name.to_owned());
         std::env::var(name).ok().filter(|value| !value.is_empty()).or_else(placeholder)

@@ -148,7 +148,9 @@ fn has_layer(list: &ResourceStatus, layer: &str) -> bool {
 fn manifests(catalog: &Catalog, existing: &[ResourceStatus]) -> String {
     let imported: Vec<String> = existing.iter().filter_map(imported_name).map(str::to_owned).collect();
     let mut lists = split(catalog.to_entries());
+    // Imported lists that are no longer needed are overwritten with the neutral entry.
     lists.resize(lists.len().max(imported.len()), vec![NEUTRAL_ENTRY.to_owned()]);
+    // New lists get the lowest numbers that are free. This range has enough even if every existing list uses one.
     let unused = (1..=existing.len() + lists.len())
         .map(|number| format!("{IMPORTED_PREFIX}{number}"))
         .filter(|name| existing.iter().all(|list| local_name(list) != Some(name.as_str())));

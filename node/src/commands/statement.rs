@@ -151,6 +151,7 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
     let mut unpriced = 0;
     for row in &response.rows {
         let text = |field: &str| row.group.get(field).and_then(Value::as_str).unwrap_or_default();
+        // Usage with a client's own provider credential is not on the operator's bill.
         if backends.split(',').any(|pattern| matches_name(pattern.trim(), text("backend")))
             && !text("account").ends_with(CLIENT_IDENTITY)
         {
@@ -221,6 +222,8 @@ fn apportion(total: i64, weights: &[u64]) -> Option<Vec<i64>> {
         return None;
     }
 
+    // `exact` divided by `sum` is a weight's exact part. Each part is rounded down, and the units that are left over go
+    // to the largest remainders.
     let exact = |index: usize| i128::from(total) * i128::from(weights[index]);
     let mut shares: Vec<i64> = (0..weights.len())
         .map(|index| exact(index).div_euclid(sum).try_into().ok())

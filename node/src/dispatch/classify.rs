@@ -62,7 +62,9 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Released versions left these paths to HTTPRoutes. A path with one of the gateway's IDs means nothing elsewhere.
+    /// Whether a matching HTTPRoute takes this request, whatever its hostname. Released versions left these paths to
+    /// HTTPRoutes, so existing routes must keep them. A path with one of the gateway's IDs is the exception, because no
+    /// other upstream could serve it.
     fn yields_to_http_routes(&self, path: &str) -> bool {
         match self {
             Self::Object(route) => !endpoint::has_gateway_id(route),
@@ -105,10 +107,13 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
         (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
             Ok(Target::Preflight(Box::new(cors.preflight_response())))
         }
+        // No CORS policy allows the origin, so a WebSocket handshake must not come from another one.
         (None, None) if matches!(target, Ok(Target::WebSocket(_))) => {
             websocket::check_origin(request.headers()).and(target)
         }
+        // No HTTPRoute or MCPRoute takes the request.
         (_, None) => target,
+        // The matching rule has no MCP endpoint, so it is an HTTPRoute's.
         (_, Some(None)) => Ok(Target::Http),
         (_, Some(Some(McpEndpoint::ResourceMetadata(json)))) => {
             Ok(Target::McpMetadata(MetadataDocument::resource(json, incoming)))
@@ -195,6 +200,8 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
     };
     let dialect = if anthropic { Some(Dialect::Anthropic) } else { google.then_some(Dialect::Gemini) };
 
+    // The paths with the guard `dialect.is_none()` are OpenAI's, so they do not exist under Anthropic's or Google's
+    // prefix.
     let post = |endpoint: Endpoint| (Method::POST, Target::Model(endpoint.into()));
     let (expected, target) = match rest {
         "/chat/completions" if dialect.is_none() => post(Endpoint::ChatCompletions),

@@ -33,6 +33,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         edit_and_classify(&config, &mut incoming);
 
     let settings = listener.map(|listener| &config.snapshot.listeners[listener]);
+    // A listener's configured health check always applies. The default path applies only if no route serves it.
     if health::is_configured(settings, &incoming.request)
         || (matches!(target, Err(Refusal::UnknownPath { .. }))
             && health::is_check(health::DEFAULT_PATH, &incoming.request))
@@ -69,6 +70,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
 
     let is_mcp = mcp_errors.is_some();
     let is_refused = result.is_err();
+    // The connection is closed if the client has too many, or if a long body was refused before it was read.
     let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
         || (has_long_body && result.is_err() && context.request_bytes == 0);
     let dialect = adapter.as_ref().and_then(|adapter| adapter.error_dialect()).unwrap_or(dialect);

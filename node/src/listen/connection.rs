@@ -94,7 +94,7 @@ impl ClientConnection {
             None => None,
         };
         let stream = WriteTimeout::new(stream, self.client_timeout(), Arc::clone(&self.activity));
-        // Boxed, so that a connection has the memory of only one of them.
+        // The futures are boxed, so that a connection has the memory of only the one that it uses.
         match tls {
             Some(config) => Box::pin(self.serve_tls(stream, config)).await,
             None => Box::pin(self.serve_http(stream, None)).await,
@@ -159,6 +159,8 @@ impl ClientConnection {
                     guard.activity.session.get_or_init(|| session);
                 }
                 Ok::<_, Infallible>(response.map(|body| {
+                    // This closure changes no error. It only makes the body own the guard, so that the request counts
+                    // as in flight until the body is dropped.
                     body.map_err(move |error| {
                         let _dropped_with_the_body = &guard;
                         error
@@ -170,7 +172,9 @@ impl ClientConnection {
         let builder = builder(self.client_timeout());
         let stream = TokioIo::new(Lingering::new(stream, Arc::clone(&self.activity)));
         let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
-        // The task wakes several times per request. `FuturesUnordered` polls these futures only when they cause it.
+        // A graceful shutdown starts when the node drains, the first request is late, or the connection is refused. The
+        // task wakes several times per request, and `FuturesUnordered` polls these futures only when they cause the
+        // wakeup. `left_future` and `right_future` give them one type.
         let mut stop = FuturesUnordered::from_iter([
             self.draining().left_future(),
             self.first_request_timeout().left_future().right_future(),

@@ -84,6 +84,7 @@ async fn restart_if_disk_full(message: String, stop: impl Future<Output = ()>) -
         return Err(message);
     }
     tracing::error!("restarting because the disk is full: {message}");
+    // The pause keeps the node from restarting in a tight loop.
     let stopped = tokio::time::timeout(Duration::from_secs(1), stop).await;
     Ok(if stopped.is_ok() { ExitReason::Stopped } else { ExitReason::Restart })
 }

@@ -31,6 +31,7 @@ impl BoundListeners {
         Ok(Self { clients: bind("--listen", settings.listen())?, admin, admin_port })
     }
 
+    /// Duplicates both sockets for the server that responds while the node starts.
     pub(super) fn starting(&self, settings: &Run) -> std::io::Result<StartupServer> {
         Ok(StartupServer {
             admin: self.admin.try_clone()?,
@@ -60,6 +61,7 @@ pub(super) fn serve_clients(
 ) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     admin::revocation::peers::fetch_at_startup(&context.gateway.pipeline);
+    // Unlike a Gateway's port, the node's own address is closed only by a drain.
     let (_never, closed) = watch::channel(false);
     let spawner = context.spawner.clone();
     let node_address = Address { port: address.port(), is_node_address: true };

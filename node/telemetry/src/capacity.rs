@@ -14,6 +14,7 @@ pub enum Outcome {
     /// It did not have to wait.
     Admitted,
     Waited,
+    /// It went to another backend instead of waiting.
     Spilled,
     Refused,
     /// Its client disconnected.

@@ -380,6 +380,7 @@ const CLIENT_GONE: StatusCode = match StatusCode::from_u16(499) {
 
 impl Drop for RequestContext {
     fn drop(&mut self) {
+        // If the response is still being checked or collected, the check takes the context and records it later.
         if let Some(check) = self.pending_check.take() {
             check.keep(self.take());
         } else if let Some(telemetry) = self.telemetry.take() {

@@ -96,8 +96,9 @@ impl ExtraLabels {
         values
     }
 
-    /// Returns `values` if there is room for them next to the `other` labels. Otherwise the values of headers become
-    /// `_other`, and if there is no room for that either, all do.
+    /// Returns the values to use for the extra labels, within the limit on label sets. `other` stands for the metric's
+    /// remaining labels, which are part of the set. If there is no room for `values`, those from headers become
+    /// `_other`. If there is no room for that either, all do.
     pub(super) fn admit<'a>(
         &'a self,
         other: &impl Hash,
@@ -121,6 +122,7 @@ impl ExtraLabels {
                 return false;
             }
             let free = MAX_LABEL_SETS - sets.len() - 1;
+            // A consumer's first label set needs only room. Further ones must leave enough for other consumers.
             if is_chosen_by_client && held > 0 && !is_fair_share(held + 1, free) {
                 return false;
             }

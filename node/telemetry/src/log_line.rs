@@ -61,7 +61,8 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
         }
     }
     for (name, value) in context.attributes.of(Signal::Log) {
-        // Quotes inside values are escaped, so this finds only a field.
+        // An attribute is skipped if the line already has a field of that name. Quotes inside values are escaped, so
+        // the search cannot match a value.
         if memchr::memmem::find(&line.buffer[start..], format!("\"{name}\":").as_bytes()).is_none() {
             line.custom("", name, &value);
         }
@@ -161,6 +162,7 @@ impl Line<'_> {
     fn address(&mut self, name: &'static str, address: SocketAddr) {
         let SocketAddr::V4(address) = address else { return self.field(name, &address) };
         self.name(name);
+        // The first octet follows the opening quote, and each other one follows a dot.
         for (before, octet) in b"\"...".iter().zip(address.ip().octets()) {
             self.buffer.push(*before);
             self.value(&octet);

@@ -158,6 +158,7 @@ impl<'a> Incident<'a> {
     /// disconnected.
     pub(super) fn of(context: &'a RequestContext) -> Option<Self> {
         let explained = |summary| with_provider_error(context, summary, context.provider_error.as_deref());
+        // An empty summary means that the details which `message` adds are the whole explanation.
         let (kind, summary) = match context.end {
             EndReason::Complete | EndReason::ClientGone => {
                 if !context.failed_attempts.is_empty() {

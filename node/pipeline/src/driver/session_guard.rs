@@ -105,6 +105,7 @@ impl RealtimeLink {
         let was_covered = guard.is_some() || recorder.is_some();
         let may_be_covered = !snapshot.guardrails.is_empty() || !snapshot.content_logs.is_empty();
         let is_outdated = self.guarding.revision != ingress.config.revision;
+        // A configuration change matters only if the session had a Guardrail or ContentLog, or could get one now.
         if is_outdated && (was_covered || may_be_covered) {
             // Authorizing the session again also selects its Guardrails and ContentLogs.
             self.authorize(ingress, handshake, Bytes::new(), context).await?;
@@ -136,6 +137,7 @@ impl RealtimeLink {
         ready: &mut Vec<Utf8Bytes>,
     ) -> Result<(), Refusal> {
         let SessionGuard { guard, output, .. } = &mut self.guarding;
+        // The filter switches to the current Guardrails only while it holds no events and no unfinished text.
         if output.as_ref().is_none_or(EventFilter::is_idle) {
             let response_guard = guard.as_ref().filter(|guard| guard.reads(Phase::Response));
             *output = response_guard.cloned().map(EventFilter::new);

@@ -47,6 +47,7 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
         let client = ClientLink::default();
         let failover = Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried);
         let tracking = Tracking::default();
+        // The request ID is empty, because no client sees this response or its error.
         let attempt = Attempt::new(&failover, endpoint, "", &tracking);
         let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_part(&call.body)).await.ok()?.ok()?;
 
@@ -57,6 +58,7 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
 }
 
 impl Attempt<'_> {
+    /// Serves a client's counting request with the backend's count, or with a local estimate if it cannot count.
     pub(crate) async fn count_tokens(&self) -> Result<ModelResponse, AttemptError> {
         match self.send_part(&self.call.body).await {
             Err(failure) if self.cannot_count(&failure.refusal) => self.estimate_tokens().await,

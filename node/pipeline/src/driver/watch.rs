@@ -20,7 +20,7 @@ use crate::steps::route;
 /// The time between two looks at the configuration revision.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time between two checks of a listener's credential, which can expire.
+/// The time between two checks of the credential of a `Watched::Listener` stream, which can expire.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
 
 /// What a stream carries.
@@ -28,7 +28,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
 pub enum Watched {
     /// The response to a request. It may outlast the token and the route that it started with.
     Call,
-    /// Server-initiated messages.
+    /// Server-initiated messages, as in MCP. Such a stream ends when its credential expires.
     Listener,
 }
 
@@ -74,7 +74,9 @@ impl Watch {
         self.revision = config.revision;
         self.checked = Instant::now();
         match Box::pin(self.authenticate(gateway, &config)).await {
+            // An outage of the issuer does not show that the token was revoked.
             Err(Refusal::JwksUnavailable { .. }) => Verdict::Unchanged,
+            // A response may finish after its token or key has expired. A stream of server-initiated messages may not.
             Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {
                 Verdict::Unchanged
             }
@@ -96,6 +98,7 @@ impl Watch {
                 Verdict::Unchanged => {}
                 Verdict::Renewed(renewed) => {
                     let (caller, matched) = *renewed;
+                    // The model name is empty, because an HTTPRoute request names no model.
                     if caller.authorize(matched.rule(), "").is_err() {
                         return;
                     }

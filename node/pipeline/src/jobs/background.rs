@@ -50,6 +50,7 @@ impl Poller {
             if let Some((job, cost)) = job
                 && reserve(job, cost).await
             {
+                // The job now holds the reservation, and whichever node settles it logs the usage.
                 context.discard();
                 return admission.hand_over();
             }
@@ -100,6 +101,8 @@ impl Poller {
         let started = Instant::now();
         let path = ["responses", id?];
         while started.elapsed() < MAX_DURATION {
+            // The pause grows with the response's age, so short responses are settled soon and long ones cost few
+            // polls.
             tokio::time::sleep((started.elapsed() / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
             let latest = self.account.gateway.config.latest();
             if latest.upstream(self.account.candidate()).is_some() {
@@ -108,6 +111,7 @@ impl Poller {
             match self.account.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
                 Ok(Some(stats)) if stats.in_background => {}
                 Ok(stats) => return stats,
+                // A client error other than 429 would only repeat. Any other error is retried.
                 Err(Refusal::Upstream { status, .. })
                     if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS =>
                 {
@@ -120,8 +124,8 @@ impl Poller {
     }
 }
 
-/// The node still holds its own reservation, so the job needs a budget that has room for both. Only a definite outcome
-/// tells which of them to settle.
+/// Reserves `cost` for the job, and returns whether that succeeded. The node still holds its own reservation, so the
+/// budgets need room for both. An unknown outcome is retried, because the node must know which of the two to settle.
 async fn reserve(mut job: Job, mut cost: JobCost) -> bool {
     loop {
         match job.reserve(&mut cost, Duration::ZERO).await {

@@ -30,6 +30,7 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
                 None => false,
             };
             if !is_settled {
+                // Without a settled job, a node may still be polling this response for its usage.
                 background::wait_for_poller().await;
             }
         }

@@ -10,7 +10,7 @@ use crate::pools::Permit;
 use crate::refusal::Refusal;
 use crate::steps::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
 
-/// A line is in the buffer, and may be changed into a copy.
+/// How many times a line counts toward the memory limit: once in the buffer, and once for a copy that the caller edits.
 const LINE_COPIES: usize = 2;
 
 /// A file that is being downloaded.

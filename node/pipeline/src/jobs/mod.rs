@@ -4,6 +4,9 @@
 //!  any node: reserve ─▶ create at the provider ─▶ record the ID
 //!  leader:   poll ─▶ read the results ─▶ one log entry refunds, writes the rows and marks the job
 //! ```
+//!
+//! The quota state stores each job's details as opaque JSON text: a `Task` while the job is open, and a `Receipt` once
+//! it is settled. A job's *owner* is the consumer or team that may see its batch or response.
 
 pub(crate) mod background;
 pub mod deletion;
@@ -41,7 +44,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a settled batch is listed. Providers keep its results for 29 or 30 days.
 const BATCH_RECEIPT_MS: u64 = 30 * 86_400_000;
-/// Other receipts only have to outlast a delayed command.
+/// How long the quota state remembers any other settled job. That only has to outlast a delayed command for the job.
 const RECEIPT_MS: u64 = 3_600_000;
 
 /// A job as it is stored in the quota state. Add only optional fields, and keep `owner` first: see [`tasks_of`].
@@ -139,7 +142,9 @@ impl Job {
             let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
             let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
                 Ok(()) => return Ok(()),
+                // The missing quota is leased to nodes or regions, which may return it.
                 Err(Rejected::Unfunded { is_leased: true, .. }) if wait.pause(max_wait).await => continue,
+                // `part` is the index of the budget that cannot pay. Another budget may be allowed to pay in its place.
                 Err(Rejected::Unfunded { part, .. }) if cost.use_alternative(part as usize) => continue,
                 Err(Rejected::Unfunded { part, is_leased }) => {
                     cost.refusal(&self.gateway.member, part as usize, is_leased.then_some(max_wait))
@@ -154,8 +159,10 @@ impl Job {
         }
     }
 
-    /// Whether the consumer may have another open job. One without an owner is a debt that is settled at once.
+    /// Whether the consumer may have another open job. A job without an owner is exempt, because it only charges past
+    /// usage and is settled at once (see `unreserved`).
     fn has_fair_share(&self) -> bool {
+        // This is how the consumer appears in a task's JSON, so tasks can be searched without parsing them.
         let consumer = format!(r#","consumer":{},"#, encode(&self.task.consumer));
         self.task.owner.is_empty()
             || self.gateway.member.node.replica().with_state(|state| {
@@ -270,7 +277,8 @@ impl Job {
     }
 }
 
-/// Whether one more of `limit` jobs may contain `mark`. The tasks are searched only when most jobs are in use.
+/// Whether a consumer may open another job, if the cluster allows `limit` jobs. The consumer's tasks are those that
+/// contain the text `mark`. They are counted only if the cluster is so full that the count could matter.
 fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
     let used = tasks.len() + 1;
     let free = limit.saturating_sub(used);
@@ -288,6 +296,7 @@ fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit
     true
 }
 
+/// The text that the JSON of each of the owner's tasks and receipts starts with.
 fn owner_prefix(owner: Owner) -> String {
     format!(r#"{{"owner":"{}""#, owner.to_hex())
 }

@@ -82,6 +82,7 @@ fn take_due(
 /// Settles the job if it has ended, or gives it up if it never will. Returns when it is due again.
 async fn poll(job: Job, age: Duration) -> (JobId, Instant) {
     let max_age = if job.task.kind == JobKind::Batch { MAX_BATCH_AGE } else { background::MAX_DURATION };
+    // The reason to give the job up, or `None` if it is settled or may still end.
     let reason = match job.settle_if_ended().await {
         Ok(Polled::Settled) => None,
         Ok(Polled::Running) if job.task.id.is_none() => {

@@ -26,6 +26,7 @@ use crate::state::objects;
 use crate::steps::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
 
 const MAX_RESULT_BYTES: usize = 64 * 1024 * 1024;
+/// The endpoints that a job's requests can call. A task stores only the path, which is looked up here.
 const ENDPOINTS: [Endpoint; 7] = [
     Endpoint::ChatCompletions,
     Endpoint::Responses,
@@ -52,6 +53,7 @@ enum Reading {
 }
 
 impl Job {
+    /// Polls the provider once, and settles the job if it has ended. A job that has no ID yet counts as running.
     pub(crate) async fn settle_if_ended(&self) -> Result<Polled, Refusal> {
         let Some(id) = &self.task.id else { return Ok(Polled::Running) };
         let found = self.account(id);
@@ -166,6 +168,7 @@ impl Job {
         Ok(if is_readable { Reading::Ended(usage) } else { Reading::Unreadable })
     }
 
+    /// Charges and logs the usage, unless this node's replica shows that the job is already settled.
     async fn settle(&self, usage: &JobUsage, account: Option<&AccountClient>) -> Result<(), Refusal> {
         let node = &self.gateway.member.node;
         let is_open = node.replica().with_state(|state| state.quota().jobs().open.contains_key(&self.id));
@@ -202,6 +205,7 @@ impl Job {
             }
             context.status = StatusCode::OK;
             context.end = EndReason::Complete;
+            // `prices` is the version of the price list, which is 0 if no price was known.
             context.cost_nano_usd = (row.prices != 0).then_some(row.cost_nano_usd);
             let certainty = match (row.unknown_requests, row.estimated_requests) {
                 (0, 0) => Certainty::Reported,

@@ -39,6 +39,7 @@ impl Submission {
                 return Err(refusal);
             }
             Err(ReserveError::Unknown) => {
+                // The cluster may still apply the reservation, so it is released in any case.
                 tokio::spawn(job.release());
                 self.delete_copy().await;
                 return Err(Unavailable::NoResponse.into());

@@ -52,7 +52,9 @@ impl Payer {
     /// Charges one response in the background. A draining node waits for it.
     pub fn charge(self, stats: ResponseStats) {
         let Self { mut job, mut cost, rule, candidate, key } = self;
+        // A payer is cloned for each response, and each charge needs a job of its own.
         job.id = super::JobId(rand::random());
+        // Holding a request slot makes a drain wait for this task.
         let slot = job.gateway.slots.take(None);
         detach(async move {
             while matches!(job.reserve(&mut cost, Duration::ZERO).await, Err(ReserveError::Unknown)) {

@@ -1,4 +1,7 @@
 //! The budgets, price and ledger row that a request is charged to.
+//!
+//! A `Share` here is a request's part in one budget: that budget and the local bucket that pays. It is not the
+//! glossary's share of a rate limit.
 
 use std::sync::{Arc, Mutex};
 
@@ -38,10 +41,11 @@ pub(crate) struct Account {
     pub facts: ModelFacts,
     /// The ledger row of a request that gets no response.
     pub key: Arc<RowKey>,
-    /// The ways in which its responses were billed. They share a key, so that the row is found without comparing
-    /// strings.
+    /// The combinations of price and ledger row that its responses have been billed with. Responses with the same
+    /// billing reuse one `RowKey`, so that the row is found without comparing strings.
     pub(crate) billings: Arc<Mutex<Vec<Arc<Billing>>>>,
     pub(crate) usage_stats: UsageStats,
+    /// The token prices that were learned from responses that cost more than expected.
     pub(crate) learned: Arc<LearnedPrice>,
 }
 
@@ -91,6 +95,7 @@ impl Account {
         let backend = &request.candidate.backend;
         let model = request.upstream_model();
         let day = row.hour / 24;
+        // A provisional price is the fallback price, which applies only to models.
         let price =
             prices.find(backend, &model, day).filter(|price| row.is_model_call || !price.is_provisional());
         let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
@@ -114,7 +119,8 @@ impl Account {
         }
     }
 
-    /// An account without budgets, for pricing usage that was admitted elsewhere.
+    /// An account without budgets, for pricing usage that was admitted elsewhere. It uses the model's statistics across
+    /// all consumers, which are kept under the empty consumer name.
     pub(crate) fn for_pricing(
         key: RowKey,
         Pricing { prices, usage_stats }: Pricing<'_>,
@@ -192,6 +198,7 @@ fn row_key(
 ) -> RowKey {
     let key = key_name(consumer, request.api_key);
     let backend = String::from(&request.candidate.backend.name);
+    // The cluster's data format has only the basic ledger columns (see `RowContext::region`).
     if region.is_none() {
         return RowKey { consumer: consumer.to_owned(), model: request.model.to_owned(), backend, hour };
     }

@@ -1,5 +1,5 @@
-//! Caches accounts by consumer, API key, model, route rule and candidate. They have their budgets only if no budget
-//! depends on other request attributes.
+//! Caches accounts by consumer, API key, model, route rule and candidate. If any budget depends on other attributes of
+//! a request, the cached accounts have no budgets, and the caller looks those up for each request.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;

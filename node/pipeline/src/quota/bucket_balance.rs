@@ -29,6 +29,7 @@ pub(super) struct BucketBalance {
 }
 
 impl BucketBalance {
+    /// Reads the bucket of `share`, which is a request's part in one budget.
     pub(super) fn read(member: &Member, share: &Share) -> Self {
         // The replica does not have the leases of a regional group.
         let is_global = member.wallet.is_global(&member.wallet.current());
@@ -45,12 +46,14 @@ impl BucketBalance {
             let budget = budget.map(|(_, budget)| budget);
             let span = budget.and_then(|budget| budget.window.span_at(now));
             let bucket = span.and_then(|span| quota_state.bucket_at(name, span.start, now));
+            // A bucket that the quota state does not have yet is unused, so its whole capacity is free.
             let (free, full_at) = match (&bucket, budget) {
                 (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
                 (None, Some(Budget { window: Window::Rolling(_), .. })) => (capacity, Some(now)),
                 (None, _) => (capacity, span.map(|span| span.end)),
             };
 
+            // The replica has what the leader granted, and `received` is what has reached the wallet.
             let in_transit = own_lease.zip(span).and_then(|((id, received), span)| {
                 let lease =
                     quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == id)?;

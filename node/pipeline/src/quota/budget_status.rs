@@ -3,6 +3,9 @@
 //!
 //! The replica has what all nodes have reported. This node's unreported spend is added, so that callers see their own
 //! requests at once.
+//!
+//! A `Share` here is a request's part in one budget: that budget and the local bucket that pays. It is not the
+//! glossary's share of a rate limit.
 
 use std::sync::PoisonError;
 
@@ -74,7 +77,8 @@ pub(super) fn budget_status(
     let now = member.wallet.now();
     let budget = &share.budget.budget;
     if Refill::of(budget).fast_fill_ms().is_some() {
-        // The holders of such a bucket refill it themselves, faster than they report.
+        // The bucket refills within seconds. Nodes refill their leases on it themselves, faster than they report their
+        // spend, so the status comes from this node's balance instead of the replica.
         let limit = BucketLimit::of(budget).capacity;
         let Remaining { amount, until_ms } = remaining(member, share, now);
         return BudgetStatus { limit, spent: limit.saturating_sub(amount), until_ms };
@@ -133,6 +137,7 @@ pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &st
 }
 
 /// Returns the budget status according to the replica, and how much of the spend from this node's lease it includes.
+/// `own` is that lease's ID and what this node has spent from it.
 fn read(
     quota_state: &QuotaState,
     name: &BucketName,
@@ -144,6 +149,7 @@ fn read(
     let span = window.span_at(now)?;
     let is_rolling = matches!(window, Window::Rolling(_));
     let until_ms = |at: Timestamp| (at < Timestamp::NEVER).then(|| at.since(now));
+    // A bucket that the quota state does not have yet is unused.
     let Some(view) = quota_state.bucket_at(name, span.start, now) else {
         let until_ms = until_ms(if is_rolling { now } else { span.end });
         let limit = quota_state.bucket_limit(name)?.capacity;
@@ -151,6 +157,8 @@ fn read(
     };
 
     let amount = |value: i128| Amount::try_from(value.max(0)).unwrap_or(Amount::MAX);
+    // In a rolling window, `allowed` and `spent` are running totals. So the limit shown is the capacity, or the unspent
+    // amount if that is higher, and the spend shown is what has not been refilled yet.
     let (limit, spent) = if is_rolling {
         (view.limit.capacity.max(amount(view.allowed - i128::from(view.spent))), view.missing)
     } else {
@@ -162,7 +170,8 @@ fn read(
                 quota_state.leases(name, span.start).into_iter().find(|one| one.record.lease == lease);
             known.map_or(0, |one| one.record.settled.saturating_add(one.record.overrun))
         }
-        // The replica does not have the leases of a regional group.
+        // The replica does not have the leases of a regional group, so it is assumed to include as much of this node's
+        // spend as its total allows.
         Some((_, own_spend)) => own_spend.min(view.spent),
         None => 0,
     };

@@ -1,5 +1,9 @@
 //! Finds the budgets that cover a request and the local buckets that pay for it. Each worker caches the buckets that it
 //! has seen, so that a known bucket needs no store lookup, lock or allocation.
+//!
+//! The result is one `Share` per budget. A `Share` is a request's part in one budget: that budget and the local bucket
+//! that pays. It is not the glossary's share of a rate limit. A node's wallet leases either from the leader (the
+//! *global* wallet) or from its regional group.
 
 use std::cell::RefCell;
 use std::sync::{Arc, PoisonError};
@@ -104,6 +108,7 @@ struct WorkerCache {
     /// How often the node had switched wallets when this cache was created.
     changes: u64,
     budgets: HashMap<String, CachedBudget>,
+    /// The number of local buckets in all of `budgets`.
     local_buckets: usize,
     accounts: AccountCache,
     /// Whether the cached accounts use all ledger columns.
@@ -137,6 +142,7 @@ pub(crate) fn account(
     if member.wallet.is_global(account.covering.wallet()) {
         return Ok(account);
     }
+    // The account uses the regional wallet, but the global one may have to pay instead.
     match bypass_wallet(member, &account) {
         Some(global) => {
             BYPASS_CACHE.with_borrow_mut(|cache| cache.account(source, request, row, Some(global)))
@@ -250,6 +256,7 @@ impl WorkerCache {
         let revision = config.revision;
         let quota = &config.snapshot.quota;
         let changes = member.wallet.changes();
+        // Start over if the node has switched wallets or the cache is full.
         if changes != self.changes || self.local_buckets >= MAX_CACHED_BUCKETS {
             *self = Self { changes, ..Self::default() };
         }
@@ -291,7 +298,8 @@ impl WorkerCache {
         Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(shares)))
     }
 
-    /// Keeps the buckets of unchanged budgets, because keys may be created many times a second.
+    /// Moves the cache to a newer configuration revision. It keeps the buckets of unchanged budgets, because the
+    /// configuration changes with each new API key, which can be many times a second.
     fn advance(&mut self, revision: u64, table: &BudgetTable) {
         let mut changed = table.changed_since(&self.table);
         while !self.budgets.is_empty()
@@ -307,6 +315,7 @@ impl WorkerCache {
         self.table = table.clone();
     }
 
+    /// Finds the local bucket of each budget that covers the request. Fails if any of them is unavailable.
     fn shares(
         &mut self,
         member: &Member,
@@ -371,7 +380,8 @@ fn share(
     let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
     let mut budget = Arc::clone(&cached_budget.compiled);
     if let Some(own) = compiled.overrides.get(&key) {
-        // Until the quota state has a lower override, it would grant the budget's limit.
+        // The configuration lowers this bucket's limit. Until the quota state has that override, it would grant the
+        // budget's higher limit, so the request must wait.
         if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket, compiled) {
             return Err(LocalBucketError::NotRegistered { budget: compiled.resource.clone() });
         }
@@ -383,7 +393,8 @@ fn share(
         .local_bucket(&bucket, &terms)
         .map_err(|WalletFull { max }| LocalBucketError::TooManyBuckets { max })?;
     let share = Share { budget, local_bucket, cache: Arc::default() };
-    // A cached local bucket would outlast its session.
+    // A bucket with an idle timeout belongs to an agent session. It is not cached, because the cache would keep it
+    // alive after the session has ended.
     if compiled.budget.idle_ms().is_none() {
         cached_budget.local_buckets.insert(key, share.clone());
         *count += 1;

@@ -1,5 +1,5 @@
-//! The budgets that cover a request. A `Share` pairs one budget with the local bucket (this node's leases for one
-//! bucket) that pays for the request.
+//! The budgets that cover a request. A `Share` is the request's part in one budget: it pairs that budget with the local
+//! bucket that pays for the request. It is not the glossary's share, which is a lease on a rate limit.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -49,6 +49,7 @@ pub(crate) struct Shares {
     local_buckets: Arc<[Arc<LocalBucket>]>,
     /// The wallet that owns the local buckets and records the request. `None` only in tests.
     wallet: Option<NodeWallet>,
+    /// Caches which of these budgets are closest to exhaustion.
     pub(super) scarcest: Mutex<Option<Scarcest>>,
 }
 

@@ -142,6 +142,7 @@ impl BudgetRefusal {
     /// The HTTP status and error type.
     pub(crate) fn status_and_kind(&self) -> (StatusCode, ErrorKind) {
         match self {
+            // A budget that refills within `MAX_RETRY_AFTER` is reported as a rate limit, which SDKs retry.
             Self::Exhausted(_) if self.retry_after().is_some() => {
                 (StatusCode::TOO_MANY_REQUESTS, ErrorKind::RateLimited)
             }

@@ -78,13 +78,16 @@ pub struct Gateway {
     pub(crate) usage_stats: UsageStatsRegistry,
     pub(crate) retries: RetryBudget,
     pub queues: Arc<Queues>,
+    /// The agent run that each subagent belongs to.
     pub lineage: Lineage,
+    /// Recent results of the external services that Guardrails call.
     pub(crate) verdicts: VerdictCache,
     /// The memory for the prompts and responses of spans that are not exported yet.
     pub(crate) span_memory: Allowance,
     pub key_sets: KeySetCache,
     /// The cipher for object IDs. It is created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
+    /// Recent output items of the Responses API, which later requests may refer to by ID.
     pub(crate) items: Arc<ItemStore>,
     pub started: Instant,
 }

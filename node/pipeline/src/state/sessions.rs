@@ -69,6 +69,7 @@ pub(crate) async fn resolve(
         Some(parent) => Box::pin(run_of_parent(lineage, member, parent)).await,
         None => own.clone().unwrap_or_else(|| scoped(consumer, NO_SESSION.as_bytes())),
     };
+    // If the agent is a subagent, remember its run, because its own subagents will name only it.
     if let Some(agent) = find(&[THREAD_HEADER]).or(own).filter(|agent| *agent != run) {
         lineage.record(agent, &run);
     }
@@ -111,6 +112,7 @@ async fn run_of_parent(lineage: &Lineage, member: &Member, parent: Arc<str>) -> 
     run
 }
 
+/// Returns `consumer/id`. An ID that is too long or has unusual characters is replaced by 128 bits of its hash.
 fn scoped(consumer: &str, id: &[u8]) -> Arc<str> {
     let is_plain = id.len() <= MAX_ID_BYTES
         && id.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:".contains(byte));

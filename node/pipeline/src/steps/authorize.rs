@@ -50,14 +50,16 @@ pub(crate) fn may_use(snapshot: &Snapshot, caller: &Caller, rule: &Rule, call: &
     let has_example = || {
         let mut patterns = caller.allowlists().flat_map(Allowlist::model_patterns);
         let is_example = |model: &str| allows(model) && is_routed(model);
+        // Each `*` is replaced with nothing, and then with one arbitrary character.
         patterns.any(|pattern| ["", "0"].iter().any(|text| is_example(&pattern.replace('*', text))))
             || !snapshot.wildcard_models(rule, is_example).is_empty()
     };
-    // A lookup needs no proof, because it checks each model that it returns.
+    // A lookup, such as the model list, needs no example, because it checks each model that it returns.
     if rule.any_model && (call.kind == Kind::Lookup || !caller.limits_models() || has_example()) {
         return true;
     }
 
+    // Finally, one of the consumer's aliases may lead to this rule.
     let Some(consumer) = caller.consumer.authenticated() else { return false };
     consumer.model_aliases.iter().any(|(alias, model)| allows(alias) && is_routed(model))
 }

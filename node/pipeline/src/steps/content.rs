@@ -29,6 +29,7 @@ pub(crate) struct ResponseRecorder {
     pub(crate) guard: Option<Arc<Guard>>,
     body: Vec<u8>,
     pub(crate) extent: Extent,
+    /// The part of the content store's memory limit that `body` occupies. This `Share` is unrelated to budgets.
     memory: Share,
 }
 
@@ -100,7 +101,8 @@ impl Recorder {
 }
 
 impl ResponseRecorder {
-    /// A chunk is kept whole, so that no restored value is cut before it is masked again.
+    /// Appends a chunk, or marks the response as truncated if it is too long or memory is short. A chunk is kept whole,
+    /// so that no restored value is cut before it is masked again.
     pub(crate) fn push(&mut self, chunk: &[u8]) {
         let Recorder { store, policies, .. } = &*self.recorder;
         let has_room = store.memory.has_room(chunk.len()) || policies.iter().any(|policy| policy.is_required);

@@ -1,5 +1,10 @@
 //! Queue: gets an attempt its turn at each Capacity that covers its backend. A request that has to wait releases its
 //! reservation first, so that it holds no budget.
+//!
+//! A Capacity describes what a provider account or an InferencePool can take. A `Claim` names a Capacity that covers
+//! the request, and a `Turn` is that Capacity's permission to send. A request *spills* over if it goes to another
+//! backend instead of waiting. A *slot* is one unit of a concurrency limit, and a *flow* is the requests of one class
+//! and one owner, such as a team.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -152,12 +157,15 @@ async fn wait(
 ) -> Result<Turn, Refusal> {
     let capacity = claim.capacity;
     let found = status(queue, claim, priority);
+    // Earlier waits of this request count toward the max wait.
     let before = context.capacity_wait.take().map_or(Duration::ZERO, |earlier| earlier.duration());
     let until_timeout =
         plan.rule.request_timeout.map(|timeout| timeout.saturating_sub(context.started.elapsed()));
     let mut limit = capacity.max_wait.saturating_sub(before).min(until_timeout.unwrap_or(Duration::MAX));
     let spills = has_fallback && plan.rule.on_full.unwrap_or(capacity.on_full) == OnFull::Spill;
     let (pause_ms, has_unused_slot) = queue.with(|queue| (queue.pause_ms(), queue.has_unused_slot()));
+    // The request does not wait if it can spill over, has no time left, or the queue is paused for longer than it may
+    // wait. The exception is a short wait for a slot that is free in the cluster and only has to be leased.
     if spills || limit.is_zero() || Duration::from_millis(pause_ms) > limit {
         let gets_slot = has_unused_slot && found.obstacle == Some(Obstacle::Concurrency);
         limit = if gets_slot { SLOT_GRACE } else { Duration::ZERO };

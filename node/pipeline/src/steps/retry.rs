@@ -122,7 +122,7 @@ pub(crate) struct Retries {
 }
 
 impl Cause {
-    /// The cause of an error response under a policy that retries its status, or does not.
+    /// The cause of an error response under a retry policy. `is_listed` tells whether the policy retries its status.
     pub(crate) const fn under_policy(self, is_listed: bool) -> Self {
         match self {
             Self::Throttled if is_listed => self,
@@ -200,6 +200,8 @@ impl Retries {
         if next.ends_attempt() {
             self.defer_retry(cause, next, alternatives);
         }
+        // A new attempt resets the counts of keys and fields. The context window fallbacks start with a fresh count of
+        // attempts.
         *self = match next {
             Next::Address | Next::ChatApi | Next::Cap(_) | Next::End => *self,
             Next::Backend(_) | Next::Back(_) | Next::BackLater(_) if cause.is_skip() => *self,
@@ -215,6 +217,7 @@ impl Retries {
         next
     }
 
+    /// Prefers a remedy within the current attempt, then another API key, and then a new attempt.
     fn decide(&self, cause: Cause, remedy: Option<Remedy>, alternatives: Alternatives) -> Next {
         match remedy {
             Some(Remedy::Address) if cause == Cause::Transient => return Next::Address,
@@ -232,6 +235,7 @@ impl Retries {
         self.next_attempt(cause, alternatives).unwrap_or(Next::End)
     }
 
+    /// Chooses the backend for a new attempt, or returns `None` if the call ends.
     fn next_attempt(&self, cause: Cause, alternatives: Alternatives) -> Option<Next> {
         let Alternatives { max_retries, has_policy, role, .. } = alternatives;
         let is_first_overflow = cause == Cause::ContextOverflow && !self.needs_larger_context;
@@ -250,6 +254,8 @@ impl Retries {
             return Some(Next::Again);
         }
 
+        // There are four options: a candidate that was not tried, a primary that was avoided for its health, the
+        // deferred retry of an earlier candidate, and a retry of the current one.
         let untried = alternatives.backend.map(Next::Backend);
         let avoided = alternatives.avoided_primary.map(Next::Backend);
         let deferred = self.deferred.filter(|next| alternatives.may_add_load || !next.adds_load());
@@ -275,6 +281,8 @@ impl Retries {
         if matches!(cause, Cause::Throttled | Cause::Spilled | Cause::Slow) {
             return Some(Next::Again);
         }
+        // Without a policy, the primaries get one retry after a transient failure between them. A fallback gets one
+        // only if it had the call's first attempt.
         let is_first = match alternatives.role {
             Role::Primary => !self.has_retried_primary,
             Role::Fallback => self.attempts == 0,

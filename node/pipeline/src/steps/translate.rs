@@ -46,6 +46,7 @@ pub(crate) fn prepare(
     let upstream =
         exchange::prepare(endpoint, &client, &body, &call.peek, &target).map_err(Refusal::Untranslatable)?;
     if let Some(memory) = &mut memory {
+        // The parsed request is gone by now, and only the translated body remains.
         memory.shrink_to(upstream.body.len());
     }
     if rule.refuses_unknown_fields {
@@ -65,6 +66,8 @@ pub(crate) fn prepare(
         headers.append(FORWARDED_FOR, chain);
     }
     complete_headers(&mut headers, upstream.headers, candidate, &call.headers)?;
+    // This only refuses an incomplete pair of the client's AWS keys. The keys are read again when the request is
+    // signed.
     credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;
     Ok(PreparedRequest {
         path: upstream.path,

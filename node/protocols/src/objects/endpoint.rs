@@ -1,4 +1,8 @@
-//! Serves the endpoints for stored objects. They never take a provider's ID.
+//! Serves the endpoints for objects that providers store, such as files and batches. Clients must use the gateway's IDs
+//! here, which encrypt the provider's ID and the object's *origin*: its owner, backend and API key.
+//!
+//! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
+//! use. An *account* is a backend with one of its API keys.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
@@ -274,6 +278,8 @@ impl ObjectRequest<'_> {
         }
         sent.map_err(|refusal| {
             let is_missing = matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
+            // With two segments, as in `files/ID`, it is the object itself that is missing. The client then gets the
+            // same error as for an ID that is not its own.
             if is_missing && first_id(route).is_some() && segments.len() == 2 {
                 not_found(route, None)
             } else {

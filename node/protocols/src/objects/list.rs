@@ -50,6 +50,7 @@ pub(super) async fn serve(
 ) -> Result<Response<ResponseBody>, Refusal> {
     let pairs = grants.first().map(endpoint::query_of).unwrap_or_default();
     let query = Query::read(pairs, max_limit).map_err(Refusal::Malformed)?;
+    // These lists depend on the owners of batches, which another node may have just recorded.
     if route.collection == "batches" || (route.collection, route.dialect) == ("files", Dialect::OpenAi) {
         jobs::catch_up(gateway).await;
     }
@@ -117,6 +118,8 @@ impl Reader<'_> {
 
         let mut owned = Vec::new();
         let mut results = ResultFiles::default();
+        // If the wanted IDs are known in advance, reading stops when all are found. Otherwise every page is read, and
+        // each object's owner is found from its name or its batch.
         let only_known = is_batches || !query.ids.is_empty();
         while !(only_known && known.is_empty())
             && let Some(objects) = pages.next().await?
@@ -238,6 +241,7 @@ impl<'a> Pages<'a> {
 
     /// Returns the objects of the next page.
     async fn next(&mut self) -> Result<Option<Vec<Value>>, Refusal> {
+        // A page without a cursor was the last.
         if self.count > 0 && self.cursor.is_none() {
             return Ok(None);
         } else if self.count == MAX_PAGES {

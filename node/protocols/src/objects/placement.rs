@@ -1,4 +1,7 @@
 //! Chooses the rule and the account for a new object.
+//!
+//! A *grant* is the result of authenticating the client for some rules: its identity there, and the rules that it may
+//! use. An *account* is a backend with one of its API keys.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -69,6 +72,7 @@ pub(super) fn of_new(
     let mut best = None;
     for (grant_index, (grant, scope)) in grants.iter().zip(&scopes).enumerate() {
         for (rule_index, rule) in grant.granted().iter().enumerate() {
+            // Such a rule passes the provider's IDs on, so its objects would have no owner.
             if rule.objects.ids == ObjectIds::Provider {
                 continue;
             }

@@ -18,7 +18,8 @@ use super::upload::Upload;
 
 const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
 
-/// Points the upload URL in a provider's response at the gateway. Its ID is the encrypted query string.
+/// Points the upload URL in a provider's response at the gateway. The ID in the new URL is the encrypted query string
+/// of the provider's URL, followed by the gateway's `own_parameters`, which come back with each part.
 pub(super) fn rewrite_url(
     headers: &mut HeaderMap,
     gateway: &Gateway,
@@ -58,6 +59,7 @@ pub(super) async fn proceed(
         query: &query,
         payload,
     };
+    // The name prefix is empty, because the file was named when the upload started.
     let (head, body) = match upload.send("", |payload| account.send(request(payload))).await {
         Ok(response) => response.into_parts(),
         Err(refusal) => return admitted.response_steps(context).apply(Err(refusal)).await,
@@ -69,6 +71,7 @@ pub(super) async fn proceed(
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
     rewrite_url(response.headers_mut(), gateway, &call, origin, &admitted.upload_parameters());
     let response = admitted.response_steps(context).apply(Ok(response)).await?;
+    // The request has no credentials. The IDs in the response get their owner from `origin`.
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
     Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
 }

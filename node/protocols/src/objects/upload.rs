@@ -26,7 +26,7 @@ const QUEUED_CHUNKS: usize = 2;
 
 /// A file that has started to arrive.
 pub(super) struct Upload {
-    /// `None` if the body is not a form.
+    /// The start of a multipart form, up to the file's content. `None` if the body is not a form.
     head: Option<Head>,
     /// What Guardrails have read of a body that is not a form.
     start: Bytes,
@@ -92,6 +92,7 @@ impl Upload {
 
         let limit = self.rest.max_held;
         let mut memory = grant.call().memory.more(0)?;
+        // The empty prefix leaves the file's name as the client sent it. `send` marks it later.
         let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
         while bytes.len() <= limit
             && let Some(chunk) = self.rest.next().await?
@@ -100,6 +101,7 @@ impl Upload {
             bytes.extend_from_slice(&chunk);
         }
 
+        // A file that is too large to be checked may pass only if it is binary, and the rules allow unreadable content.
         let masked = if bytes.len() <= limit {
             let format = if is_form { Format::Form(content_type) } else { Format::File };
             grant.guard(&bytes, format, context).await?
@@ -116,6 +118,7 @@ impl Upload {
         if !is_form {
             return Ok(Self { start: bytes, _memory: Some(memory), ..self });
         }
+        // The form may have been masked, so it is parsed again.
         let head = HeadReader::new(content_type)
             .and_then(|mut reader| reader.push(&bytes))
             .map_err(Refusal::Malformed)?;

@@ -232,7 +232,7 @@ struct CountedIo {
     io: TokioIo<Upgraded>,
     read_buffer: Permit,
     write_buffer: Permit,
-    /// The bytes that were read since the last message.
+    /// The bytes that were read since the last text message.
     pending: usize,
     /// Control frames are counted too, so the size limit of a message does not bound `pending`.
     max_pending: usize,

@@ -45,12 +45,15 @@ impl ModelNames {
         // A name that a route lists does not count against the consumer.
         let consumer = if evidence == Evidence::Route { None } else { consumer };
         let is_known = matches!(evidence, Evidence::Route | Evidence::Response);
+        // The index into `unknown`: 0 for a name that failed, and 1 for one that was served.
         let class = usize::from(evidence == Evidence::Success);
         let is_new = !is_known
             && !self.known.contains(model)
             && !self.unknown.iter().any(|names| names.contains(model));
 
         let mut added = consumer.and_then(|name| self.added_by.get(name).copied()).unwrap_or_default();
+        // The consumer has added `held` of the `used` entries. Its first entry needs only room, and further ones must
+        // leave enough for other consumers.
         let has_room = |held: usize, used: usize, limit: usize| {
             used < limit && (held == 0 || is_fair_share(held + 1, limit - used - 1))
         };

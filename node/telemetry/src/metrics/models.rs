@@ -146,6 +146,8 @@ impl ModelMetrics {
         }
     }
 
+    /// The slow path, for labels that are not cached. It replaces values beyond the limits with `_other`, and registers
+    /// the resulting label set if it is new.
     fn get_or_register(
         &self,
         (recorder, extra_labels): (&PrometheusRecorder, &ExtraLabels),

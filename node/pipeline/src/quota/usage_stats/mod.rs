@@ -49,7 +49,8 @@ impl UsageStatsRegistry {
     pub(crate) fn learned_price(&self, names: impl Hash) -> Arc<LearnedPrice> {
         let mut all = self.prices.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_PAIRS {
-            // Clients choose model names, and must not make the node forget a price.
+            // Clients choose model names, and must not make the node forget a price. So the entries that have learned
+            // nothing go first, and the others only if they fill half of the table.
             all.retain(|_, price| !price.is_empty());
             if all.len() >= MAX_PAIRS / 2 {
                 all.clear();
@@ -115,7 +116,8 @@ impl UsageStats {
         self.conversations.record(id, tokens);
     }
 
-    /// Records the length of a finished response.
+    /// Records the length of a finished response. A truncated one counts as twice its length, because it would have
+    /// been longer.
     pub(crate) fn record_length(&self, request_bytes: usize, tokens: u64, was_truncated: bool) {
         // A response that reached its limit counts as complete if similar requests got exactly this length.
         let was_truncated = was_truncated && self.length_by_request_size(request_bytes) != Some(tokens);

@@ -1,4 +1,7 @@
 //! The headers about capacity: a provider's rate limits, a client's priority, and those for an endpoint picker.
+//!
+//! A *meter* is something that a provider limits per minute, such as requests or tokens. An *endpoint picker* is the
+//! service that chooses a pod of an InferencePool for each request.
 
 use std::sync::Arc;
 

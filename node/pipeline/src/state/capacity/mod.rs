@@ -1,5 +1,8 @@
 //! Connects this node's queues for provider capacity (`tollgate_ratelimit::capacity`) to its requests, its wallet and
 //! the other nodes. A queue is created by its first request, and dropped when it is idle.
+//!
+//! A Capacity resource describes what a provider account or an InferencePool can take. It has one queue, or one per
+//! backend or model. A `Claim` says which Capacity covers a request, and in which class.
 
 mod headers;
 pub mod overview;
@@ -50,6 +53,7 @@ impl Queues {
         let mut id = queue_id(&self.member, claim, candidate, model);
         let mut by_id = self.lock();
         if by_id.len() >= MAX_QUEUES && !by_id.contains_key(&id) {
+            // The empty model name selects the queue that all further models share.
             id = queue_id(&self.member, claim, candidate, "");
         }
         let queue = by_id.entry(id).or_insert_with(|| {
@@ -77,6 +81,8 @@ impl Queues {
     }
 }
 
+/// Hashes the names that distinguish a queue, so that all nodes compute the same ID. A name that does not distinguish
+/// the Capacity's queues is replaced by the empty string.
 fn queue_id(
     member: &Member,
     Claim { capacity, .. }: &Claim<'_>,

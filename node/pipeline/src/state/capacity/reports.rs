@@ -1,4 +1,7 @@
 //! Fetches the other nodes' reports about the queues that this node uses. Without such a queue, nothing is sent.
+//!
+//! A report tells which requests wait in a node's queue and which it has served, so that all nodes can order their
+//! requests alike.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,6 +67,7 @@ async fn fetch(all: Arc<Queues>, peer: (u64, String), queues: Vec<(QueueId, Arc<
         response.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
     for ((_, queue), report) in queues.iter().zip(reports.unwrap_or_default()) {
         if let Some(report) = report {
+            // The round trip, rounded up, is an upper bound on the report's age.
             queue.with(|queue| queue.receive(node, report, millis(started.elapsed()) + 1, clock::now()));
         }
     }

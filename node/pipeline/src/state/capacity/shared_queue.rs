@@ -1,4 +1,13 @@
-//! One queue as requests share it, with the task that polls it and the draws on the node's wallet.
+//! A queue for provider capacity that concurrent requests share, with the task that polls it.
+//!
+//! The `Queue` only decides, and this file carries out its decisions. A request that the queue admits gets a `Turn`.
+//! The limits hold across nodes because they are budgets in the quota state, which are paid in two ways.
+//!
+//! A *meter* is a limit per minute, such as tokens. The queue admits requests on credit, and then asks for a *draw*: an
+//! amount that is leased from the meter's budget to repay that credit.
+//!
+//! A *slot* is one unit of a concurrency limit. It is leased before a request is admitted, and held until its turn
+//! ends.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,11 +51,13 @@ pub(crate) struct SharedQueue {
 struct State {
     queue: Queue,
     capacity: Arc<Capacity>,
+    /// Tells how many more requests the backend can take, if it is an InferencePool whose limit is learned.
     pool: Option<PoolGauge>,
     /// Dropping a sender tells its request that it was evicted.
     waiting: BTreeMap<Ticket, oneshot::Sender<Turn>>,
-    /// By meter, or `None` for the slots.
+    /// The local bucket of each meter, and under `None` that of the slots.
     local_buckets: Vec<(Option<Meter>, Arc<LocalBucket>)>,
+    /// Whether a `draw_slot` task is running. There is at most one.
     is_drawing_slot: bool,
     used_at: Instant,
 }
@@ -185,7 +196,8 @@ impl SharedQueue {
                 }
             }
 
-            // An unused slot goes back to the wallet. If one is missing and the wallet has it, no task is needed.
+            // A slot that no request took goes back to the wallet. If the queue lacks a slot and the wallet has one at
+            // hand, the loop repeats with it. Otherwise `draw_slot` waits for one.
             let had_unused_slot = slot.take().is_some();
             if !had_unused_slot
                 && state.queue.lacks_slot()
@@ -208,7 +220,8 @@ impl SharedQueue {
             self.is_busy.notify_one();
         }
 
-        drop(state); // A turn that nobody receives ends, and that takes the lock.
+        // The lock is released first: a turn whose client is gone is dropped here, and dropping it takes the lock.
+        drop(state);
         for (sender, turn) in admitted {
             if let Some(sender) = sender {
                 let _client_may_be_gone = sender.send(turn);

@@ -11,7 +11,8 @@ use tollgate_ratelimit::wallet::WalletReservation;
 use super::shared_queue::millis;
 use super::{SharedQueue, headers};
 
-/// An admission from one queue. It ends on drop.
+/// One queue's permission to send an attempt to the provider. Dropping it tells the queue how the attempt ended, and
+/// releases the concurrency slot.
 pub(crate) struct Turn {
     queue: Arc<SharedQueue>,
     admission: Option<Admission>,
@@ -50,7 +51,8 @@ impl Turn {
         }
     }
 
-    /// Learns from the headers of a response. They describe one of the backend's `keys`.
+    /// Passes the rate limit headers of a response to the queue. They describe one API key, and the backend has `keys`
+    /// of them.
     pub(crate) fn observe(&self, response: &HeaderMap, keys: u64) {
         let Some(admission) = &self.admission else { return };
         for (meter, status) in headers::rate_limits(response, admission.counting(), keys) {

@@ -1,4 +1,7 @@
 //! Keeps a request with the account that has its stored objects, or that has its conversation in the prompt cache.
+//!
+//! An *account* is a backend with one of its API keys. A request that needs something from one account is *pinned* to
+//! it. It is also *bound* to it if no other account could serve it, and otherwise only prefers it.
 
 use smallvec::SmallVec;
 use tollgate_crds::Candidate;
@@ -33,6 +36,8 @@ impl Affinity {
     /// Applies the affinity to the state of the candidate at `index`.
     pub(crate) fn apply(&self, index: usize, candidate: &Candidate, state: CandidateState) -> CandidateState {
         let name = &candidate.backend.name;
+        // The session is hashed with the backend's name and the candidate's model override, if any. The requested model
+        // is left empty, so the result depends only on the candidate.
         let model = candidate.model("");
         let name = name.namespace.bytes().chain([b'/']).chain(name.name.bytes()).chain(model.bytes());
         let session_draw = self.session.map(|session| choice::session_draw(session, name));
@@ -41,6 +46,7 @@ impl Affinity {
 
         let Some(pinned) = &self.pinned else { return state };
         if pinned.candidates.contains(&index) {
+            // A preferred candidate moves to the first priority. A bound request has no others to outrank.
             return if self.is_bound() { state } else { CandidateState { priority: 0, ..state } };
         }
         // Any other candidate ranks behind the pinned ones, and is excluded if the request is bound to them.

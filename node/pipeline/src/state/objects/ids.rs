@@ -7,6 +7,9 @@
 //! ```
 //!
 //! The nonce is a MAC of the plaintext (SIV, RFC 5297), so one object always gets the same ID.
+//!
+//! A stored object is a file, response, batch or the like that a provider keeps. Its *owner* is the consumer or team
+//! that may use it, and its *account* is the backend and API key that store it.
 
 use data_encoding::BASE32_DNSSEC as BASE32;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -37,11 +40,11 @@ const PREFIXES: [&str; 12] = [
     "msgbatch_",
 ];
 
-/// A consumer or a team.
+/// A keyed hash that identifies a consumer or a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner(pub(crate) [u8; 8]);
 
-/// A backend's name.
+/// A keyed hash of a backend's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackendId([u8; 6]);
 
@@ -162,7 +165,8 @@ impl Owner {
         hex::encode(self.0)
     }
 
-    /// Stands in for a session, so that all of an owner's new objects are in one account and can be used together.
+    /// A session hash for backend affinity. With it, all of an owner's new objects are in one account and can be used
+    /// together.
     pub(crate) const fn session(self) -> u32 {
         let [a, b, c, d, ..] = self.0;
         u32::from_le_bytes([a, b, c, d])

@@ -1,5 +1,8 @@
 //! Keeps recent output items in memory, within a fixed size. The owner that uses the most loses items first, so that
 //! one caller cannot evict the conversations of the others.
+//!
+//! An *item* is one element of the `output` of a Responses API response, such as a message or a tool call. Its *owner*
+//! is the consumer or team that may refer to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -21,6 +24,7 @@ pub(crate) struct ItemStore(Mutex<Items>);
 struct Items {
     /// Each owner's items, and their size.
     by_owner: BTreeMap<Owner, (LruCache<String, Bytes>, usize)>,
+    /// The owners, ordered by the size of their items.
     by_size: BTreeSet<(usize, Owner)>,
     bytes: usize,
 }

@@ -1,4 +1,8 @@
 //! Translates the IDs of one request: the client's to the provider's on the way in, and back on the way out.
+//!
+//! The IDs name objects that a provider stores, such as files and conversations. The gateway's ID is the provider's ID,
+//! encrypted with the object's *origin*: its *owner* (a consumer or team) and its *account* (a backend and API key). A
+//! request that names an object is *pinned* to that account.
 
 use std::sync::{Arc, LazyLock};
 
@@ -17,6 +21,7 @@ use crate::refusal::Refusal;
 
 /// The max number of distinct objects that one request may name.
 const MAX_OBJECTS: usize = 4_096;
+/// Appended to a provider's error if the request's objects are in several accounts.
 const SCATTERED_HINT: &str = " (Tollgate: this request uses objects that are stored at another backend or key. Create \
     them with `?model=` for this model, and ask the operator about `tollgate.dev/session-affinity: owner`.)";
 
@@ -49,9 +54,11 @@ pub(crate) struct Pin {
 /// What a request needs from an account, in rising order of importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
-    /// A backend of another provider can serve the request without it.
+    /// Encrypted reasoning. A backend of another provider can serve the request without it.
     Reasoning,
+    /// A stored object, such as a file.
     Object,
+    /// The response or conversation that the request continues.
     History,
 }
 
@@ -89,6 +96,8 @@ impl Involvement {
             return Some(Self::Response(OwnIds::Stored));
         }
         let has_ids = policy.ids == ObjectIds::GatewayOnly || has(marker);
+        // Of the remaining APIs, only Anthropic's Messages has responses that name stored objects. A message's own ID
+        // is that of a stored object only within a thread.
         if endpoint != Endpoint::Messages {
             has_ids.then_some(Self::Request)
         } else if has(thread) && fields::has_member(body, "thread") {
@@ -178,6 +187,8 @@ impl Scope {
             (account, content.to_owned())
         } else if ids::is_gateway_id(value) {
             let (origin, provider_id) = self.open(value, Some(key))?;
+            // A `previous_…` field only reads an earlier response. Any other history is a conversation that the request
+            // adds to.
             self.has_conversation |= *role == Role::History && !key.starts_with("previous_");
             (origin.account, provider_id)
         } else if self.policy.ids == ObjectIds::GatewayOnly {
@@ -188,12 +199,14 @@ impl Scope {
         };
 
         self.is_scattered |= self.pin.is_some_and(|pin| pin.account != account);
+        // The most important need decides the account. Among equal ones, the last wins.
         if self.pin.is_none_or(|pin| pin.need <= need) {
             self.pin = Some(Pin { account, need });
         }
         Ok(Some(resolved))
     }
 
+    /// Adds a pair of IDs to `known`, which is sorted by the provider's ID.
     fn remember(&mut self, provider_id: &str, id: &str) -> Result<(), Refusal> {
         if let Err(at) = self.known.binary_search_by(|(known, _)| known.as_str().cmp(provider_id)) {
             if self.known.len() == MAX_OBJECTS {
@@ -265,12 +278,14 @@ impl Rewriter {
         fields::replace(text, changes).map_or_else(|| text.clone(), Bytes::from)
     }
 
+    /// The value that the client gets for a field of the response, or `None` to leave it unchanged.
     fn new_value(&self, Field { role, value, .. }: &Field<'_>) -> Option<String> {
         let Scope { known, cipher, .. } = &self.scope;
         let as_sent = known.binary_search_by(|(known, _)| known.as_str().cmp(value));
         match (role, as_sent) {
             (Role::Name, _) => ids::without_name_prefix(value).map(str::to_owned),
             (Role::Reasoning | Role::Compaction, _) => Some(self.origin.account.mark_reasoning(value)),
+            // The request named this object, so the client gets back the ID that it sent.
             (_, Ok(at)) => {
                 let (_, client_id) = &known[at];
                 Some(client_id.clone())

@@ -56,7 +56,8 @@ impl Rest {
             while let Some(chunk) = next {
                 self.check_size(buffer.len() + chunk.len())?;
                 buffer.extend_from_slice(&chunk);
-                // `chunk` lives on, so that hyper replaces its read buffer instead of keeping one that is resident.
+                // `chunk` is still alive during this read. That makes hyper allocate a new read buffer, instead of
+                // keeping the one whose memory it has already filled.
                 next = self.next_chunk(call).await?;
             }
             call.memory.grow_anyway(buffer.len().min(READ_BUFFER_BYTES));
@@ -70,7 +71,8 @@ impl Rest {
         Ok(())
     }
 
-    /// Only received bytes count. Otherwise a client could block others just by sending a large `Content-Length`.
+    /// Reads the next chunk and counts it toward the memory limit. Only received bytes count, because otherwise a
+    /// client could block others just by sending a large `Content-Length`.
     async fn next_chunk(&mut self, call: &mut Call) -> Result<Option<Bytes>, Refusal> {
         while !self.body.is_end_stream() {
             let frame = timeout_at(self.deadline, self.body.frame()).await;

@@ -1,4 +1,7 @@
 //! Turns a granted reservation into the state that keeps the response within it.
+//!
+//! Lengths are in output tokens, and a *cap* is a max length that is sent to the upstream (see `decision`). A `Share`
+//! is the request's part in one budget, not the glossary's share of a rate limit.
 
 use std::sync::Arc;
 
@@ -27,9 +30,12 @@ impl CostEstimate<'_> {
             OutputControl::Growing => self.cap_of_growing_response(length),
             OutputControl::Full => self.needs_cap().then_some(length),
         };
+        // `length` and `cap` apply to one output, and a request can ask for several.
         let max_length = cap.unwrap_or(self.max_length).saturating_mul(bound.outputs);
         let reserved = length.saturating_mul(bound.outputs);
         let member = &self.routed.gateway.member;
+        // This tracks the output against the reservation. It is `None` if no budget limits the output. If a cap may
+        // truncate the response, `exhausted_budget` is the budget that the client is then told about.
         let growing = match control {
             OutputControl::Growing => {
                 let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
@@ -51,6 +57,8 @@ impl CostEstimate<'_> {
         };
         let request = &self.prompt.request;
         let facts = account.facts;
+        // A model may be billed for reasoning that it does not stream. That output is bounded by the reservation if a
+        // budget limits the output, and otherwise by the client's cap or the model's max.
         let unlimited = self.routed.call.peek.output_cap.unwrap_or(facts.max_output());
         let may_reason = facts.may_hide_reasoning() && self.generating_endpoint().is_some();
         let max_hidden_output = if self.limits_output() { reserved } else { unlimited };
@@ -83,6 +91,7 @@ impl CostEstimate<'_> {
         let shares = &self.account.shares;
         let scarcity = |index: &usize| {
             let remaining = quota::remaining_uncached(&self.routed.gateway.member, &shares[*index]).amount;
+            // The cost in thousandths of the balance. Adding 1 avoids a division by zero.
             u128::from(amounts[*index]) * 1_000 / (u128::from(remaining) + 1)
         };
         (0..amounts.len()).filter(|index| bill::is_enforced(&shares[*index].budget)).max_by_key(scarcity)

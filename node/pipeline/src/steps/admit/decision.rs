@@ -13,6 +13,9 @@
 //!
 //! If the missing quota is reserved by other requests but not yet spent, the caller waits instead of trying a length
 //! that may be too short, because a short reservation truncates the response.
+//!
+//! A *lead* is output that is reserved ahead of the response, so that it can go on while its reservation is extended. A
+//! *share* in this file is a fraction of a balance, not a lease.
 
 use std::ops::RangeInclusive;
 
@@ -162,9 +165,11 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes
 
 /// The sizes for a response that the gateway can stop.
 fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
+    // Every size also covers the output that arrives while the response is stopped or its reservation is extended.
     let margin = history.tokens_in_flight.saturating_add(history.min_lead_tokens);
     let p90 = history.p90_length.unwrap_or(DEFAULT_P90_LENGTH).saturating_add(margin);
     let median = history.median_length.unwrap_or(DEFAULT_MEDIAN_LENGTH).saturating_add(margin);
+    // The first choice adds as much of the full lead as the budgets can spare.
     let further_lead = history.lead_tokens.saturating_sub(history.min_lead_tokens);
     let with_lead = longest_affordable(p90..=p90.saturating_add(further_lead).saturating_add(1), |length| {
         budgets.fits_share(length, LEAD_SHARE)
@@ -193,8 +198,10 @@ fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reservat
     let longest = |fits: &dyn Fn(u64) -> bool| {
         longest_affordable(min..=max_length.min(history.ceiling).saturating_add(1), fits)
     };
+    // `all` is the longest length that the unspent quota pays for.
     let all = longest(&|length| budgets.can_afford(length, Balance::Unspent));
     let safe = safe.max(min).min(all);
+    // A response that can be stopped starts at the safe length. It may grow only if the budgets have more than that.
     if history.is_stoppable {
         return descending(
             [safe],
@@ -202,10 +209,12 @@ fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reservat
             if safe < all { OutputControl::Growing } else { OutputControl::Capped },
         );
     }
+    // The request keeps its own max length if the budgets can pay for it and other requests would not miss the quota.
+    // Otherwise it is capped at a fraction of the balance, and falls back to the safe length.
     let is_unchanged =
         all == max_length && (history.is_alone || budgets.fits_share(max_length, UNCHANGED_SHARE));
-    let share = if history.is_alone { SHARE_ALONE } else { SHARE };
-    let fair = if is_unchanged { max_length } else { longest(&|length| budgets.fits_share(length, share)) };
+    let divisor = if history.is_alone { SHARE_ALONE } else { SHARE };
+    let fair = if is_unchanged { max_length } else { longest(&|length| budgets.fits_share(length, divisor)) };
     let mut sizes = descending([fair.max(safe), safe], max_length, OutputControl::Capped);
     sizes[0].is_generous = sizes.len() > 1;
     sizes
@@ -216,10 +225,12 @@ fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
     let p90 = history.p90_length.unwrap_or(0);
     let usual = history.median_length.unwrap_or(0);
     let Some(longest) = history.longest else { return (usual, DEFAULT_SAFE_LENGTH) };
+    // Responses that all have about the same length need only a small margin.
     if history.has_uniform_lengths {
         return (usual, longest.saturating_mul(2));
     }
     let safe = longest.saturating_mul(SAFETY_FACTOR).max(MIN_SAFE_LENGTH);
+    // If no response was more than 1.5 times the median, the median is a sufficient min length.
     if longest <= usual.saturating_mul(3) / 2 {
         return (usual, safe);
     }
@@ -252,6 +263,8 @@ fn descending<const N: usize>(
 impl Budgets<'_> {
     /// Whether every budget has far more than the request's max cost.
     fn are_ample(&self, demand: &Demand) -> bool {
+        // The headroom that counts as ample depends on whether the output is streamed. That matters only if a budget
+        // limits the output.
         let is_incremental = demand.is_streamed || demand.limits != Limited::Output;
         let delivery = if is_incremental { DeliveryMode::Streaming } else { DeliveryMode::NonStreaming };
         (self.cost)(demand.max_length).into_iter().enumerate().all(|(index, cost)| {
@@ -262,11 +275,11 @@ impl Budgets<'_> {
         })
     }
 
-    /// Whether the output costs at most `1 / share` of what is available after paying for the input.
-    fn fits_share(&self, length: u64, share: u64) -> bool {
+    /// Whether the output costs at most `1 / divisor` of what is available after paying for the input.
+    fn fits_share(&self, length: u64, divisor: u64) -> bool {
         let costs = (self.cost)(0).into_iter().zip((self.cost)(length));
         costs.enumerate().all(|(index, (input, total))| {
-            let fits = |spare: Amount| total.saturating_sub(input) <= spare.saturating_sub(input) / share;
+            let fits = |spare: Amount| total.saturating_sub(input) <= spare.saturating_sub(input) / divisor;
             (self.balance)(index, Balance::Available).is_none_or(fits)
         })
     }

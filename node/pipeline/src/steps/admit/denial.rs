@@ -13,7 +13,8 @@ use crate::state::gateway::Gateway;
 pub(crate) struct Denial {
     pub(crate) refusal: Refusal,
     pub(super) on_exhausted: OnExhausted,
-    /// The budget that refused.
+    /// The request's part in the budget that refused: that budget and its local bucket. `None` if no balance caused the
+    /// denial.
     pub(super) share: Option<Share>,
 }
 

@@ -1,5 +1,8 @@
 //! Estimates the max cost of a request at one candidate. The body size gives a cheap upper bound on the input. The
 //! tokens are counted only if that bound is too high for a budget.
+//!
+//! A *candidate* is one of the backends in the request's route rule. A `Share` is the request's part in one budget, not
+//! the glossary's share of a rate limit.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -130,6 +133,8 @@ impl<'a> CostEstimate<'a> {
                 u64::MAX
             })
         };
+        // The input tokens and the hosted tool calls to assume. If no enforced budget counts usage, a rough value is
+        // enough.
         let (tokens, uses) = if self.is_full {
             (max_tokens(), ToolUses::WorstCase)
         } else if self.counts_usage() {
@@ -171,9 +176,12 @@ impl<'a> CostEstimate<'a> {
         let peek = &self.routed.call.peek;
         let facts = self.account.facts;
         if !self.limits_output() {
+            // No budget depends on the length, so a typical one is enough.
             let typical = || self.account.usage_stats.length(P90).unwrap_or(0);
             return peek.output_cap.unwrap_or_else(typical);
         }
+        // The catalog's max output may lower the client's cap, except in a full reservation, which relies only on a
+        // limit that the upstream enforces.
         let known_max = facts.known_max_output().filter(|_| !self.is_full).unwrap_or(u64::MAX);
         match exchange::enforced_client_cap(endpoint, peek, &self.target()) {
             Some(client_cap) => client_cap.min(known_max),
@@ -239,6 +247,8 @@ impl<'a> CostEstimate<'a> {
             input: self.prompt.text_tokens(&self.model, &self.account),
             ..UsageBound::default()
         };
+        // Asking the provider costs a round trip. It is worthwhile only if the uncertain bound takes a large part of a
+        // budget, and the budgets can pay at least for the text.
         if self.prompt.is_uncertain() && !self.fits(&self.bound, UNCERTAIN_SHARE) && self.fits(&text, 1) {
             self.prompt.reported = counter(self.routed, self.candidate).await;
         }
@@ -270,6 +280,7 @@ impl<'a> CostEstimate<'a> {
         }
     }
 
+    /// The max charge to each budget for a response of `length` tokens, in the order of the account's shares.
     pub(crate) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
         let bill = self.bill();
         let output = length.saturating_mul(self.bound.outputs);

@@ -36,7 +36,8 @@ use crate::refusal::Refusal;
 use denial::Denial;
 use reserve::{OtherCandidates, covers, reserve_for};
 
-/// Takes a slot, and reserves for the first candidate whose budgets can pay for the call.
+/// Takes one of the node's slots for in-flight requests, and reserves for the first candidate whose budgets can pay for
+/// the call. `counter` asks a provider for the size of a prompt.
 pub(crate) async fn reserve(
     routed: Routed<'_>,
     counter: InputCounter,
@@ -58,6 +59,7 @@ pub(crate) async fn reserve(
         (candidate.is_context_fallback && !needs_fallback) || !call.kind.is_served_by(candidate)
     };
     let mut skipped: Tried = plan.rule.candidates.iter().map(is_skipped).collect();
+    // A pinned call can use only that candidate.
     let (candidate, active) = match plan.pinned {
         Some(candidate) => {
             let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await;
@@ -102,6 +104,8 @@ pub(crate) async fn add_to_job(
     Ok(cap)
 }
 
+/// Tries the candidates in order of preference, as long as the budgets that refuse allow a fallback. Returns the index
+/// of the first that is paid for, with its reservation.
 async fn reserve_any(
     routed: Routed<'_>,
     skipped: &mut Tried,
@@ -123,7 +127,8 @@ async fn reserve_any(
         {
             Ok(active) => return Ok((candidate, active)),
             Err(denial) if denial.on_exhausted == OnExhausted::Refuse => {
-                // A fallback must not take away the first candidate's wait, or replace its 429 with a missing price.
+                // This budget allows no further fallback. The first candidate's denial still takes precedence if
+                // waiting may resolve it, or if this denial is not about a balance, such as a missing price.
                 let prefers_first = first_denial
                     .as_ref()
                     .is_some_and(|(_, first)| first.is_temporary() || denial.share.is_none());
@@ -165,8 +170,9 @@ fn skip_equivalent(routed: Routed<'_>, refused: usize, denial: &Denial, skipped:
     }
 }
 
-/// For a turn without an output cap, the index of a budget that has too little left to reserve the model's longest
-/// response and still serve other requests. The turn then gets `cap`, the next shorter limit that the API has.
+/// For a Realtime response without an output cap, returns the index of a budget that has too little left to reserve the
+/// model's longest response and still serve other requests. The caller then limits the response to `cap`, the next
+/// shorter limit that the API has.
 pub(crate) async fn scarce_budget(
     routed: Routed<'_>,
     candidate: usize,

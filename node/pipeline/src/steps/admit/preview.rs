@@ -1,4 +1,6 @@
 //! Predicts the admission of a request from the same estimate as a real one, but reserves nothing.
+//!
+//! A `Share` is the request's part in one budget, not the glossary's share of a rate limit.
 
 use tollgate_ratelimit::budget::OnExhausted;
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -27,17 +29,20 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     let mut estimate = estimate(routed, candidate).await.map_err(refuse)?;
     estimate.refine(counter).await.map_err(refuse)?;
     estimate.update_bound();
+    // A real admission falls back to ever shorter reservations, so the last size decides.
     let smallest =
         estimate.decide(Stage::Counted { max_length: u64::MAX }).last().map_or(0, |size| size.length);
     let amounts = estimate.amounts(smallest).map_err(refuse)?;
     let shares = &estimate.account.shares;
     let can_pay = |share: &Share, amount: u64| {
         let unspent = quota::unspent(member, share).min(shares.budget_status(member, share).left());
-        // A bounded budget also pays from this node's allowance. At least one unit is reserved.
+        // At least one unit is reserved. The local bucket may have more than `unspent`, because a budget with bounded
+        // enforcement lets each node spend an allowance without a lease.
         !bill::is_enforced(&share.budget)
             || amount.max(1) <= unspent.max(share.local_bucket.avail(member.wallet.now()))
     };
     let parts = || shares.iter().zip(amounts.iter().copied());
+    // Of the budgets in one group of alternatives, only one has to pay.
     let has_alternative = |share: &Share| {
         let group = share.budget.alternative_group;
         group.is_some()

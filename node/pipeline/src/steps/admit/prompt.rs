@@ -41,6 +41,7 @@ pub(super) struct Prompt {
 impl Prompt {
     pub(super) fn new(call: &Call, account: &Account) -> Self {
         let Call { peek, body, .. } = call;
+        // This is a turn of a Realtime session, which has counted its input itself.
         if let Some(tokens) = call.session_tokens {
             // Audio output is not counted as it arrives, so it is capped instead.
             let request = Bound { has_hidden_output: true, audio: TURN_AUDIO, ..Bound::from_input(tokens) };
@@ -67,8 +68,8 @@ impl Prompt {
         Self { request, body_bytes: body.len(), stored, counted: None, reported: None }
     }
 
-    /// Cost budgets do not apply to a free model. They do to the other models that the request uses, and once the model has
-    /// turned out to cost something.
+    /// Returns the account, with its cost budgets added back if the request may cost something although its model is
+    /// free. That is so if the request also uses other models, or if earlier responses of this model had a cost.
     pub(super) fn with_needed_budgets(&self, account: Arc<Account>) -> Arc<Account> {
         let may_cost = self.request.other_models().next().is_some() || !account.learned.is_empty();
         if may_cost && !Arc::ptr_eq(&account.shares, &account.covering) {

@@ -8,6 +8,10 @@
 //!                           ▲                    │ exhausted for this window
 //!                           └─ a shorter length ─┘
 //! ```
+//!
+//! `decision` chooses the sizes to try, and defines *ample*, *cap* and *large reservation*. A denial is *final* if the
+//! budget cannot pay in this window, *temporary* if other requests have reserved the quota, and *inconclusive* if the
+//! cluster gave no decision. A `Share` is the request's part in one budget, not the glossary's share of a rate limit.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -70,6 +74,7 @@ pub(crate) async fn reserve_for(
     let final_deadline = deadline + gateway.limits.contention_wait;
     let mut pending = PendingReservation { routed, estimate, started, final_deadline };
     let mut contention = None;
+    // There is a size before the input is counted only if the budgets are ample, or count only requests.
     if let Some(&full) = pending.estimate.decide(Stage::UpperBound).first() {
         let last_denial = match pending.reserve(full, deadline).await? {
             Ok(active) => return Ok(active),
@@ -116,6 +121,7 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
         }
         let take_permit = || gateway.long_waiters.take(routed.call.memory.principal());
         let (wait, permit) = wait.get_or_insert_with(|| (Wait::start(), take_permit()));
+        // The wait is extended for a likely leader election, if the node has room for another long waiter.
         let is_long = permit.is_ok() && gateway.waits_for_election(wait.elapsed());
         let extension = if is_long { gateway.limits.contention_wait } else { Duration::ZERO };
         if !wait.pause((gateway.admission_wait() + extension).max(MIN_NEW_BUDGET_WAIT)).await {
@@ -124,7 +130,7 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
     }
 }
 
-/// Whether `share` also covers the request at `candidate`.
+/// Whether the bucket of `share` would also pay for the request at `candidate`.
 pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> bool {
     let account = account(routed, candidate);
     account.is_ok_and(|account| {
@@ -163,6 +169,8 @@ impl PendingReservation<'_> {
                 deadline += RECALL_WAIT;
             }
             let mut result = self.reserve(size, until).await?;
+            // Before the response is capped because of a late lease, this size gets the rest of the time. If it fails
+            // in that way again, the shorter sizes are not tried.
             if until < deadline && self.would_cap_in_vain(result.as_ref().err(), &sizes) {
                 result = self.reserve(size, deadline).await?;
             }
@@ -194,6 +202,8 @@ impl PendingReservation<'_> {
             if last_denial.is_none() || !denial.is_inconclusive() {
                 last_denial = Some(denial);
             }
+            // Waiting or failing over is better than a shorter reservation, which could truncate the response. A
+            // generous size is the exception, because the next size is long enough too.
             if !size.is_generous
                 && (should_fail_over || last_denial.as_ref().is_some_and(Denial::is_temporary))
             {
@@ -354,11 +364,12 @@ impl PendingReservation<'_> {
         }
     }
 
-    /// The wallet names the first budget that cannot pay. If a budget that refuses with 402 is spent too, the client
-    /// must learn of that one, or it would retry in vain.
+    /// Chooses the refusal to report. The wallet names the first budget that cannot pay. If a budget that refuses with
+    /// 402 is spent too, the client must learn of that one, or it would retry in vain.
     fn most_final(&self, refused: Refused, amounts: &[Amount]) -> Refused {
         let member = &self.routed.gateway.member;
         let shares = &self.estimate.account.shares;
+        // Such a budget refuses with 402, and neither an alternative, a fallback nor a gradual refill can help.
         let is_final = |Share { budget, .. }: &Share| {
             budget.refusal_status == StatusCode::PAYMENT_REQUIRED
                 && budget.alternative_group.is_none()
@@ -397,6 +408,7 @@ impl PendingReservation<'_> {
         Refused { part: index, reason: refusal_reason }: Refused,
         amount: Amount,
     ) -> Result<Attempt, Denial> {
+        // A refusal whose index names no budget is reported as a journal failure.
         let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
             return Err(BudgetRefusal::Unavailable { budget: None, cause: Unavailable::JournalFailed }.into());
         };
@@ -422,7 +434,7 @@ impl PendingReservation<'_> {
                 deny(BudgetRefusal::Contended { state: state(None), wait: self.typical_duration() })
             }
             RefusalReason::TooLarge { .. } => deny(BudgetRefusal::OverBudget(state(None))),
-            // The wallet has no reason of its own for this.
+            // The wallet also reports a failed journal as `Unreachable`.
             RefusalReason::Unreachable if self.routed.gateway.member.wallet.failure().is_some() => {
                 Err(inconclusive(Unavailable::JournalFailed))
             }

@@ -1,4 +1,7 @@
 //! Collects what the reservation decision needs to know about a request, its budgets and the cluster.
+//!
+//! `decision` defines the terms *lead*, *cap* and *large reservation*. Each of the account's `shares` is the request's
+//! part in one budget.
 
 use tollgate_api::exchange;
 use tollgate_ratelimit::response::{lead_tokens, tokens_in_flight};
@@ -59,7 +62,8 @@ impl CostEstimate<'_> {
         let has_loose_input = self.prompt.is_uncertain()
             || !request.hosted.is_empty()
             || request.attachments.tokens > request.attachments.typical_tokens;
-        // A consumer's first few responses may all be short.
+        // The quantile of 1,000 thousandths is the longest response. A consumer's first few responses may all be short,
+        // so the model's p90 is the lower bound.
         let longest = usage_stats.length(1_000).max(usage_stats.model.length_quantile(P90));
         let similar = usage_stats.length_by_request_size(self.routed.call.body.len());
         History {

@@ -78,7 +78,8 @@ pub(super) async fn verify_jwt<'t>(
     result.map(|()| token).map_err(token_refusal)
 }
 
-/// Refuses the verified token of an offboarded person, also if a Consumer without their user names its subject.
+/// Refuses a verified token if its person is offboarded. This also applies if the token's subject maps to a Consumer
+/// that does not name the person as its user.
 pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(), Refusal> {
     if !config.people.has_no_leavers()
         && let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
@@ -131,6 +132,7 @@ fn person_identity(
     issuer: &Issuer,
     token: &Token<'_>,
 ) -> Result<Option<KeyRecord>, Refusal> {
+    // A tenant chooses its issuer's name and keys freely, so its tokens must not identify a person of the SignIn.
     if config.snapshot.tenants.has_issuer(issuer) {
         return Ok(None);
     }

@@ -100,6 +100,7 @@ fn remove_other_keys(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &m
 
 /// Whether the text is a Consumer's API key or a token from `tollgate token`, even an expired one.
 fn is_own_credential(consumers: &ConsumerTable, text: &str) -> bool {
+    // Looking the key up at time 0 also finds expired keys.
     text.starts_with(TokenKind::Model.prefix())
         || (consumers.keys().next().is_some() && consumers.find(text.as_bytes(), 0).is_ok())
 }
@@ -139,6 +140,7 @@ pub(crate) async fn verify(
     }
 
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
+        // A valid client certificate identifies the client only if no key or token does.
         let (identity, source) = match (authenticate_consumer(gateway, config, &finder).await, certificate) {
             (Ok((identity, source)), _) => (identity, Some(source)),
             (Err(refusal), Some(verified)) => (verified.identity(&config.snapshot.consumers, refusal)?, None),
@@ -267,6 +269,7 @@ fn find_consumer_key(
         let Some(key) = finder.find(source) else { continue };
         match consumers.find(key.as_bytes(), now_s) {
             Ok(identity) => return Ok((identity.clone(), source.clone())),
+            // An expired key explains more than an unknown one, so its refusal is kept.
             Err(error) if !matches!(refusal, Refusal::ExpiredKey(_)) => refusal = key_refusal(error),
             Err(_) => {}
         }

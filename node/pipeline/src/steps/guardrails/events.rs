@@ -1,5 +1,9 @@
 //! Applies a call's rules to the events of a response. An event is held until the text in it is final, and is then
 //! passed on with only that text changed. No event is added, removed or reordered, except that pings go first.
+//!
+//! A *text* is one string that the response streams in pieces, such as a message or a tool call's arguments. A
+//! *fragment* is the piece that one event carries. Text is *final* once later fragments cannot change what the rules
+//! find in it. A *service* is an external check that a rule calls.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -79,6 +83,8 @@ impl<T> EventFilter<T> {
     /// Adds an event. Call [`EventFilter::pop`] until it returns nothing, also after a refusal.
     pub(crate) async fn push(&mut self, carrier: T, data: Bytes) -> Result<(), Refusal> {
         let deltas = Deltas::read(&data);
+        // The fragments are checked below as parts of their texts, and audio cannot be read. Only the rest of the event
+        // is inspected here.
         let skipped: Vec<_> =
             deltas.fragments.iter().map(|one| one.range.clone()).chain(deltas.audio.clone()).collect();
         if deltas.audio.is_some() {
@@ -169,6 +175,7 @@ impl<T> EventFilter<T> {
         }
 
         let has_services = self.guard.has_services(Phase::Response);
+        // `usize::MAX` means that no service holds any of the text back.
         let cleared =
             if has_services { open.ask_services(&self.guard, is_complete).await? } else { usize::MAX };
         let (text, findings) = open.text.next_final(cleared, &self.guard.masks());
@@ -203,6 +210,7 @@ impl OpenText {
     async fn ask_services(&mut self, guard: &Guard, is_complete: bool) -> Result<usize, Refusal> {
         let (decided, findings) = self.text.decided();
         let length = decided.len();
+        // The text will be blocked anyway, so the services are not asked.
         if guard.blocks(findings.iter()) {
             return Ok(usize::MAX);
         }
@@ -210,9 +218,10 @@ impl OpenText {
             let text = self.context.clone() + &guard.hide(decided, &findings);
             let start = self.context.len();
             let found = guard.ask_services(Phase::Response, &[Text { text: &text, message: None }]).await?;
+            // The ranges include the context, so they are moved to be relative to the pending text.
             for finding in found.into_iter().flatten().filter(|finding| finding.range.end > start) {
                 let range = finding.range.start.saturating_sub(start)..finding.range.end - start;
-                // The start of a service's own replacement may have been passed on.
+                // A service's own replacement cannot be used if its finding starts in text that was already passed on.
                 let replacement = if finding.range.start >= start { finding.replacement } else { None };
                 self.text.add(Finding { range, replacement, ..finding });
             }

@@ -4,6 +4,10 @@
 //! body ─ spans ─▶ texts ─▶ scanners ─▶ services ─▶ findings ─ decide ─▶ replacements, or a refusal
 //! events ─ deltas ─▶ EventFilter: the same for each text of a stream, as far as it is final
 //! ```
+//!
+//! A *span* is one text in a body. *Scanners* are the built-in detectors and patterns, and *services* are external
+//! checks. Both produce *findings*: the ranges that a rule matches. A masked value is replaced by a placeholder, and a
+//! rule that *restores* puts the value back where the response repeats the placeholder.
 
 mod events;
 mod services;
@@ -79,6 +83,7 @@ impl Guard {
         let mut findings = Vec::new();
         joined.reserve(if keeps_all { body.len() } else { 0 });
         let visited = spans::visit(body, format, &mut |span| {
+            // A keyword before this span may be its JSON member's name, which some detectors need as context.
             let keyword_before = spans.last().filter(|(_, before)| before.is_keyword);
             let name = keyword_before.map(|(range, _)| &joined[range.clone()]);
             let found = self.scan(phase, span.text, name);
@@ -149,8 +154,8 @@ impl Guard {
         all
     }
 
-    /// Adds the services' findings to each span's, and repeats of values. Services are not asked about what is blocked
-    /// anyway.
+    /// Adds the services' findings to each span's, and the later occurrences of values that will be restored. Services
+    /// are not asked about content that is blocked anyway.
     async fn complete(
         &self,
         phase: Phase,
@@ -197,6 +202,7 @@ impl Guard {
                 {
                     return Err(self.block(rule, phase, Cause::Unmaskable));
                 }
+                // Changing text that the provider has signed would invalidate the signature.
                 GuardrailAction::Mask if span.is_signed => self.note(rule, phase, Outcome::Unmasked),
                 GuardrailAction::Mask => {
                     self.note(rule, phase, Outcome::Masked);
@@ -210,7 +216,8 @@ impl Guard {
         if phase == Phase::Response && !span.is_signed {
             replacements.extend(self.masks().restore(span.text));
             replacements.sort_by_key(|replacement| replacement.range.start);
-            // A service may take a part of a placeholder for a value.
+            // Overlapping replacements are merged. They occur if a service mistakes a part of a placeholder for a
+            // value.
             replacements.dedup_by(|next, last| {
                 let overlaps = next.range.start < last.range.end;
                 if overlaps {

@@ -29,7 +29,8 @@ use crate::steps::send::auth::CredentialRequest;
 use crate::steps::send::transport;
 
 const CONCURRENT_CALLS: usize = 8;
-/// A long text is sent in pieces that overlap. spaCy, for one, refuses more than a million characters.
+/// A long text is sent in pieces, because services limit its size: spaCy refuses more than a million characters. The
+/// pieces overlap by this much, so that a value on a border is seen whole.
 const OVERLAP_BYTES: usize = 256;
 /// A response may be this many times as large as its request, plus `MAX_EXTRA_RESPONSE_BYTES`.
 const MAX_RESPONSE_FACTOR: usize = 16;
@@ -41,7 +42,7 @@ pub(crate) struct Services {
     config: Arc<ActiveConfig>,
     /// Identifies the consumer and the end user in the keys of the verdict cache.
     caller: String,
-    /// What the generic API is told about the call.
+    /// The details of the call that are sent to a service with LiteLLM's generic guardrail API.
     call: Value,
 }
 
@@ -170,6 +171,8 @@ impl Services {
     ) -> Result<Verdict, ServiceError> {
         let cache = &self.gateway.verdicts;
         let keys = self.keys(service, phase, texts);
+        // `known` maps each key to its text's findings. A text that is not cached gets an empty entry for now, and is
+        // added to `new`.
         let mut known = hashbrown::HashMap::new();
         let mut new_keys = Vec::new();
         let mut new = Vec::new();

@@ -66,7 +66,7 @@ enum Framing {
 /// The state of a stream of server-sent events.
 struct Events {
     splitter: Splitter,
-    /// An event's carrier is its block.
+    /// Holds each event with its block, which is the event's raw bytes in the stream.
     filter: EventFilter<Bytes>,
     writer: Option<StreamWriter>,
 }
@@ -164,6 +164,7 @@ impl ResponseGuard {
             let Ok(chunk) = frame.map(|frame| frame.into_data().unwrap_or_default()) else {
                 return Ok(ResponseBody::Guarded(stream::iter([Err(ResponseAborted)]).boxed()));
             };
+            // The body is counted twice, because masking makes a copy.
             self.memory.grow(2 * chunk.len())?;
             let is_first = whole.is_empty();
             let ends_line = !has_line && chunk.contains(&b'\n');
@@ -173,6 +174,7 @@ impl ResponseGuard {
             if ends_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
                 return Ok(self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()));
             }
+            // A first chunk of fewer than four bytes is too short to tell.
             let starts_binary = is_first && whole.len() >= 4 && files::is_binary(&whole);
             let is_too_large = whole.len() > MAX_BYTES;
             if starts_binary || is_too_large {
@@ -218,7 +220,8 @@ impl ResponseGuard {
         ResponseBody::Guarded(stream::unfold((parts, Some(start)), next).fuse().boxed())
     }
 
-    /// What stands for a refused message of a response that has several. It is empty if the message is only left out.
+    /// Returns the error message that replaces one refused MCP message or batch result, so that the rest of the
+    /// response can go on. An empty result leaves the message out. `None` means that the whole response must fail.
     fn substitute(&self, message: &[u8], refusal: &Refusal) -> Option<Bytes> {
         let text = refusal.to_string();
         let substitute = match self.protocol {
@@ -279,6 +282,7 @@ impl Parts {
             if let Err(refusal) = &result {
                 self.owner.check.refuse(refused(refusal));
             }
+            // A model stream has a writer, which can report a refusal as an event. Any other body is aborted.
             match (result, writer) {
                 (Err(_), None) => is_aborted = true,
                 (Err(refusal), Some(writer)) => {
@@ -324,7 +328,8 @@ impl Events {
         for block in blocks {
             let data = Bytes::from(sse::parse(&block).data.into_owned());
             if data.is_empty() {
-                // A line feed may be the rest of the previous block, which can be held.
+                // A block without data, such as a comment, is passed on at once. A lone line feed is dropped while
+                // events are held, because it may be the end of one of them.
                 if block != "\n" || self.filter.is_idle() {
                     out.push(block);
                 }

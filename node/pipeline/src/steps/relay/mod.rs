@@ -299,6 +299,8 @@ impl Drop for ModelStream {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         let Self::Streaming(stream) = self else { return };
+        // If the client has left but the final usage is still needed, a background task reads the rest. `is_detached`
+        // keeps that task's own drop from starting another.
         if stream.settlement.admission().is_some_and(Admission::needs_final_usage) && !stream.is_detached {
             stream.is_detached = true;
             stream.settlement.context().is_abandoned = true;

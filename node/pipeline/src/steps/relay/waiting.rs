@@ -43,6 +43,8 @@ pub(crate) async fn respond(
 ) -> Result<Response<ResponseBody>, Refusal> {
     let client = Arc::clone(&forwarding.client);
     let early_headers = &client.early_headers;
+    // Whichever comes first decides: the attempts produce a response, a backend opens its stream without output and so
+    // provides early headers, or the header delay expires.
     let mut headers = tokio::select! {
         biased;
         (response, returned) = &mut forwarding => {

@@ -50,7 +50,8 @@ pub(super) fn resolve_objects(
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     call.rewrite_body(scope.resolve(&call.body)?);
 
-    // A cache can be listed, so its name must tell its account before it is sent.
+    // Gemini's cached contents can be listed, so a new one's name must be marked with its owner and account. The
+    // account is therefore chosen now, before the request is sent.
     if endpoint == Endpoint::CreateCache
         && rule.objects.ids != ObjectIds::Provider
         && let Some((_, index, key)) = placement::in_rule(

@@ -1,5 +1,8 @@
 //! Lets a client refer to the output items of a translated response by ID, as it can at OpenAI. The node that served
 //! the response keeps them, and other nodes fetch them from it.
+//!
+//! An *item* is one element of the `output` of a Responses API response, such as a message or a tool call. Its ID names
+//! the node that keeps it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,7 +61,8 @@ pub(crate) async fn expand(
     call.set_content(CallContent { body, peek })
 }
 
-/// Fetches the first of `ids` from its node, with later ones of that node. The copies outlive a restart of that node.
+/// Fetches the first of `ids` from the node that keeps it, together with later ones of the same node. This node stores
+/// copies, which outlive a restart of that node.
 async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<String, Bytes> {
     let node = &gateway.member.node;
     let holder = items::node_of(&ids[0]).filter(|holder| *holder != node.id());
@@ -66,6 +70,7 @@ async fn fetch(gateway: &Gateway, owners: &[Owner], ids: &[String]) -> BTreeMap<
         |id| node.replica().with_state(|state| Some((id, state.nodes().node(id)?.member.address.clone())));
     let Some(target) = holder.and_then(address) else { return BTreeMap::new() };
     let is_there = |id: &&String| id.len() <= MAX_ID_BYTES && items::node_of(id) == holder;
+    // The search for further IDs of that node is bounded, because this function may run once for each ID of a request.
     let ids: Vec<String> = ids.iter().take(16 * MAX_IDS).filter(is_there).take(MAX_IDS).cloned().collect();
 
     let peer_query = node.peer_query().clone();

@@ -21,6 +21,7 @@ use crate::refusal::Refusal;
 pub(crate) fn find(config: &ActiveConfig, call: &Call) -> Option<Matched> {
     let Call { kind, host, listener, peek, method, uri, headers, .. } = call;
     let listener = (*listener)?;
+    // The call already names its rule, as those for stored objects do.
     if let Some(index) = call.rule {
         return config.snapshot.routes.rules().get(index).cloned().map(Matched::Object);
     }

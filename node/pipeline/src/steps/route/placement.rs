@@ -1,5 +1,8 @@
 //! Chooses the account for a new object. Health and distance are ignored, so that all nodes keep an owner's objects in
 //! one account, where they can be used together.
+//!
+//! An *object* is something that a provider stores, such as a file. An *account* is a backend with one of its API keys,
+//! and an *owner* is a consumer or a team.
 
 use tollgate_api::endpoint::{Dialect, Schema};
 use tollgate_config::ActiveConfig;
@@ -17,8 +20,9 @@ use crate::state::objects::{api, candidate_of};
 pub enum Rank {
     /// It has the account of an object that the new one refers to.
     HasReference,
+    /// Its backend is OpenAI, Azure OpenAI or Anthropic.
     FirstParty,
-    /// Most servers with a compatible API store nothing.
+    /// Its backend only has a compatible API. Most such servers store nothing.
     Compatible,
 }
 
@@ -43,6 +47,7 @@ pub fn in_rule(
         return Some((Rank::HasReference, candidate, pin.account.key));
     }
 
+    // The backend and the key are both chosen by hashing the owner, so every node makes the same choice.
     let session = scope.owner_with(rule.objects.sharing).session();
     let states = rule.candidates.iter().enumerate().map(|(index, candidate)| {
         let is_eligible = api(&candidate.backend).serves(dialect)

@@ -183,13 +183,15 @@ impl Credential {
     }
 }
 
-/// The transport has masked all but short secrets. Its masks have their secret's length, which is hidden here.
+/// Replaces the secret with `REDACTED`. The transport has already masked all but short secrets, as `REDACTED***…` with
+/// the secret's length. Those masks are shortened too, so that they do not reveal the length.
 fn redact(text: &str, secret: &str) -> String {
     let padded_mask = format!("{REDACTED:*<width$}", width = secret.len());
     text.replace(secret, REDACTED).replace(&padded_mask, REDACTED)
 }
 
-/// Skips a key that an API other than a model's has rejected, for the calls to that API. It may work for the others.
+/// Pauses a key for one API that has rejected it, such as token counting or Realtime. The key may still work for model
+/// calls.
 pub(crate) fn pause_for_api(key: &KeyGuard, api: &str, now_ms: u64) {
     key.record_rate_limit(api, now_ms, milliseconds(REJECTED_KEY_PAUSE));
 }

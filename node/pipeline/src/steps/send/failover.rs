@@ -1,4 +1,7 @@
 //! Which backends a call has tried, and which it could still try.
+//!
+//! A *candidate* is one of the backends in the call's route rule. The *primaries* are those of the first priority.
+//! `retry` makes the decisions, and this file supplies its facts.
 
 use std::sync::atomic::Ordering;
 
@@ -105,7 +108,8 @@ impl<'a> Failover<'a> {
         policy.retries.is_some() || policy.statuses.is_some()
     }
 
-    /// A policy's statuses decide about every error response. Envoy treats a timeout like a 504.
+    /// Adjusts the cause of a failure to the rule's retry policy. If the policy lists statuses, they decide about every
+    /// error response. A timeout counts as a 504, as in Envoy.
     fn cause_of(&self, error: &AttemptError) -> Cause {
         let policy = &self.routed.plan.rule.retry_policy;
         if error.cause == Cause::Backend && error.is_unfit() {

@@ -2,6 +2,8 @@
 //!
 //! Rate limits and overloads are recorded per model, and other failures per endpoint. Health moves everybody's calls,
 //! so nothing is recorded that one caller can bring about alone.
+//!
+//! An endpoint that responds with a rate limit or a client error is working, so its circuit breaker records a success.
 
 use std::time::Duration;
 
@@ -154,6 +156,8 @@ impl Attempt<'_> {
         cause
     }
 
+    /// Pauses the key for this model or, if the backend has no other key, the model at this endpoint. Returns
+    /// `Cause::Key` if another key can be tried.
     fn record_rate_limit(
         &self,
         breaker: &Breaker,
@@ -176,6 +180,7 @@ impl Attempt<'_> {
         if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
     }
 
+    /// Counts an overload against the model's circuit breaker, and not against the endpoint's.
     fn record_overload(&self, breaker: &Breaker) -> Cause {
         breaker.record_success();
         self.record_failure(&breaker.models.entry(self.health_name(), self.gateway.elapsed_ms()))

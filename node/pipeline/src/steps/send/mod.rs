@@ -158,6 +158,8 @@ impl<'a> Attempt<'a> {
             let reply = self
                 .read_response(response, &call, prepared.response_context.with_id(self.request_id))
                 .await?;
+            // The key's number identifies the account that stores the response's objects, and is 0 without a key. A
+            // translated response has no such objects.
             let key = (!prepared.is_translated).then(|| call.credential.key().map_or(0, KeyGuard::number));
             let guards = ResponseGuards {
                 _in_flight: in_flight,

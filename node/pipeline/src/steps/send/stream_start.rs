@@ -75,6 +75,8 @@ impl Attempt<'_> {
                     buffered_bytes += buffered[before..].iter().map(Bytes::len).sum::<usize>();
                 }
                 Wake::GraceEnded => {
+                    // If failover is still possible, only the headers go to the client and the events stay held back.
+                    // Otherwise there is no reason to hold them any longer.
                     let has_fallback = self.failover.has_fallback() || self.failover.has_context_fallback();
                     if !has_fallback || !self.call.peek.stream {
                         break;
@@ -85,6 +87,7 @@ impl Attempt<'_> {
                     }
                     let _an_earlier_attempt_may_have_set_them =
                         self.failover.client.early_headers.set(headers);
+                    // The grace period ends only once, so its timer is disabled.
                     grace = Timeouts::new(None, None, now);
                 }
             }

@@ -72,6 +72,7 @@ pub(crate) fn start(
     // Capturing allocates, so it is skipped for servers that are known not to need it.
     let keeps_connections = Arc::clone(&endpoint.keeps_connections);
     let connection = (!keeps_connections.load(Ordering::Relaxed)).then(|| capture_connection(&mut request));
+    // The secrets in the URL, if there are any, travel in an extension of the request.
     let query = request.extensions_mut().remove();
     let mut redactor = Redactor::new(request.headers(), query);
     let response = client.request(request);
@@ -82,7 +83,8 @@ pub(crate) fn start(
         // meanwhile without a reset, so the failure would be charged.
         let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");
         let was_known_to_keep = connection.is_none();
-        // The shared flag is written only when it changes.
+        // The shared flag is written only when it is wrong: the server is llama.cpp although the flag says that it
+        // keeps connections, or the reverse.
         if is_llama_cpp == was_known_to_keep {
             keeps_connections.store(!is_llama_cpp, Ordering::Relaxed);
         }

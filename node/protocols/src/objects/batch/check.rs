@@ -70,7 +70,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Forgets the requests, but not the models.
+    /// Resets the count and the cost for a second pass over the same lines. The authorized models are kept.
     pub(super) fn restart(&mut self) {
         self.count = 0;
         self.cost = BatchCost::default();

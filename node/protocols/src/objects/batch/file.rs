@@ -57,6 +57,7 @@ impl InputFile<'_> {
         let mut original_bytes = 0;
         let mut rewritten_bytes = 0;
         while let Some(CheckedLine { original, rewritten }) = self.next(&mut lines, checker, context).await? {
+            // The comparison leaves out the line break that only `rewritten` has.
             is_changed |= original != rewritten[..rewritten.len() - 1];
             original_bytes += original.len() as u64;
             rewritten_bytes += rewritten.len() as u64;
@@ -106,6 +107,7 @@ impl InputFile<'_> {
                     timeout: TIMEOUT,
                 });
             }
+            // The pause grows with the time waited, so that a slow file costs few requests.
             tokio::time::sleep(MIN_STATUS_INTERVAL.max(started.elapsed() / 8)).await;
             file = serde_json::from_slice(&account.get(&["files", id], &[]).await?).unwrap_or_default();
         }
@@ -132,6 +134,7 @@ impl InputFile<'_> {
                 return Err(invalid("expected one request per line (JSONL), not an array"));
             }
             // Azure requires `endpoint`, but takes the API from the file (its batch guide for Python).
+            // The checker has no model yet only at the first line.
             if self.account.is_azure() && checker.upstream_model().is_none() {
                 checker.endpoint = batches::endpoint_of_line(&line).map_err(Refusal::Malformed)?;
             }

@@ -110,7 +110,8 @@ impl Conversation {
         self.audio_chars %= per_token;
     }
 
-    /// Counts an item or a setting. Text has at most one token per byte.
+    /// Adds an upper bound on the tokens of a conversation item or a setting. Text has at most one token per byte.
+    /// `name` is the JSON member that holds `content`, or empty if there is none.
     pub(super) fn add_content(&mut self, name: &str, content: &Value) {
         match (name, content) {
             ("audio", Value::String(audio)) => self.add_audio(audio.len()),

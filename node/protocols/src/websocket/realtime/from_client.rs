@@ -1,4 +1,7 @@
 //! Checks each event of the client, and admits those that lead to a response.
+//!
+//! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
+//! start by itself when speech ends. `Cleared` is the proof that an event was authorized.
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -1,4 +1,7 @@
 //! Meters the provider's events, and settles each response when it ends.
+//!
+//! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
+//! start by itself when speech ends.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -30,6 +33,7 @@ impl Session<'_> {
             "response.created" => {
                 self.turn_of(response_id).await?;
             }
+            // The provider started this response and no budget admitted it, but its usage must still be charged.
             "response.done" if self.refused.iter().any(|id| id == response_id) => {
                 self.refused.retain(|id| id != response_id);
                 self.charge_unreserved(read_usage(&event["response"]["usage"]));
@@ -55,6 +59,8 @@ impl Session<'_> {
                 self.conversation.record_transcription(&event["usage"]);
             }
             "error" => {
+                // The gateway sent `response.create` with the turn's request ID as its `event_id`. If the error names
+                // that ID, the turn ends, and the client gets its own ID back.
                 let is_cause = |turn: &Turn| {
                     turn.response_id.is_none()
                         && event["error"]["event_id"] == turn.call.context().request_id()

@@ -155,6 +155,7 @@ impl Session<'_> {
             return Err(End::Local(Some(failure)));
         }
 
+        // A turn ends if the provider has not reacted to its `response.create` in time.
         let is_ignored = |turn: &mut Turn| {
             turn.response_id.is_none() && turn.call.context().started.elapsed() > PROVIDER_TIMEOUT
         };
@@ -163,6 +164,7 @@ impl Session<'_> {
         if self.ending.is_none() && socket.is_check_due() {
             let mut context = self.context();
             match self.authorize(Bytes::new(), &mut context).await {
+                // A temporary failure of the check itself does not end the session.
                 Ok(_)
                 | Err(
                     Refusal::JwksUnavailable { .. } | Refusal::ExternalAuthFailed { .. } | Refusal::Full(_),
@@ -226,8 +228,8 @@ impl Session<'_> {
 
     /// Cancels the running responses, and reads the provider's events until all usage has been reported.
     async fn read_final_usage(&mut self) -> Result<(), End> {
-        // Audio that the provider is still processing can start a response. Events are handled in order, so the reply
-        // to this one shows that none is left.
+        // Audio that the provider is still processing can start a response, so the audio buffer is cleared. The
+        // provider handles events in order, so its confirmation shows that no audio is left.
         let mut has_audio = self.conversation.has_audio;
         if has_audio {
             self.link.clear_audio().await?;

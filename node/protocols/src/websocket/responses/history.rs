@@ -1,5 +1,8 @@
 //! The conversations of one connection that no provider stores. Clients send only the new items of a turn with
 //! `previous_response_id`, even with `store: false`, so the gateway must add the earlier ones.
+//!
+//! A *lane* is the sequence of turns that have the same `stream_id`. An *item* is one element of a request's `input` or
+//! a response's `output`, such as a message or a tool call.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,6 +40,7 @@ impl History {
 
 /// The items that follow the last stored response.
 pub(super) struct Conversation {
+    /// The ID of the last response that the provider has stored, if there is one.
     stored_id: Option<String>,
     items: Vec<Box<RawValue>>,
 }

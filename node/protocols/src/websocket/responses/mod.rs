@@ -185,6 +185,7 @@ fn parse(text: &str, lane: &mut Lane) -> Result<Object, Refusal> {
             format!("`stream_id` must be a string of at most {MAX_LANE_BYTES} bytes"),
         ));
     } else if kind != "response.create" {
+        // The error quotes only the start of the client's text.
         let kind: String = kind.chars().take(64).collect();
         return Err(invalid("type", format!("unsupported event type `{kind}`; expected `response.create`")));
     } else if request.get("background") == Some(true) {

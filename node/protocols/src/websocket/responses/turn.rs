@@ -128,11 +128,13 @@ impl<'a> Turn<'a> {
     /// Passes one server-sent event to the client, and records what it says about the response.
     async fn on_event(&mut self, data: &[u8]) {
         let Ok(mut event) = serde_json::from_slice::<Object>(data) else { return };
+        // The final event has already been sent.
         if self.failure.is_none() {
             return; // The client would take it for an event of its next turn.
         }
         match event.get::<String>("type").as_deref() {
-            // A turn has one final event, and `response.failed` may follow.
+            // The error is held back until the stream ends, because `response.failed` may follow, and a turn must have
+            // only one final event.
             Some("error") | None => {
                 self.failure = Some(Failure::new(&ApiError::from_event(data)));
                 return;
