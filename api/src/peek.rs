@@ -149,6 +149,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         has_output_cap_field |= fields.value(field).is_some();
         output_cap = output_cap.max(fields.read(field, "a non-negative integer")?);
     }
+    // The request has a cap, and it does not come from `max_tokens`.
     let only_max_completion_tokens = endpoint == Endpoint::ChatCompletions
         && output_cap.is_some()
         && fields.value("max_tokens").is_none_or(|value| value == "null");
@@ -162,12 +163,14 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         Err(missing) => {
             stored_prompt(endpoint, body).filter(|_| fields.value("model").is_none()).ok_or(missing)?
         }
+        // Google's caches name the model as a resource, such as `models/gemini-2.5-pro`.
         Ok(model) if endpoint == Endpoint::CreateCache => {
             model.rsplit_once("models/").map_or(&*model, |(_, name)| name).to_owned()
         }
         Ok(model) => model,
     };
     let mut terms = fields.terms(endpoint);
+    // A background request without a service tier is billed by its completion window, if it has one.
     terms.tier = terms.tier.or(fields.completion_window().filter(|_| background).unwrap_or_default());
     let end_user = fields.end_user(endpoint, body);
     Ok(Peek {
@@ -269,6 +272,7 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Reads `stream_options.include_usage`.
     fn wants_usage(&self, endpoint: Endpoint) -> Result<bool, Malformed> {
         if !matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) {
             return Ok(false);
@@ -287,7 +291,7 @@ impl<'a> Fields<'a> {
     fn terms(&self, endpoint: Endpoint) -> BillingTerms {
         let term = |field| {
             let value = self.value(field).and_then(unescape::string).map(|value| TermValue::new(&value));
-            // Only `background_options` earns a window's discount.
+            // A completion window such as `2h` has a discount. It counts only in `background_options`, not here.
             value.filter(|value| value.window_percent().is_none()).unwrap_or_default()
         };
         if endpoint == Endpoint::Messages {
@@ -296,6 +300,7 @@ impl<'a> Fields<'a> {
         BillingTerms { tier: term("service_tier"), ..BillingTerms::default() }
     }
 
+    /// The time within which a background response must finish, such as `2h`, if that window has a discount.
     fn completion_window(&self) -> Option<TermValue> {
         let options = self.value("background_options")?.as_bytes();
         let window =
@@ -331,6 +336,7 @@ impl<'a> Fields<'a> {
         parse(value).map(Some).ok_or_else(invalid)
     }
 
+    /// Stores a top-level member if it is one of `FIELDS`, and records the first one that is ambiguous.
     fn insert(&mut self, key: &str, value: &'a str) {
         self.has_modalities |= key == "modalities";
         let Some(index) = FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) else { return };

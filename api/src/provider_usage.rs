@@ -63,15 +63,17 @@ impl OpenAiTokens {
         let output_details =
             self.completion_tokens_details.or(self.output_tokens_details).unwrap_or_default();
         let input = first([self.prompt_tokens, self.input_tokens]);
-        let reported = self.completion_tokens.value.or(self.output_tokens.value);
+        let reported_output = self.completion_tokens.value.or(self.output_tokens.value);
         let cached_input =
             first([input_details.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]);
-        let sum = input.saturating_add(reported.unwrap_or(0));
+        let sum = input.saturating_add(reported_output.unwrap_or(0));
         let total = self.total_tokens.value.unwrap_or(sum);
-        // Some servers count reasoning tokens or cached input tokens only in the total.
-        let unlisted = if input > 0 && reported.is_some() { total.saturating_sub(sum) } else { 0 };
+        // Some servers count reasoning tokens or cached input tokens only in the total. `unlisted` is that surplus.
+        let unlisted = if input > 0 && reported_output.is_some() { total.saturating_sub(sum) } else { 0 };
         let reasoning = first([output_details.reasoning_tokens]);
+        // The surplus is input if it equals the cached count and not the reasoning count. Otherwise it is reasoning.
         let unlisted_input = if unlisted == cached_input && unlisted != reasoning { unlisted } else { 0 };
+        let unlisted_reasoning = unlisted - unlisted_input;
         Usage {
             input: input + unlisted_input,
             cached_input,
@@ -83,8 +85,8 @@ impl OpenAiTokens {
                 .cache_write_tokens_details
                 .unwrap_or_default()
                 .ttl_12h_tokens]),
-            output: reported.unwrap_or(0) + (unlisted - unlisted_input),
-            reasoning: reasoning.max(unlisted - unlisted_input),
+            output: reported_output.unwrap_or(0) + unlisted_reasoning,
+            reasoning: reasoning.max(unlisted_reasoning),
             total,
         }
     }

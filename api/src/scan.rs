@@ -37,6 +37,7 @@ impl AsRef<[u8]> for Member<'_> {
 
 /// The members of `object` in source order, or none if it is not an object. Names may repeat.
 pub(crate) fn members(object: &[u8]) -> impl Iterator<Item = Member<'_>> {
+    // `next` is the offset after the brace or comma that precedes the next member.
     let mut next = after(object, skip_space(object, 0), b'{');
     iter::from_fn(move || {
         let start = skip_space(object, next.take()?);
@@ -88,7 +89,7 @@ pub(crate) fn range(text: &[u8], part: &[u8]) -> Range<usize> {
 /// Whether `key`, a raw JSON string with its quotes, equals `field`.
 fn key_is(key: &[u8], field: &str) -> bool {
     let has_escape = || key.contains(&b'\\');
-    // An escape is longer than its character.
+    // The 2 is for the quotes. An escape is longer than its character, so only a longer key needs decoding.
     match key.len().cmp(&(field.len() + 2)) {
         Ordering::Less => false,
         Ordering::Equal => key[1..key.len() - 1] == *field.as_bytes() && !has_escape(),

@@ -67,6 +67,7 @@ impl Searches {
     #[must_use]
     pub fn billed_by(self, model: &str) -> Self {
         let web = if gemini::bills_searches_per_request(model) { self.web.min(1) } else { self.web };
+        // A model that always searches is billed for at least one search.
         Self { web: web.max(u64::from(always_searches(model))), ..self }
     }
 }

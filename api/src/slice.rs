@@ -257,6 +257,7 @@ impl<'a> Iterator for Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
+    /// Reads the element at offset `start` of an array that was not indexed. An object or array gets its own tree.
     fn read(&mut self, start: usize) -> Option<Slice<'a>> {
         self.next = Next::Nothing;
         let text = self.list.node().json;
@@ -294,6 +295,7 @@ impl<'a> Reader<'a> {
         if node > MAX_VALUES {
             return None;
         }
+        // The node precedes its children. Its text and its end are filled in once they have been read.
         self.nodes.push(Node { json: "", key, parent, end: None });
         let is_indexed = match self.text.as_bytes().get(start)? {
             b'{' if depth > 0 => self.members(node, depth - 1).is_some(),
@@ -311,6 +313,7 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
+    /// Adds the members of the object whose node index is `object`. Returns `None` if they are invalid or too many.
     fn members(&mut self, object: usize, depth: usize) -> Option<()> {
         self.skip(1);
         if self.consume_close(b'}') {
@@ -341,6 +344,7 @@ impl<'a> Reader<'a> {
         unescape::string(&self.text[json])
     }
 
+    /// Like `members`, for an array.
     fn elements(&mut self, list: usize, depth: usize) -> Option<()> {
         self.skip(1);
         if self.consume_close(b']') {

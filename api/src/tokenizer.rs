@@ -47,10 +47,13 @@ pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
 fn segments(text: &str) -> impl Iterator<Item = &str> {
     const NEWLINES: [char; 2] = ['\r', '\n'];
     let is_blank = |char: char| char.is_whitespace() && !NEWLINES.contains(&char);
+    // `start` is the offset of the next segment, or `None` after the last. `rest` is the text that is still to be
+    // searched, and ASCII text needs no search.
     let mut start = Some(0);
     let mut rest = if text.is_ascii() { "" } else { text };
     iter::from_fn(move || {
         while let Some(at) = rest.find(|char: char| !char.is_ascii() && char.is_whitespace()) {
+            // The segment ends where the run of blanks around `at` begins.
             let end = text.len() - rest.len() + rest[..at].trim_end_matches(is_blank).len();
             rest = rest[at..].trim_start_matches(is_blank);
             if !rest.starts_with(NEWLINES) {

@@ -69,6 +69,7 @@ pub fn of_request(endpoint: Option<Endpoint>, body: &[u8]) -> Vec<Message> {
 
 /// The message of a response, which may be a stream.
 pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
+    // The finish reason stays `error` if a stream ends without a stop event.
     let mut message = Message { role: "assistant", parts: Vec::new(), finish_reason: Some("error") };
     if !body.trim_ascii_start().starts_with(b"{") {
         append_events(stream_events(codec(endpoint), body), &mut message);
@@ -160,6 +161,7 @@ fn stream_events(codec: Option<&Codec>, body: &[u8]) -> Vec<Event> {
         }
     };
 
+    // Only one of the two loops finds anything, depending on the body's format.
     for data in scan::elements(body) {
         decode(None, data);
     }

@@ -202,6 +202,7 @@ const FIELDS: &[FieldGroup] = {
 
 /// Classifies a numeric usage field by its dotted path, without array indexes. Returns `None` if it is unknown.
 pub fn classify(path: &str) -> Option<UsageClass> {
+    // Each of Anthropic's `iterations` has the same fields as the usage object itself.
     let path = path.strip_prefix("iterations.").unwrap_or(path);
     FIELDS.iter().find(|group| group.contains(path)).map(|group| group.class)
 }

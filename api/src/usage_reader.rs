@@ -118,6 +118,7 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
             find_unknown(value, path, unknown);
             path.truncate(parent_bytes);
         }),
+        // An array does not lengthen the path, so arrays within arrays are skipped to bound the recursion.
         Some(b'[') => value.elements(|element| match element.peek_byte() {
             Some(b'[') => _ = element.take_raw(),
             _ => find_unknown(element, path, unknown),
@@ -125,6 +126,7 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
         _ => {
             let number = value.take_raw();
             let path = &path[..path.floor_char_boundary(MAX_PATH_BYTES)];
+            // Most counts are 0, so that is tested first, before the slower lookup and parsing.
             if number != "0"
                 && classify(path).is_none()
                 && number.parse::<f64>().is_ok_and(|number| number > 0.0)
@@ -146,6 +148,7 @@ fn stated_charge(usage: JsonCursor<'_>) -> Option<StatedCharge> {
     static COST: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"cost"));
     COST.find(usage.peek_raw().as_bytes())?;
 
+    // Ten ticks make one nano-dollar.
     if let Some(nano_usd) = scaled_member(usage, "cost_in_usd_ticks", 0.1) {
         return (nano_usd > 0).then_some(StatedCharge { nano_usd, is_unit_known: true });
     }

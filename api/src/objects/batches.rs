@@ -109,6 +109,7 @@ pub fn request_of_line(expected: Endpoint, line: &[u8]) -> Result<Range<usize>, 
     Ok(request)
 }
 
+/// Returns the endpoint of a line of OpenAI's input file, and where its request is. A byte order mark is skipped.
 fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
     let object = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     let [url, body] = json::members(object, ["url", "body"])?;
@@ -120,6 +121,7 @@ fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
 /// The `model` of a request, or of the `batch` in a Gemini body. Gemini has it in the path, and allows it in both.
 pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
     let [model, batch] = json::members(request, ["model", "batch"])?;
+    // A missing `batch` becomes an empty text, which has no members.
     let models = model.into_iter().chain(nested(batch.unwrap_or_default(), &["model"])?);
     models.map(|model| text(Some(model), "model").map(Cow::into_owned)).collect()
 }
@@ -209,6 +211,7 @@ pub fn progress(dialect: Dialect, body: &[u8]) -> Option<Progress> {
 /// in a file or are not a list.
 fn gemini_responses(body: &[u8], output: Option<&RawValue>) -> Option<Progress> {
     let Some(output) = output else { return Some(Progress::Inline(Vec::new())) };
+    // The list is wrapped in an object of the same name.
     let Some(list) = member(output, &["inlinedResponses", "inlinedResponses"]) else {
         let has_file = member(output, &["responsesFile"]).is_some();
         return if has_file { None } else { Some(Progress::Inline(Vec::new())) };
@@ -232,7 +235,7 @@ pub fn response_of_line(dialect: Dialect, line: &[u8]) -> Result<Option<Range<us
     Ok(response.map(|response| range(line, response)))
 }
 
-/// Azure's paths may lack the version.
+/// Looks up the endpoint at a URL path. Azure's paths may lack the version.
 fn endpoint(path: &str) -> Result<Endpoint, Malformed> {
     let name = path.strip_prefix("/v1/").or_else(|| path.strip_prefix('/')).unwrap_or(path);
     let found = ENDPOINTS.iter().find(|(known, _)| *known == name).map(|(_, endpoint)| *endpoint);

@@ -51,12 +51,14 @@ const USER_DATA: [&str; 19] = [
     "args", "arguments", "headers", "labels", "responseSchema", "response_schema", "responseJsonSchema",
     "response_json_schema", "parametersJsonSchema", "parameters_json_schema",
 ];
+/// Members whose strings refer to another stored object.
 #[rustfmt::skip]
 const REFERENCES: [&str; 13] = [
     "input_file_id", "output_file_id", "error_file_id",
     "file_id", "file_ids", "vector_store_id", "vector_store_ids", "container", "container_id", "cachedContent",
     "cached_content", "fileUri", "file_uri",
 ];
+/// Members whose arrays are a user's own data.
 const USER_DATA_LISTS: [&str; 3] = ["input_examples", "functionDeclarations", "function_declarations"];
 
 /// No name that matters is longer, even if all its characters are escaped. Longer ones are not copied.
@@ -79,6 +81,7 @@ struct Level<'a> {
     /// The name of the member that it is, or is an element of.
     key: Cow<'a, str>,
     is_array: bool,
+    /// Whether a `type` member has been read.
     has_type: bool,
     /// The role of its `encrypted_content`, which its first `type` determines.
     encrypted_role: Option<Role>,
@@ -105,6 +108,7 @@ fn search(text: &[u8], author: Author) -> Result<Vec<Field<'_>>, Malformed> {
         fields: Vec::new(),
         encrypted: Vec::new(),
     };
+    // An event has its name and `data:` before the JSON.
     let mut at = memchr(b'{', text).unwrap_or(text.len());
     while let Some(&byte) = text.get(at) {
         let Some(end) = search.read_token(byte, at) else { break };
@@ -187,6 +191,7 @@ impl Search<'_> {
             return;
         }
         let field = Field { key: self.key.clone(), role, value, range };
+        // The role of `encrypted_content` is provisional until `close_level` knows the object's `type`.
         if role == Role::Reasoning {
             self.encrypted.push((self.levels.len(), field));
         } else {
@@ -204,6 +209,7 @@ impl Search<'_> {
                 self.fields.push(Field { role, ..field });
             }
         }
+        // The next element of an enclosing array goes by the array's name again.
         self.key = level.map(|level| level.key).unwrap_or_default();
     }
 }
@@ -254,6 +260,7 @@ pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, St
 /// What the quoted `string` in the member `key` may be.
 fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Option<Role> {
     let level = levels.last()?;
+    // The text's own object is the root, the object that an event wraps, or an element of a list response.
     let is_own = match levels {
         [_] => true,
         [_, event] => matches!(&*event.key, "response" | "message" | "file"),
@@ -279,6 +286,7 @@ fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Optio
         {
             Role::Reference
         }
+        // The remaining roles occur only in a provider's text.
         _ if author == Author::Client => return None,
         (_, "filename" | "document_title") => Role::Name,
         (_, "name" | "uri") if is_own && is_google_resource(string) => Role::Own,

@@ -1,5 +1,7 @@
 //! The output items of translated responses of the Responses API, which a client may send back by ID alone
 //! (`ItemReference` in OpenAI's SDK). No provider knows these IDs, so each names the node that keeps the item.
+//!
+//! An item is one element of `input` or `output`: a message, a piece of reasoning, a tool call or a tool result.
 
 use std::borrow::Cow;
 
@@ -16,7 +18,8 @@ const MARKER: &str = "_tgi";
 /// The start of `encrypted_content` that wraps another vendor's signature: `tollgate:` in base64.
 const ENVELOPE: &str = "dG9sbGdhdGU6";
 
-/// Further references of a request stay as they are, and the provider rejects them.
+/// The max number of references that are expanded in one request. Further ones stay as they are, and the provider
+/// rejects them.
 const MAX_REFERENCES: usize = 16_384;
 
 /// The members that identify an item.
@@ -57,7 +60,7 @@ impl<'a> Head<'a> {
     }
 }
 
-/// The common part of the item IDs of one response. `request_id` makes it unique.
+/// The common part of the item IDs of one response: `tgi`, the node ID in hex, `x`, and the request ID.
 pub fn id_stem(node: u64, request_id: &str) -> String {
     format!("{}{node:x}x{}", &MARKER[1..], request_id.trim_start_matches("req_"))
 }
@@ -138,6 +141,7 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
         if !is_wrapped && id.as_deref().and_then(node_of).is_none() {
             return true;
         }
+        // Reasoning is removed entirely. Any other item only loses its ID.
         if kind.is_some_and(|kind| kind == "reasoning") {
             return false;
         }

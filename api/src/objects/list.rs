@@ -91,6 +91,7 @@ pub struct Query {
 impl Query {
     /// Reads the paging parameters of any dialect.
     pub fn read(pairs: Vec<(String, String)>, max_limit: u32) -> Result<Self, Malformed> {
+        // Only OpenAI's list of files has a max above 1,000. Its default page size is that max.
         let default = if max_limit > 1_000 { max_limit } else { DEFAULT_LIMIT };
         let mut query = Self { limit: default as usize, ..Self::default() };
         for (name, value) in pairs {
@@ -111,6 +112,7 @@ impl Query {
         if query.ids.len() > MAX_IDS {
             return Err(Malformed::at("ids", format!("`ids` can have at most {MAX_IDS} entries")));
         }
+        // Objects that are requested by ID always fit in one page.
         query.limit = query.limit.max(query.ids.len());
         Ok(query)
     }
@@ -124,6 +126,8 @@ impl Query {
         }
 
         let position = |id: &String| objects.iter().position(|object| object[format.id] == **id);
+        // `start..end` are the objects between the cursors. The page is their first part, or their last when paging
+        // back.
         let start = self.after.as_ref().and_then(position).map_or(0, |at| at + 1);
         let end = self.before.as_ref().and_then(position).unwrap_or(objects.len()).max(start);
         let length = self.limit.min(end - start);

@@ -26,7 +26,7 @@ pub fn mark_display_name(body: Bytes, prefix: &str) -> Bytes {
     with_name(&body, &DISPLAY_NAME, prefix).into()
 }
 
-/// Marks the file in the request that starts an upload at Google.
+/// Adds `prefix` to the file's display name in the request that starts an upload at Google.
 pub fn mark_upload(body: &[u8], prefix: &str) -> Result<Bytes, Malformed> {
     parse(body)?;
     let file = scan::member(body, "file").unwrap_or_default();
@@ -38,6 +38,7 @@ pub fn mark_upload(body: &[u8], prefix: &str) -> Result<Bytes, Malformed> {
         ));
     }
     let mut marked = with_name(file, &DISPLAY_NAME, prefix);
+    // Wrap the object as `{"file":…}`.
     marked.splice(..0, *b"{\"file\":");
     marked.push(b'}');
     Ok(marked.into())
@@ -48,6 +49,7 @@ fn with_name(object: &[u8], spellings: &[&str], prefix: &str) -> Vec<u8> {
     /// Room for an envelope around the object.
     const SPARE_BYTES: usize = 16;
     let name = spellings.iter().find_map(|spelling| scan::member(object, spelling));
+    // This is the old name without its opening quote. A missing name is empty, which leaves only the closing quote.
     let name_and_quote = name.and_then(|name| name.strip_prefix(b"\"")).unwrap_or(b"\"");
     let start = format!("{}:{}", Value::from(spellings[0]), Value::from(prefix));
 

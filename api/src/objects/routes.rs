@@ -55,7 +55,8 @@ pub enum Segment {
     Id(String),
 }
 
-/// In a pattern, `$` is an object's ID, `*` is any segment and `%` is a model. Google's `:verb` counts as a segment.
+/// A path pattern, and the action of each method that it allows. In a pattern, `$` is an object's ID, `*` is any
+/// segment and `%` is a model. Google's `:verb` counts as a segment.
 type Row = (&'static str, &'static [(Method, Action)]);
 
 const GET: Method = Method::GET;
@@ -118,7 +119,8 @@ static GEMINI: [Row; 10] = [
     ("cachedContents/$", &[(GET, Action::Object), (Method::PATCH, Action::Object), (DELETE, Action::Object)]),
 ];
 
-/// Matches a path without its version prefix. If only the method is wrong, the error is one that the path takes.
+/// Matches a path without its version prefix. Returns `None` for an unknown path. If only the method is wrong, the
+/// error is a method that the path allows.
 pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Route, Method>> {
     let rows = match dialect {
         Dialect::OpenAi => &OPENAI[..],
@@ -191,6 +193,7 @@ impl Api<'_> {
             }
             Dialect::Anthropic => self.schema == Schema::Anthropic,
             Dialect::Gemini => {
+                // The Gemini API stores objects, and Vertex AI does not. `path` fails for Vertex AI's express mode.
                 self.schema == Schema::GcpVertexAi && !self.has_project && self.path(&[], &[]).is_ok()
             }
             Dialect::Cohere => false,
@@ -210,6 +213,7 @@ impl Api<'_> {
         };
         let address =
             Address { wire, model: "", version, prefix, project: None, stream: false, client: None };
+        // Take the sibling's path, such as `/v1/responses`, and cut off its endpoint to get the common prefix.
         let sibling = (providers::provider(schema).path)(&address)?;
         let (sibling, own_query) = sibling.split_once('?').unwrap_or((&sibling, ""));
         let mut path = sibling.strip_suffix(wire.path()).unwrap_or(sibling).to_owned();

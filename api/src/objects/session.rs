@@ -26,6 +26,7 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
 
     let is_session = |name: &str| CODEX_HEADERS.contains(&name) || name.ends_with("-session-id");
     let named = headers.iter().filter(|(name, value)| is_session(name.as_str()) && !value.is_empty());
+    // Choosing by name makes the result independent of the order of the headers.
     if let Some((_, value)) = named.min_by_key(|(name, _)| name.as_str()) {
         hasher.update(value.as_bytes());
         return Some(hasher.finalize());
@@ -38,7 +39,8 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
         return Some(hasher.finalize());
     }
 
-    // A later Responses request may refer to this one's items, which only this account has.
+    // A short request gains nothing from the cache. A Responses request is hashed anyway, because a later one may refer
+    // to its output items, which only the same provider account has.
     if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses {
         return None;
     }
@@ -50,6 +52,7 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
     let single_message = if messages.starts_with(b"[") { None } else { Some(messages) };
     for message in scan::elements(messages).chain(single_message) {
         add_text(message, MAX_DEPTH, &mut hasher);
+        // Later messages are left out, because each turn adds some.
         if !scan::members(message).any(is_system_role) {
             break;
         }

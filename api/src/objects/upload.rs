@@ -19,6 +19,7 @@ const HEADERS_END: &[u8] = b"\r\n\r\n";
 pub struct Head {
     /// The model whose backend should store the file.
     pub model: Option<String>,
+    /// The form as received so far, to be forwarded.
     bytes: Vec<u8>,
     /// The offset of the file name's first byte.
     name_at: usize,
@@ -28,6 +29,7 @@ pub struct Head {
 
 /// Reads a [`Head`] from chunks. No byte is searched again, so small chunks cost no more than large ones.
 pub struct HeadReader {
+    /// The bytes that end a field's content: CRLF, `--` and the boundary.
     delimiter: String,
     received: Vec<u8>,
     /// The offset of the current field.
@@ -72,6 +74,7 @@ impl HeadReader {
             let headers =
                 String::from_utf8_lossy(&self.received[self.part..headers_end]).to_ascii_lowercase();
             let is_model = |parameter: &str| matches!(parameter.trim(), "name=\"model\"" | "name=model");
+            // The next field starts at its boundary, after the delimiter's CRLF.
             let next = found.start + 2;
             if headers.split([';', '\n']).any(is_model) {
                 let content = &self.received[headers_end + HEADERS_END.len()..found.start];
@@ -93,13 +96,14 @@ impl HeadReader {
     fn search(&mut self) -> Option<Range<usize>> {
         let needle = if self.headers_end.is_some() { self.delimiter.as_bytes() } else { HEADERS_END };
         let found = memmem::find(&self.received[self.searched..], needle).map(|at| self.searched + at);
+        // The last bytes may be the start of a match that the next chunk completes.
         self.searched = self.searched.max(self.received.len().saturating_sub(needle.len()));
         found.map(|start| start..start + needle.len())
     }
 }
 
 impl Head {
-    /// Appends a field's headers and what follows them, if the field is a file.
+    /// Appends a field's headers and what follows them, if the field is a file. Returns whether it is one.
     fn push_file(&mut self, headers: &[u8], rest: &[u8]) -> Result<bool, Malformed> {
         let (headers, name_at) = if value_offset(headers, b"filename*").is_some() {
             with_plain_name(headers)
@@ -142,6 +146,7 @@ fn with_plain_name(headers: &[u8]) -> Result<(Vec<u8>, usize), String> {
         let header = line.split(':').next().unwrap_or_default();
         if header.trim().eq_ignore_ascii_case("content-disposition") {
             let start = format!("Content-Disposition: form-data; name=\"{}\"; filename=\"", escape(&name));
+            // Each earlier line is followed by two bytes of CRLF.
             name_at = lines.iter().map(|line: &String| line.len() + 2).sum::<usize>() + start.len();
             lines.push(format!("{start}{}\"", escape(&file_name)));
         } else {

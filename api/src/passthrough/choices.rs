@@ -73,14 +73,15 @@ impl ChoicesObserver {
         })
     }
 
+    /// Whether at least one choice has started, and every choice that started has finished.
     const fn all_finished(&self) -> bool {
         self.started != 0 && self.started == self.finished & self.started
     }
 
     /// The indexes of unfinished choices, or index 0 if no choice has started.
     fn open_choices(&self) -> impl Iterator<Item = u32> {
-        let open = if self.started == 0 { 1 } else { self.started & !self.finished };
-        (0..u128::BITS).filter(move |index| open >> index & 1 == 1)
+        let open_bits = if self.started == 0 { 1 } else { self.started & !self.finished };
+        (0..u128::BITS).filter(move |index| open_bits >> index & 1 == 1)
     }
 }
 
@@ -211,6 +212,7 @@ impl Chunk<'_> {
 /// A summary of the `choices` array, computed during deserialization.
 #[derive(Default)]
 struct Choices {
+    /// `choices` is `[]`, as in the usage chunk. False if it is missing or null.
     is_empty_list: bool,
     has_audio: bool,
     output_bytes: u64,

@@ -44,6 +44,7 @@ impl StreamObserver for GeminiObserver {
             self.id.push_str(&chunk.response_id);
         }
         for candidate in chunk.candidates.iter().flatten() {
+            // A candidate above index 127 gets no bit, and is not tracked.
             let bit = 1_u128.checked_shl(candidate.index()).unwrap_or(0);
             self.started |= bit;
             stats.has_other_output |= candidate.parts().any(|part| part.inline_data.is_present);
@@ -79,6 +80,7 @@ impl StreamObserver for GeminiObserver {
     }
 
     fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes {
+        // The bitset of the candidates to finish. If none has started, it has only candidate 0.
         let open = if self.started == 0 { 1 } else { self.started & !self.finished };
         let candidate = |index| CandidateWritten {
             finish_reason: Some(if reason == StopReason::Refusal { "SAFETY" } else { "MAX_TOKENS" }),
@@ -180,7 +182,8 @@ impl Part {
 impl Chunk<'_> {
     /// `json` is the text of the chunk.
     fn record(&self, json: &[u8], stats: &mut ResponseStats) {
-        // The other candidates of a response are still useful if one fails.
+        // A finish reason fails the response only if the chunk has a single candidate. Otherwise the others are still
+        // useful.
         if self.error.is_set {
             stats.fail(|| ApiError::from_event(json));
         } else if let Some([only]) = self.candidates.as_deref()

@@ -85,6 +85,7 @@ fn model(body: &[u8]) -> Option<Cow<'_, str>> {
         match member.key {
             br#""model""# => return scan::text(member.value),
             br#""choices""# | br#""data""# | br#""error""# => break,
+            // A name with escapes could be any of the above.
             key if key.contains(&b'\\') => break,
             _ => {}
         }

@@ -77,6 +77,7 @@ pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde
     stats.record_model(&transcript.model);
     stats.record_output(transcript.text.bytes);
     stats.failed |= transcript.error.is_present;
+    // The duration is used twice: in whole seconds to estimate tokens, and in milliseconds for the usage details.
     record_seconds(transcript.duration, stats);
     record_duration(std::str::from_utf8(body).unwrap_or_default(), "duration", stats);
     if let Some(usage) = transcript.usage {

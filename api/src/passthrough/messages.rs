@@ -39,6 +39,7 @@ impl StreamObserver for MessagesObserver {
             "content_block_delta" => stats.record_output(parsed.delta.unwrap_or_default().output_bytes()),
             "content_block_start" => {
                 self.open_block = Some(parsed.index.or_zero());
+                // A tool call counts as output from its start, before any of its arguments arrive.
                 stats.has_other_output |= !stats.has_output()
                     && parsed.content_block.is_some_and(|block| block.r#type.ends_with("tool_use"));
             }

@@ -95,6 +95,7 @@ impl PassthroughStream {
         stats: &mut ResponseStats,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
+        // `at` starts after the LF of a CRLF that was split between chunks. That LF belongs to the previous event.
         let mut at = self.splitter.block_start(chunk);
         // The bytes from `forward_from` to `start`, where the current event starts, are forwarded as one slice.
         let mut forward_from = match self.last_action {
@@ -103,6 +104,7 @@ impl PassthroughStream {
         };
         let mut start = at;
         while let Some(event) = self.splitter.next(chunk, &mut at)? {
+            // After a failure, events are still metered, but none is forwarded.
             let had_failed = self.last_action == EventAction::Fail;
             let action =
                 if event.data.is_empty() { EventAction::Pass } else { self.observer.observe(&event, stats) };
@@ -131,6 +133,7 @@ impl PassthroughStream {
         stats: &mut ResponseStats,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
+        // The last event may lack its blank line. It is completed if its data is whole, and dropped if it is cut off.
         let mut is_truncated = false;
         if let Some(last) = self.splitter.rest()
             && !last.data.is_empty()
@@ -172,7 +175,8 @@ fn push(parts: &mut Vec<Bytes>, part: Bytes) {
     }
 }
 
-/// Encodes a server-sent event. `data` must have no line breaks, which is true of serde_json's output.
+/// Encodes a server-sent event. An empty `name` omits the `event:` line. `data` must have no line breaks, which is true
+/// of serde_json's output.
 fn encode_event(name: &str, data: &[u8]) -> Bytes {
     let mut event = Vec::with_capacity(name.len() + data.len() + 16);
     if !name.is_empty() {

@@ -72,6 +72,7 @@ impl Output {
         Bytes::from(list)
     }
 
+    /// Counts an item towards the limit, and returns a copy of it unless the limit is exceeded.
     fn retain_item(&mut self, item: &RawValue) -> Option<Bytes> {
         self.length += item.get().len();
         self.is_within_limit().then(|| Bytes::copy_from_slice(item.get().as_bytes()))

@@ -67,6 +67,7 @@ fn body(draft: &mut Draft, address: &Address<'_>) {
 
     let requested = address.client.map(requested_betas).unwrap_or_default();
     let betas = supported_betas(&requested);
+    // An unsupported beta is dropped together with the request field that it enables.
     for beta in requested.iter().filter(|beta| !BETAS.contains(beta) && **beta != ADVANCED_TOOL_USE) {
         anthropic::remove_beta_field(draft, beta);
     }
@@ -87,6 +88,7 @@ fn wrap_for_counting(draft: &mut Draft) {
     drop(thinking);
     draft.set("max_tokens", json(&budget.unwrap_or(0_u64).saturating_add(1)));
 
+    // `finish` consumes the draft, so an empty one takes its place until the wrapper is built.
     let request = std::mem::replace(draft, Draft::read(Bytes::new())).finish().concat();
     let encoded = STANDARD.encode(request);
     *draft = Draft::read([r#"{"input":{"invokeModel":{"body":""#, &encoded, r#""}}}"#].concat().into());

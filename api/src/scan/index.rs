@@ -51,6 +51,7 @@ impl BodyIndex {
             let start = start as u32;
             let end = end as u32;
             let text_bytes = text_bytes.map(|bytes| bytes as u32);
+            // The values inside this one were added first. Insert it before them, to keep the order of starts.
             let contents = self.values.iter().rev().take_while(|value| value.start > start).count();
             self.values.insert(self.values.len() - contents, LongValue { start, end, text_bytes });
         }

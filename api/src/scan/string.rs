@@ -12,6 +12,7 @@ use super::{after, visited};
 const BLOCK_BYTES: usize = 32;
 /// After this many blocks without escapes, a string is probably prose or base64, which a simpler loop can skip.
 const PLAIN_BLOCKS_BEFORE_SKIP: u32 = 2;
+/// The bits 0, 2, 4 and so on.
 const EVEN_BITS: u32 = 0x5555_5555;
 
 /// A part of a string. Bit `n` of a mask stands for the byte at `start + n`.
@@ -36,14 +37,16 @@ pub(super) fn valid_string_end(text: &[u8], start: usize) -> Option<usize> {
 
 /// Like [`valid_string_end`], and also returns the decoded length, unless the string has escaped surrogates.
 pub(super) fn measure_string(text: &[u8], start: usize) -> Option<(usize, Option<usize>)> {
-    // Each escape is one byte longer than its character, and a `\u` escape has up to four more.
+    // `excess` is how much longer the escapes are than their characters. Every escape adds one byte. A `\u` escape has
+    // six bytes, so it adds four, three or two more if its character takes one, two or three bytes in UTF-8.
     let mut excess = 0;
     let mut has_surrogates = false;
     let end = find_end(text, start, |block| {
         excess += (block.escaped & block.inside).count_ones() as usize;
+        // Setting the bit 0x20 turns a hex digit into lower case.
         is_valid(text, block, |digits| match [digits[0] | 0x20, digits[1] | 0x20, digits[2] | 0x20] {
-            [b'0', b'0', b'0'..=b'7'] => excess += 4,
-            [b'0', b'0'..=b'7', _] => excess += 3,
+            [b'0', b'0', b'0'..=b'7'] => excess += 4, // Up to U+007F.
+            [b'0', b'0'..=b'7', _] => excess += 3,    // Up to U+07FF.
             [b'd', b'8'..=b'f', _] => has_surrogates = true,
             _ => excess += 2,
         })
@@ -54,6 +57,8 @@ pub(super) fn measure_string(text: &[u8], start: usize) -> Option<(usize, Option
 /// Whether a block has no control characters and invalid escapes. `on_unicode` gets the digits of each `\u` escape.
 #[inline]
 fn is_valid(text: &[u8], block: &Block, mut on_unicode: impl FnMut(&[u8])) -> bool {
+    // The common escapes `\n` and `\"` are accepted all at once. The others are checked one by one, from the lowest
+    // bit.
     let mut unchecked = block.escaped & block.inside;
     if unchecked != 0 {
         unchecked &= !(equal(block.bytes, b'n') | equal(block.bytes, b'"'));
@@ -86,6 +91,7 @@ fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = u
             end += BLOCK_BYTES;
         }
         let at = end - BLOCK_BYTES + found.trailing_zeros() as usize;
+        // Clear the lowest set bit.
         found &= found - 1;
         Some(at)
     })
@@ -99,6 +105,7 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
     let mut plain_blocks = 0;
     loop {
         let bytes = load(text.get(start..)?);
+        // If the first byte is escaped by the previous block, it starts no escape, even if it is a backslash.
         let backslashes = equal(bytes, b'\\') & !u32::from(carry);
         let after_backslash = (backslashes << 1) | u32::from(carry);
         // In a run of backslashes, every second byte is escaped. Adding the first bit of a run that starts at an odd
@@ -106,9 +113,12 @@ fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool)
         let odd_starts = backslashes & !EVEN_BITS & !after_backslash;
         let even_runs;
         (even_runs, carry) = odd_starts.overflowing_add(backslashes);
+        // A run that starts at an even position escapes the bytes at odd positions, and the other way round.
         let escaped = (EVEN_BITS ^ (even_runs << 1)) & after_backslash;
         let quotes = equal(bytes, b'"') & !escaped;
-        if !is_valid(&Block { start, bytes, inside: !quotes & quotes.wrapping_sub(1), escaped }) {
+        // These are the bits below the first quote, or all bits if the block has no quote.
+        let inside = !quotes & quotes.wrapping_sub(1);
+        if !is_valid(&Block { start, bytes, inside, escaped }) {
             return None;
         } else if quotes != 0 {
             return Some(visited(quote, start + quotes.trailing_zeros() as usize + 1));
@@ -132,6 +142,7 @@ fn plain_prefix(text: &[u8]) -> usize {
     let is_plain = |pair: &&[[u8; BLOCK_BYTES]; 2]| {
         let [one, other] = pair.map(u8x32::from_array);
         let lowest = (one ^ bit).min(other ^ bit);
+        // This is `lowest <= quote` for each byte.
         let quotes_and_controls = lowest.min(quote).simd_eq(lowest);
         let backslashes = one.simd_eq(backslash) | other.simd_eq(backslash);
         (quotes_and_controls | backslashes).to_bitmask() == 0
@@ -151,11 +162,13 @@ fn load(text: &[u8]) -> u8x32 {
     }))
 }
 
+/// The mask of the bytes that equal `wanted`.
 #[inline]
 fn equal(bytes: u8x32, wanted: u8) -> u32 {
     bytes.simd_eq(u8x32::splat(wanted)).to_bitmask()
 }
 
+/// The mask of the control characters.
 #[inline]
 fn controls(bytes: u8x32) -> u32 {
     bytes.simd_lt(u8x32::splat(b' ')).to_bitmask()

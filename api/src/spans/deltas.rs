@@ -1,4 +1,7 @@
 //! Finds the fragments of text in an event of any dialect's stream, and the texts that they continue.
+//!
+//! A text, such as an answer or the arguments of a tool call, arrives in fragments over many events. A lane is the
+//! choice, content block or output item that a text belongs to.
 
 use std::ops::Range;
 
@@ -84,8 +87,8 @@ impl Deltas {
         reader.deltas
     }
 
-    /// Whether the event completes a text. Text is also complete when its lane goes on with something else. Arguments
-    /// are not, because parallel calls may alternate.
+    /// Whether the event completes `text`. It does if it has a matching [`Ending`], or if it adds only to other texts
+    /// of the same lane. The latter does not apply to tool arguments, because parallel calls may alternate.
     pub fn completes(&self, text: &TextId) -> bool {
         let is_ended = self.ends.iter().any(|ending| match ending {
             Ending::Text(id) => id == text,
@@ -201,6 +204,7 @@ impl Reader<'_> {
         let lane = event.item();
         let delta = event.at("delta");
         let is_audio = name.ends_with("audio");
+        // One output item can have several content parts or summaries, and each is a text of its own.
         let name = format!("{name} {} {}", event.index("content_index"), event.index("summary_index"));
         match last {
             "delta" if is_audio && !delta.json.is_empty() => {

@@ -13,6 +13,7 @@ pub fn is_binary(start: &[u8]) -> bool {
 /// Like [`is_binary`], for the start of a form whose first file is large.
 pub fn has_binary_file(start: &[u8]) -> bool {
     let after = |text: &[u8], needle: &[u8]| memchr::memmem::find(text, needle).map(|at| at + needle.len());
+    // The file's content starts after the blank line that follows its `filename`.
     let name = after(start, b"filename").unwrap_or(0);
     after(&start[name..], b"\r\n\r\n").is_some_and(|at| is_binary(&start[name + at..]))
 }
@@ -56,6 +57,7 @@ fn visit_text(bytes: &[u8], visitor: &mut Visitor<'_>) -> Visited {
         return visit_plain(bytes, visitor);
     }
 
+    // A line of a batch holds an API request or response, whose IDs and signatures must not change.
     let visited = match batch_line_id(bytes) {
         Some(_) => json::visit_api(text, &[], visitor),
         None => json::visit_file(text, visitor),

@@ -65,6 +65,7 @@ impl InlineFile {
                 let may_be_text = is_short || bytes.is_none() || text.contains(' ');
                 Some(Self { start: 0, bytes, is_file: true, may_be_text })
             }
+            // Base64 counts as a file only if it is long, and its first line is as long as an encoder would make it.
             Encoding::Unknown if !text.contains(' ') => {
                 let bytes = client_base64::decode(text)?;
                 let is_file = !is_short && text.lines().next()?.len() >= MIN_LINE_CHARS;

@@ -14,9 +14,9 @@ use super::{Replacement, Span, Visited, Visitor, escaped, splice};
 use crate::scan::{self, unescape};
 
 const MAX_DEPTH: usize = 128;
-/// The depth within `messages[].content[]`.
+/// The max depth at which a thinking part is recognized: that of the members of `messages[].content[]`.
 const MAX_PART_DEPTH: usize = 5;
-/// The depth of a file in a tool result of a batch, with room to spare.
+/// The max depth at which a file is recognized. It covers a file in a tool result of a batch, with room to spare.
 const MAX_FILE_DEPTH: usize = 12;
 /// Members that hold signatures, IDs or keywords. A change would invalidate the request.
 #[rustfmt::skip]
@@ -25,6 +25,7 @@ const OPAQUE: [&str; 18] = [
     "signature", "thoughtSignature", "thought_signature", "encrypted_content", "encrypted_index", "redactedContent", "obfuscation",
     "embedding",
 ];
+/// Members whose strings are read, but are marked as keywords instead of prose.
 #[rustfmt::skip]
 const KEYWORDS: [&str; 18] = [
     "object", "status", "finish_reason", "finishReason", "stop_reason", "service_tier", "system_fingerprint", "modelVersion",
@@ -182,7 +183,8 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// The place inside the object that starts at the current offset. It is signed if the object is thinking.
     fn enter<'n>(&self, place: Place<'n>) -> Place<'n> {
-        // A thinking part of a chat message has its text in `text`. The depth keeps the cost linear.
+        // A thinking part of a chat message has its text in `text`, which is not in `SIGNED`. Finding its type scans
+        // the object, so the depth is limited to keep the cost linear.
         if place.name == "content"
             && place.depth <= MAX_PART_DEPTH
             && !place.is_free_form
@@ -191,6 +193,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         {
             return Place { is_signed: true, ..place };
         }
+        // Otherwise, only the outermost object in one of the `ITEMS` lists can be thinking.
         if place.is_in_item || place.is_free_form || !ITEMS.contains(&place.name) {
             return place;
         }
@@ -267,6 +270,7 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Whether the next value names content outside the body. A data URL does not, and is read like a file.
     fn is_reference(&mut self) -> bool {
+        // This only skips whitespace.
         self.peek();
         let rest = &self.json[self.at..];
         !rest.starts_with("null") && !rest.starts_with("\"data:")
@@ -300,6 +304,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         if !self.consume(b':') {
             return Err(InvalidBody);
         }
+        // The `url` of a `source` names content that the provider fetches, and that the visitor cannot see.
         self.has_unreadable |= !place.is_free_form && (place.name, &*name) == ("source", "url");
         let first_byte = self.peek();
         self.value(place.member(&name, first_byte))
@@ -385,6 +390,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         let starts_like_json = text.trim_start().starts_with(['{', '[']);
         let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
         let inner = Place { is_free_form: true, ..place };
+        // Walk JSON within a string if it is free-form or has escapes. Other JSON reads the same as plain text.
         if starts_like_json
             && (place.is_free_form || text.contains('\\'))
             && is_json()
@@ -399,6 +405,7 @@ impl<'w, 'v> Walker<'w, 'v> {
         if !replacements.is_empty() && starts_like_json && is_json() {
             keep_json_valid(text, &mut replacements);
         }
+        // If the string was read both as a file and as text, a change to the file takes precedence.
         match new_file {
             Some(file) => vec![file],
             None => replacements,
@@ -407,6 +414,7 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Adds replacements whose offsets refer to the decoded text of a string. The string's content starts at `start`.
     fn add_escaped(&mut self, start: usize, replacements: Vec<Replacement>) {
+        // The replacements are in order, so one pass advances through the written and the decoded text together.
         let mut raw = start;
         let mut decoded = 0;
         let mut raw_offset = |target: usize| {

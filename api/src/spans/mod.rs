@@ -13,7 +13,7 @@ use std::ops::Range;
 pub use json::without_logprobs;
 pub use tollgate_api_types::spans::{Replacement, escaped, splice};
 
-/// A text with its escapes and its base64 undone.
+/// A piece of text in a body, after JSON escapes and base64 are decoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Span<'a> {
     /// The text.

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::vendor::{OnDisconnect, Vendor};
 
+/// The max length of a PriceList entry's lists of long-input prices, service tiers and off-peak periods.
 const MAX_TIERS: usize = 16;
 
 /// Prices in US dollars as decimal text, by their field name in a PriceList.
@@ -151,6 +152,7 @@ impl Entry {
         self.on_disconnect = vendor.on_disconnect();
         // US-only inference costs 10% more. So do Vertex AI's regional endpoints, from Claude Sonnet 4.5 on.
         // https://platform.claude.com/docs/en/about-claude/pricing
+        // A price for the one-hour cache is taken as the sign of such a model.
         let is_recent_claude =
             model.starts_with("claude") && self.tokens.per_million_tokens.contains_key("hourCacheInput");
         let surcharge = if vendor == Vendor::Anthropic {
@@ -190,6 +192,7 @@ impl Entry {
         self.max_output_tokens = self.max_output_tokens.max(other.max_output_tokens);
         self.hidden_reasoning = self.hidden_reasoning.max(other.hidden_reasoning);
         fill(&mut self.per_thousand_calls, &other.per_thousand_calls);
+        // The remaining values depend on the base prices, so they are copied only if both entries have the same ones.
         if !self.tokens.agrees_with(&other.tokens) {
             return;
         }
@@ -239,6 +242,7 @@ fn flatten(value: &Value, prefix: &str, values: &mut BTreeMap<String, String>) {
                     flatten(item, &format!("{prefix}{label} "), values);
                 }
             }
+            // These are already part of the path.
             _ if ["name", "overInputTokens", "notBefore"].contains(&name.as_str()) => {}
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
                 let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -45,6 +45,7 @@ pub(super) fn read(providers: &[Value], today: &str) -> Import {
     import
 }
 
+/// Reads a model's entry for `today`, followed by one entry for each later day on which its prices change.
 fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
     let id = model["id"].as_str()?;
     let variants = list(&model["price_variants"]);
@@ -60,6 +61,7 @@ fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
 
 /// Reads the prices and limits that a model has on `day`. Returns `None` if the day or the standard prices are invalid.
 fn read_entry(vendor: Vendor, id: &str, model: &Value, day: &str) -> Option<Entry> {
+    // This only validates the date.
     parse_unix_day(day)?;
     let standard = prices_on(&model["prices"], day)?;
     let per_audio_minute = per_audio_minute(standard);
@@ -123,6 +125,7 @@ fn has_started(conditional: &Value, day: &str) -> bool {
 fn prices_on<'a>(prices: &'a Value, day: &str) -> Option<&'a Prices> {
     let Some(all) = prices.as_array() else { return prices.as_object() };
     let is_daily = |item: &Value| !item["constraint"]["start_time"].is_null();
+    // The candidates are the last all-day prices that have started, and the time-of-day prices listed after them.
     let last = all.iter().rposition(|item| !is_daily(item) && has_started(item, day)).unwrap_or(0);
     let input = |item: &&Value| number(&item["prices"]["input_mtok"]).unwrap_or(0.0);
     let candidates = all.get(last).into_iter().chain(all[last..].iter().filter(|item| is_daily(item)));
@@ -141,6 +144,7 @@ fn tier_name(variant: &Value) -> Option<&str> {
 /// else from `standard`.
 fn variant_prices(standard: &Prices, variants: &[Value], name: &str, day: &str) -> Prices {
     let mut prices = standard.clone();
+    // The variants are applied in reverse, so that an earlier one overwrites a later one.
     for variant in
         variants.iter().rev().filter(|item| tier_name(item) == Some(name) && has_started(item, day))
     {
@@ -150,7 +154,8 @@ fn variant_prices(standard: &Prices, variants: &[Value], name: &str, day: &str) 
     prices
 }
 
-/// The price of a model that is billed only by duration. Both keys have the same hours.
+/// The price of a model that is billed only by duration. `audio_hours` and `input_audio_hours` price the same audio, so
+/// only the first is read.
 fn per_audio_minute(prices: &Prices) -> Option<String> {
     let has_only_hours = prices
         .iter()
@@ -165,6 +170,7 @@ fn per_audio_minute(prices: &Prices) -> Option<String> {
 /// Returns `None` if token prices do not cover the model's full cost. A missing price is safer than a wrong price.
 fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices> {
     let has = |key: &str| prices.get(key).is_some_and(|price| !price.is_null());
+    // The prices by the input length above which they apply. Length 0 has the base prices.
     let mut steps: BTreeMap<u32, PriceMap> = BTreeMap::new();
     if prices.values().all(Value::is_null) {
         // For resellers, missing prices usually mean that they are unknown.
@@ -219,12 +225,15 @@ fn patterns(clause: &Value) -> Vec<String> {
 /// such as 001 (`-0*`).
 fn dated_patterns(regex: &str) -> Option<Vec<String>> {
     static DATED: LazyLock<Regex> = LazyLock::new(|| {
+        // This matches the source text of another regex, such as `^gpt-4o(-\d{8})?$`. The groups capture the name
+        // (`gpt-4o`), the `(` of an optional suffix, the separators (`-` or `[-@]`) and the digits (`\d{8})?$`).
         let name = r"^\^(?:\([a-z]+/\)\?)?((?:[a-zA-Z0-9_/-]|\\\.)+?)";
         let suffix = r"(\(?)(\[-@\]|-)(\\d|\\d\{8\}(?:\)\?)?\$|\\d\{4\}-\\d\{2\}-\\d\{2\}\$)$";
         Regex::new(&[name, suffix].concat()).expect("the pattern is valid")
     });
     let (_, [name, optional, separators, digits]) = DATED.captures(regex)?.extract();
     let name = name.replace('\\', "");
+    // A bare `\d` can start a version or a year. The longer forms are dates.
     let starts: &[&str] = if digits == r"\d" { &["0", "20"] } else { &["20"] };
     let mut patterns = Vec::new();
     for separator in separators.trim_matches(['[', ']']).chars() {

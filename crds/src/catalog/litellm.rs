@@ -52,7 +52,7 @@ const TOKEN_KEYS: [(&str, &str); 13] = [
     ("output_cost_per_image_token", "imageOutput"),
 ];
 
-/// The end of a price key, and its service tier.
+/// The end of a price key, and its service tier. The standard tier has an empty name.
 const TIER_SUFFIXES: [(&str, &str); 5] = [
     ("", ""),
     ("_batches", "batch"),
@@ -75,7 +75,9 @@ pub(super) fn read(models: &Map<String, Value>) -> Import {
     import
 }
 
+/// Converts one model. Returns `None` for a variant of a model, or if its prices are unknown or incomplete.
 fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
+    // A key may start with the provider, as in `azure/gpt-4o`. That prefix is not part of the model's name.
     let prefix = key.split_once('/').filter(|(prefix, _)| {
         model["litellm_provider"].as_str().is_some_and(|provider| provider.starts_with(prefix))
     });
@@ -96,18 +98,21 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
         });
     }
     let mut tiers = token_prices(model.as_object()?)?;
+    // The tier without a name has the standard prices.
     let tokens = tiers.remove("")?;
     let mode = model["mode"].as_str()?;
     let has = |kind: &str| tokens.per_million_tokens.contains_key(kind);
     let is_chat = ["chat", "responses", "completion", "realtime"].contains(&mode);
+    // Token prices must cover the model's output, if it has any that is billed.
     let is_covered = if is_chat {
         has("output")
     } else {
         mode == "embedding" || (mode == "image_generation" && has("imageOutput"))
     };
     // LiteLLM also writes 0 where it has no price.
-    let is_free = tokens.per_million_tokens.values().all(|price| price == "0") && !name.ends_with(":free");
-    if !is_plain || !is_covered || is_free {
+    let is_unpriced =
+        tokens.per_million_tokens.values().all(|price| price == "0") && !name.ends_with(":free");
+    if !is_plain || !is_covered || is_unpriced {
         return None;
     }
     let tiers =
@@ -141,6 +146,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
 fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
     let pricing = model["off_peak_pricing"].as_object()?;
     let factor_of = |key: &str| decimal(pricing.get(key)?.as_f64()? / model[key].as_f64()?);
+    // The factor is decimal text, so `0.` at its start means that it is a discount.
     let factor = factor_of("output_cost_per_token").filter(|factor| factor.starts_with("0."))?;
     if pricing.keys().any(|key| key != "windows" && factor_of(key).as_ref() != Some(&factor)) {
         return None;
@@ -153,6 +159,7 @@ fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
         for range in hours.as_array().map_or(std::slice::from_ref(hours), Vec::as_slice) {
             let (from, until) = range.as_str()?.split_once('-')?;
             let from_hour = hour(from)?;
+            // A period that ends at 00:00 lasts until the end of its day.
             let until_hour = hour(until).map(|hour| if hour == 0 { 24 } else { hour })?;
             let is_valid = from_hour < until_hour
                 && weekdays.len() <= 7
@@ -173,6 +180,7 @@ fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
 
 /// The prices of each service tier that has an input price. Returns `None` if a price is invalid.
 fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, TokenPrices>> {
+    // The prices by service tier, and then by the input length above which they apply.
     let mut tiers: BTreeMap<&str, BTreeMap<u32, PriceMap>> = BTreeMap::new();
     for (key, price) in model.iter().filter(|(_, price)| !price.is_null()) {
         let Some((kind, over, tier)) = parse_key(key) else { continue };

@@ -60,6 +60,7 @@ pub struct Import {
     /// The number of models that were skipped because they are not billed by tokens or by duration, or their data is
     /// invalid.
     pub unsupported: usize,
+    /// The patterns that already belong to a model. The first model with a pattern keeps it.
     seen: BTreeSet<(Vendor, String)>,
 }
 
@@ -93,6 +94,7 @@ impl Import {
         Ok(import)
     }
 
+    /// Adds the model that `read` returns, or counts it as skipped.
     fn add(&mut self, vendor: Option<Vendor>, read: impl FnOnce(Vendor) -> Option<Model>) {
         let Some(vendor) = vendor else {
             self.other_vendors += 1;
@@ -144,6 +146,7 @@ impl Catalog {
                 continue;
             };
             entry.not_before = entry.not_before.filter(|day| day.as_str() > today);
+            // A model's entries are adjacent and in date order. One that has already started replaces those before it.
             match models.last_mut().filter(|last| last.vendor == vendor && last.patterns == patterns) {
                 Some(model) if entry.not_before.is_some() => model.entries.push(entry),
                 Some(model) => model.entries = vec![entry],
@@ -183,6 +186,7 @@ impl Catalog {
         let mut unchanged = Vec::new();
         for mut model in new.models {
             let listed = model.patterns.iter().find_map(|pattern| before.find(model.vendor, pattern));
+            // A source with only current prices may omit the long-input prices. Those in effect are then kept.
             if let (Some(listed), [entry]) = (listed, &mut model.entries[..]) {
                 entry.tokens.keep_long_input_prices(&listed.entries[0].tokens);
             }
@@ -213,6 +217,7 @@ impl Catalog {
         changes
     }
 
+    /// Adds a model, and takes its patterns away from the vendor's other models.
     fn insert(&mut self, model: Model) {
         for old in self.models.iter_mut().filter(|old| old.vendor == model.vendor) {
             old.patterns.retain(|pattern| !model.patterns.contains(pattern));
@@ -278,6 +283,7 @@ impl Model {
         }
     }
 
+    /// Lists the values that differ from `old`, as in `input 2 -> 3`. For a new model, it lists only the main prices.
     fn describe_change(&self, old: Option<&Self>) -> String {
         let values = |model: &Self| {
             model.entries.iter().flat_map(Entry::values).collect::<std::collections::BTreeMap<_, _>>()
@@ -310,7 +316,8 @@ fn limit(value: &Value) -> Option<u32> {
     u32::try_from(value.as_u64()?).ok().filter(|limit| *limit > 0)
 }
 
-/// Whether a PriceList accepts `name` as a service tier.
+/// Whether `name` can be imported as a service tier. It must be valid in a PriceList, and must neither mean the
+/// standard price nor be one of the surcharges that `Entry::for_vendor` adds.
 fn is_tier_name(name: &str) -> bool {
     let is_plain =
         name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-".contains(&byte));

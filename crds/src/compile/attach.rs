@@ -155,6 +155,7 @@ fn attach<'a, Spec: Attachable>(
     }
     problems.extend(refused);
 
+    // A tenant's default Gateway takes only the routes of its own namespace.
     let is_default = |gateway: &&CompiledGateway| {
         gateway.is_default && (!gateway.is_tenant || gateway.name.namespace == loaded.name.namespace)
     };
@@ -189,6 +190,7 @@ fn add<'a>(parents: &mut Vec<AttachedParent<'a>>, gateway: &'a CompiledGateway, 
     attachments.dedup();
 }
 
+/// Resolves one parent reference to a Gateway and the route's attachments to it. An error says what was expected.
 fn parent_attachments<'a>(
     index: &Index<'_>,
     listeners: &ListenerIndex<'a>,
@@ -259,6 +261,7 @@ impl<'a> ListenerIndex<'a> {
     /// port.
     fn attachments(&self, entry: &CompiledListener, hosts: &[HostPattern]) -> Vec<Attachment> {
         let listener_host = entry.listener.hostname.as_ref();
+        // These are the hosts that both accept. `None` stands for any host.
         let shared: Vec<Option<HostPattern>> = match (listener_host, hosts) {
             (listener_host, []) => vec![listener_host.cloned()],
             (None, hosts) => hosts.iter().cloned().map(Some).collect(),

@@ -70,6 +70,7 @@ fn referenced_pools<'a>(index: &Index<'a>) -> Vec<Entry<'a, InferencePoolSpec>> 
     let mut names = BTreeSet::new();
     for route in index.routes.iter() {
         let references = route.spec.rules.iter().flat_map(|rule| &rule.backend_refs);
+        // Only a reference to an InferencePool sets `kind`.
         let pools = references.filter(|reference| reference.kind.is_some());
         names.extend(pools.map(|reference| target(route.loaded, reference)));
     }
@@ -213,6 +214,7 @@ impl<'a> PreparedBackend<'a> {
         mut upstream: Upstream,
         auth: Option<BackendAuth>,
     ) -> Self {
+        // Every endpoint gets a locality. The resource's labels supply the values that an endpoint lacks.
         upstream.localities.resize_with(upstream.endpoints.len(), Default::default);
         for locality in &mut upstream.localities {
             *locality = std::mem::take(locality).or_from_labels(&loaded.metadata().labels);

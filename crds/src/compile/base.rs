@@ -148,6 +148,7 @@ fn compile_routing(
         backends.chain(http_backends).chain(security::ext_auth::backends(table.rules())).collect();
     let tenants = tenants::table(index, with_consumers, &gateways, &access_policies.issuers);
 
+    // The platform's Gateways come first, so the number of their listeners is the index of the first tenant listener.
     let first_tenant =
         gateways.iter().filter(|gateway| !gateway.is_tenant).map(|gateway| gateway.entries.len()).sum();
     let attached = [

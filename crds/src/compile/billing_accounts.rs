@@ -108,6 +108,7 @@ fn account(
 fn threshold(DailyCheck { threshold_percent, threshold_usd }: &DailyCheck) -> Result<Threshold, FieldError> {
     let read = |field, text: &Option<PriceText>| match text {
         Some(text) => nano_usd(field, text),
+        // Both thresholds are in billionths, so this is 1 percent or 1 USD.
         None => Ok(NANO_USD),
     };
     Ok(Threshold {

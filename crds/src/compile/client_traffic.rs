@@ -48,6 +48,8 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Cli
                 .and_then(|target| settings.check_protocol(index, target))
             {
                 Ok(target) if policies.by_target.contains_key(&target) => {
+                    // The older policy wins. If only this one requires client certificates, the target must not stay
+                    // open.
                     if settings.validation.is_some() && policies.by_target[&target].validation.is_none() {
                         disable_targets(index, loaded);
                     }
@@ -92,7 +94,8 @@ impl ClientPolicies {
 }
 
 impl ClientSettings {
-    /// A target without an HTTPS listener would serve all clients, although the policy asks for certificates.
+    /// Rejects a target without an HTTPS listener if the policy validates client certificates, because that target
+    /// would serve all clients.
     fn check_protocol(&self, index: &Index<'_>, target: Target) -> Result<Target, TargetError> {
         let Target::Gateway(name, section) = &target else { return Ok(target) };
         let mut listeners = index.gateways.find(name).into_iter().flat_map(|gateway| &gateway.spec.listeners);
@@ -129,6 +132,7 @@ fn read(
     } = spec;
     let path = "spec.tls.clientValidation".to_owned();
     let validation = tls.as_ref().and_then(|tls| tls.client_validation.as_ref());
+    // A CA in the wrong place shows that client certificates were meant to be required.
     if validation.is_none() && RejectedPolicy::names_client_ca(&loaded.json()["spec"]) {
         let expected = "this field around caCertificateRefs (without it, the targets are disabled)";
         problems.push(loaded.problem(&path, "none", expected));

@@ -81,6 +81,7 @@ impl Reader<'_, '_> {
 
         let mode = mode.unwrap_or(if *optional { VerifyIfGiven } else { RequireAndVerify });
         let accepts_invalid = matches!(mode, Request | RequireAny);
+        // A mode that accepts unverified certificates needs no CA.
         let trust = if accepts_invalid && ca_certificate_refs.is_empty() {
             ClientValidation::default()
         } else {

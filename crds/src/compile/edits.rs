@@ -61,6 +61,7 @@ pub(super) fn merge(route: &Edits, backend: &Edits) -> (HeaderEdits, BodyEdits) 
 /// The names and values to set, and the names to remove.
 type Level<'a, N, V> = (&'a [(N, V)], &'a [N]);
 
+/// Merges one kind of mutation. If both levels mention a name, `upper` applies.
 fn merge_level<N: Clone + PartialEq, V: Clone>(
     upper: Level<'_, N, V>,
     lower: Level<'_, N, V>,

@@ -63,6 +63,7 @@ impl Upstream {
 /// Resolves backend references to upstreams and applies BackendTLSPolicies to them.
 pub(super) struct UpstreamResolver<'a, 'i> {
     index: &'i Index<'a>,
+    /// The compiled Backends. `Err` marks an invalid one, whose problems have been reported.
     backends: BTreeMap<&'a ResourceName, Result<Upstream, ()>>,
     policies: BTreeMap<Target, CompiledTls>,
 }
@@ -177,7 +178,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let policies = self.policies.range(first..);
         let policies = policies.take_while(|((kind, target, _), _)| *kind == "Backend" && target == name);
         // A policy without a `sectionName` sorts first, so a policy with a `sectionName` overrides it.
-        let mut outcome = None;
+        let mut policy_tls = None;
         for ((_, _, section), tls) in policies {
             if let Some(section) = section
                 && !upstream.endpoints.iter().all(|endpoint| has_port(endpoint, section))
@@ -186,9 +187,9 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
                     "a BackendTLSPolicy that covers all endpoints of Backend {name} (sectionName {section} is not the port of every endpoint)"
                 ));
             }
-            outcome = Some(tls);
+            policy_tls = Some(tls);
         }
-        self.apply_tls("Backend", name, outcome, upstream)
+        self.apply_tls("Backend", name, policy_tls, upstream)
     }
 
     /// Resolves a Service port and applies its BackendTLSPolicy.
@@ -202,9 +203,9 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let (upstream, section) = services::resolve(self.index, name, port, referrer)?;
         // Policies for other ports do not apply.
         let sections = [Some(section), Some(port.to_string()), None];
-        let outcome =
+        let policy_tls =
             sections.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
-        self.apply_tls("Service", name, outcome, upstream)
+        self.apply_tls("Service", name, policy_tls, upstream)
     }
 
     /// Applies a policy's TLS settings. An upstream whose policy is invalid is not used.
@@ -212,14 +213,14 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         &self,
         kind: &'static str,
         name: &ResourceName,
-        outcome: Option<&CompiledTls>,
+        policy_tls: Option<&CompiledTls>,
         upstream: Upstream,
     ) -> Result<Upstream, String> {
         if self.index.without_tls.contains(&(kind.to_owned(), name.clone())) {
             return Err(format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)"));
         }
 
-        match outcome {
+        match policy_tls {
             None => Ok(upstream),
             Some(Ok(tls)) => Ok(Upstream { tls: Some(tls.clone()), ..upstream }),
             Some(Err(())) => Err(format!(

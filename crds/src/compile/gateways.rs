@@ -106,6 +106,7 @@ pub(super) fn compile(
     ordered.sort_by_cached_key(|gateway| index.precedence(gateway.loaded));
     for gateway in ordered {
         if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
+            // A Gateway with its own Service is checked only for conflicts among its own listeners.
             let mut own_claims = PortClaims::default();
             let claims =
                 if own_ports(index, gateway.loaded).is_some() { &mut own_claims } else { &mut claims };
@@ -331,6 +332,7 @@ fn compile_listener(
         FromNamespaces::None => AllowedNamespaces::None,
         FromNamespaces::Selector => parse_selector(loaded, &path, namespaces.selector.as_ref(), problems),
     };
+    // `compile` assigns the ID once the listener has passed the conflict check.
     Some(CompiledListener { listener, id: 0, allowed, kinds })
 }
 

@@ -77,25 +77,27 @@ pub(super) fn compile(
     let loaded = route.loaded;
     // Parents and hosts were read when the route was attached.
     let HttpRouteSpec { parent_refs: _, hostnames: _, use_default_gateways: _, rules } = route.spec;
-    for (i, rule) in rules.iter().enumerate() {
-        let path = format!("spec.rules[{i}]");
+    for (i, rule_spec) in rules.iter().enumerate() {
+        let rule_field = format!("spec.rules[{i}]");
         let HttpRouteRule { name, matches, filters, backend_refs, timeouts, retry, session_persistence } =
-            rule;
+            rule_spec;
         let unsupported = [("retry", retry.is_some()), ("sessionPersistence", session_persistence.is_some())];
         for (field, _) in unsupported.iter().filter(|(_, is_set)| *is_set) {
             let expected = "no value (HTTPRoutes support neither retries nor session persistence)";
-            problems.push(loaded.ignored(&format!("{path}.{field}"), expected));
+            problems.push(loaded.ignored(&format!("{rule_field}.{field}"), expected));
         }
-        let conditions = read_matches(loaded, &path, matches, problems);
-        let rule_filters = Filters::read(loaded, &path, filters, problems);
+        let conditions = read_matches(loaded, &rule_field, matches, problems);
+        let rule_filters = Filters::read(loaded, &rule_field, filters, problems);
         let mut candidates = Vec::new();
         let mut candidate_changes = Vec::new();
+        // Invalid backends keep their weight, and that fraction of the requests gets an error.
         let mut invalid_weight = 0;
         // A rule with invalid filters gets no backends, so it responds with an error.
         let backend_refs = if rule_filters.is_some() { backend_refs.as_slice() } else { &[] };
         for (number, reference) in backend_refs.iter().enumerate() {
-            let path = format!("{path}.backendRefs[{number}]");
-            if let Some((candidate, changes)) = candidate(context, loaded, &path, reference, http, problems) {
+            let field = format!("{rule_field}.backendRefs[{number}]");
+            let compiled = candidate(context, loaded, &field, reference, http, problems);
+            if let Some((candidate, changes)) = compiled {
                 candidates.push(candidate);
                 candidate_changes.push(changes);
             } else {
@@ -103,15 +105,17 @@ pub(super) fn compile(
             }
         }
         let (request_timeout, attempt_timeout) = match timeouts {
-            Some(timeouts) => read_timeouts(loaded, &path, timeouts, problems),
+            Some(timeouts) => read_timeouts(loaded, &rule_field, timeouts, problems),
             None => (None, None),
         };
-        let Filters { changes, host, path, redirect } = rule_filters.unwrap_or_default();
+        let Filters { changes, host, path: path_rewrite, redirect } = rule_filters.unwrap_or_default();
+        // The rule is compiled once for each Gateway and for each group of its listeners with the same access policy.
         for parent in &route.parents {
             for (access, attachments) in
                 context.access_policies.group_by_policy(&loaded.name, name.as_deref(), parent)
             {
-                let rule = Arc::new(Rule {
+                // `Rule` has what all route kinds share, and `HttpRule` adds the filters of an HTTPRoute.
+                let common_rule = Arc::new(Rule {
                     route: loaded.name.clone(),
                     name: name.as_ref().map(|name| name.to_string()),
                     gateway: parent.gateway.name.clone(),
@@ -130,29 +134,31 @@ pub(super) fn compile(
                     on_full: None,
                     index: table.next_index(),
                 });
-                table.add_rule(&rule);
-                let rule = Arc::new(HttpRule {
-                    rule,
+                table.add_rule(&common_rule);
+                let http_rule = Arc::new(HttpRule {
+                    rule: common_rule,
                     candidate_changes: candidate_changes.clone(),
                     changes: changes.clone(),
                     host: host.clone(),
-                    path: path.clone(),
+                    path: path_rewrite.clone(),
                     redirect: redirect.clone(),
                     invalid_weight,
                     mcp: None,
                 });
-                let entries = conditions.iter().cloned();
-                http.entries
-                    .extend(entries.map(|matcher| (matcher, Arc::clone(&rule), Arc::clone(&attachments))));
+                for matcher in &conditions {
+                    http.entries.push((matcher.clone(), Arc::clone(&http_rule), Arc::clone(&attachments)));
+                }
             }
         }
     }
 }
 
+/// Compiles the backend reference at `field` into a candidate, which is a backend that the rule may choose, and its
+/// header changes. Returns `None` if the reference is invalid or has the weight 0.
 fn candidate(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    path: &str,
+    field: &str,
     reference: &HttpBackendRef,
     http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
@@ -162,13 +168,14 @@ fn candidate(
     let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
     let found = context.upstreams.resolve_http(loaded, reference, &target, problems);
     let upstream = found
-        .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)));
-    let filters = Filters::read(loaded, path, filters, problems);
+        .map_err(|expected| problems.push(loaded.problem(&format!("{field}.name"), excerpt(name), expected)));
+    // The filters are read even if the backend is invalid, so that the problems of both are reported.
+    let filters = Filters::read(loaded, field, filters, problems);
     let upstream = upstream.ok()?;
-    let Filters { changes, host, path: other_path, redirect } = filters?;
-    if host.is_some() || other_path.is_some() || redirect.is_some() {
+    let Filters { changes, host, path: path_rewrite, redirect } = filters?;
+    if host.is_some() || path_rewrite.is_some() || redirect.is_some() {
         let expected = "only header modifiers (set rewrites and redirects on the rule)";
-        problems.push(loaded.ignored(&format!("{path}.filters"), expected));
+        problems.push(loaded.ignored(&format!("{field}.filters"), expected));
     }
     if *weight == 0 {
         return None;
@@ -185,7 +192,7 @@ fn candidate(
 /// Compiles the valid matches. A rule without matches applies to every request.
 fn read_matches(
     loaded: &Loaded,
-    path: &str,
+    rule_field: &str,
     matches: &[HttpRouteMatch],
     problems: &mut Vec<Problem>,
 ) -> Vec<HttpMatch> {
@@ -195,7 +202,8 @@ fn read_matches(
     let read = |(i, matcher): (usize, &HttpRouteMatch)| match read_match(matcher) {
         Ok(read) => Some(read),
         Err(FieldError { field, value, expected }) => {
-            problems.push(loaded.problem(&format!("{path}.matches[{i}].{field}"), excerpt(&value), expected));
+            let field = format!("{rule_field}.matches[{i}].{field}");
+            problems.push(loaded.problem(&field, excerpt(&value), expected));
             None
         }
     };
@@ -204,7 +212,7 @@ fn read_matches(
 
 fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     let HttpRouteMatch { path, headers, query_params, method } = spec;
-    let path = match path {
+    let path_condition = match path {
         None => PathCondition::Prefix(String::new()),
         Some(HttpPathMatch { match_type, value }) => {
             let error = |expected: String| FieldError::new("path.value", value.clone(), expected);
@@ -244,5 +252,5 @@ fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
         let read = Method::from_bytes(method.as_bytes());
         read.map_err(|_| FieldError::new("method", method.clone(), "a valid HTTP method"))
     });
-    Ok(HttpMatch { path, method: method.transpose()?, headers: conditions, query })
+    Ok(HttpMatch { path: path_condition, method: method.transpose()?, headers: conditions, query })
 }

@@ -9,6 +9,8 @@
 //! | a Budget | itself, the existence of a name that it matches, or the routes and prices that it depends on |
 //!
 //! A full compilation is an update of the empty configuration.
+//!
+//! The base is everything except Consumers and Budgets. It is always compiled as a whole.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -36,6 +38,7 @@ pub struct Compilation {
     secrets: Secrets,
     /// The number of Consumers by tenant namespace, or by `None` for the platform.
     consumer_counts: OrdMap<Option<String>, usize>,
+    /// Tracks namespaces for the warnings that apply if `platformNamespaces` is not set.
     shared: SharedNamespaces,
     base: Arc<Base>,
     consumers: ConsumerSet,
@@ -275,6 +278,7 @@ impl Compilation {
         for secret in secrets {
             self.consumers.mark_users_of(&secret.name, &mut consumers);
         }
+        // Consumers and Budgets look up only Secrets and settings in the index, so it gets no other resources.
         let index = Index::new(&[], &self.secrets, &settings, &mut Vec::new());
         let changed_attributes = self.consumers.update(consumers, &index, &self.base, &mut self.table);
 

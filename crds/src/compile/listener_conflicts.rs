@@ -80,13 +80,16 @@ impl PortClaims {
             return Some((&earlier.gateway, "already serves the port and hostname of"));
         }
 
-        // The node's listen address serves the listeners of all ports, but only until one listener has its port.
+        // The node's listen address serves the listeners of all ports, as long as no listener has the port of that
+        // address. The first listener with that port would therefore take the clients of the others.
         let takes_node_address = loaded.is_from_api_server()
             && index.settings.client_port == Some(listener.port)
             && !self.protocols.contains_key(&listener.port);
         if !takes_node_address {
             return None;
         }
+        // Only listeners of other namespaces are protected: all of them against a tenant, and against the platform
+        // those on the ports that the chart's Service forwards.
         let loses_clients = |earlier: &&Listener| {
             earlier.protocol == listener.protocol
                 && earlier.gateway.namespace != listener.gateway.namespace

@@ -57,7 +57,8 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         problems.push(loaded.problem("spec.tokenLifetime", excerpt(text), "a duration from 10s to 24h"));
     }
     let confirmation = confirm_within.as_deref().and_then(period);
-    // `tollgate token` asks the provider only once per lifetime.
+    // `tollgate token` asks the identity provider only once per token lifetime, so it cannot confirm a person more
+    // often.
     if let Some(text) = confirm_within
         && confirmation.is_none_or(|period| period < lifetime)
     {
@@ -106,11 +107,12 @@ pub(super) fn sign_in_issuers(index: &Index<'_>) -> Vec<Option<String>> {
     issuers.map(|issuer| issuer.map(str::to_owned)).collect()
 }
 
-/// An error is the expected value of the rule's `team`.
+/// Compiles a rule that grants a role. An error is the expected value of the rule's `team`.
 fn rule(
     RoleRuleSpec { group, user, role, team, read_content }: &RoleRuleSpec,
     team_claim: Option<&NameText>,
 ) -> Result<RoleRule, &'static str> {
+    // A `*` in `team` stands for the text that the `*` in `group` matches.
     let stars = |text: Option<&str>| text.unwrap_or_default().matches('*').count();
     if stars(team.as_deref()) > 0 && stars(group.as_deref()) != 1 {
         return Err("a name without `*`, unless `group` has exactly one `*`");
@@ -186,6 +188,7 @@ fn text(name: Option<&NameText>) -> Option<String> {
     name.map(|name| name.to_string())
 }
 
+/// Whether the URL uses HTTPS, or HTTP to a loopback address.
 pub(super) fn is_secure_url(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else { return false };
     let Some(host) = uri.host() else { return false };
@@ -194,13 +197,14 @@ pub(super) fn is_secure_url(url: &str) -> bool {
     uri.scheme_str() == Some("https") || uri.scheme_str() == Some("http") && is_loopback
 }
 
+/// Whether a path can be appended to this HTTP URL: it has no login, query, fragment or `;` parameter.
 pub(super) fn is_base_url(url: &str) -> bool {
     super::oidc::is_http_url(url)
         && !url.contains(['@', '#', ';'])
         && url.parse::<Uri>().is_ok_and(|uri| uri.query().is_none())
 }
 
-/// Parses a number with one unit.
+/// Parses a duration with one unit, such as `7d` or `90m`.
 pub(super) fn period(text: &str) -> Option<Duration> {
     let units = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
     units.into_iter().find_map(|(unit, seconds)| {

@@ -82,10 +82,12 @@ pub(super) fn compile(
             owned_by: models_owned_by.clone().unwrap_or_else(|| DEFAULT_MODEL_OWNER.to_owned()),
             created_at_s: created_at_s.unwrap_or(route.loaded.created_at_s),
         });
-        let groups =
+        // The rule is compiled once for each Gateway and for each group of its listeners with the same access policy.
+        let groups_at =
             |parent| context.access_policies.group_by_policy(&route.loaded.name, name.as_deref(), parent);
         let groups = route.parents.iter().flat_map(|parent| {
-            groups(parent).into_iter().map(move |(access, attachments)| (parent.gateway, access, attachments))
+            let groups = groups_at(parent).into_iter();
+            groups.map(move |(access, attachments)| (parent.gateway, access, attachments))
         });
         for (gateway, access, attachments) in groups {
             let policy = context.policies.for_rule(&route.loaded.name, name.as_deref(), &gateway.name);
@@ -123,6 +125,7 @@ pub(super) fn compile(
     }
 }
 
+/// Returns the timeouts of the whole request and of one attempt. `None` means no limit.
 pub(super) fn read_timeouts(
     loaded: &Loaded,
     path: &str,
@@ -186,6 +189,7 @@ fn read_matches(
     all
 }
 
+/// Compiles a header match. An error has the invalid field (`name` or `value`) and what was expected.
 pub(super) fn read_header(header: &HttpHeaderMatch) -> Result<HeaderMatch, (&'static str, String)> {
     let HttpHeaderMatch { match_type, name, value } = header;
     let name =
@@ -222,6 +226,7 @@ fn candidates(
     candidates
 }
 
+/// Compiles one backend reference. Returns `None` if it is invalid or has the weight 0.
 fn candidate(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,

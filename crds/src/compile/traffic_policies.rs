@@ -78,6 +78,7 @@ fn statuses(RetryOn { http_status_codes, triggers }: RetryOn) -> Option<Box<[Ran
         "5xx" => Some(500..=599),
         "gateway-error" => Some(502..=504),
         "retriable-4xx" => Some(409..=409),
+        // This trigger stands for the listed codes, which are added below. Without a list, it means 503.
         "retriable-status-codes" if http_status_codes.is_empty() => Some(503..=503),
         _ => None,
     });

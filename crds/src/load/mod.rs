@@ -149,7 +149,8 @@ impl Document<'_> {
 fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let (mut loaded, problems) = read_with_details(source, variables);
     for one in &mut loaded {
-        // The text of a list item does not have the lines of its file.
+        // Drop the details to save memory. A list item keeps them, because parsing its generated text again would give
+        // the wrong line numbers.
         if matches!(one.resource, Resource::Consumer(_) | Resource::Budget(_)) && one.source.item.is_none() {
             one.details.take();
         }
@@ -168,6 +169,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
     let (mut tree, mut errors) = read.unwrap_or_else(|error| (None, vec![error]));
 
     let mut warnings = Vec::new();
+    // Having variables marks the text as an operator's file, which may also use the short forms.
     if variables.is_some()
         && let Some(tree) = &mut tree
     {
@@ -176,6 +178,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
     }
     source.variables = variables.is_some().then(|| used.into_inner());
 
+    // A resource with an unresolved variable, in its own text or in its list, loads only as a placeholder.
     let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
     let problem = |error: yaml::DocumentError| Problem {
         resource: source.label.clone(),

@@ -110,6 +110,7 @@ pub(super) fn load(
     load_one(origin, Value::Object(fields), lines, loaded, problems);
 }
 
+/// Loads one object. An invalid one becomes a placeholder, if its kind has one.
 fn load_one(
     origin: &Origin<'_>,
     mut json: Value,
@@ -117,9 +118,12 @@ fn load_one(
     loaded: &mut Vec<Loaded>,
     problems: &mut Vec<Problem>,
 ) {
+    // These credentials look like the names of variables. They must be found before a key is replaced by its hash.
     let suspects = unexpanded::in_spec(&json["spec"]);
-    let models = if origin.source.variables.is_some() { shorthand::models(&json) } else { Vec::new() };
-    if origin.source.variables.is_some() {
+    // Only an operator's files have variables, and only they may use shorthands.
+    let allows_shorthands = origin.source.variables.is_some();
+    let models = if allows_shorthands { shorthand::models(&json) } else { Vec::new() };
+    if allows_shorthands {
         shorthand::expand(&mut json, &lines);
     }
     let Identified { origin: named, known, metadata, mut fields } = match identify(origin, &json, &lines) {
@@ -133,10 +137,9 @@ fn load_one(
             return;
         }
     };
-    // The JSON is what the cluster stores, and every node reads that without short forms.
-    if origin.source.variables.is_some()
-        && let Some(stored) = json.as_object_mut()
-    {
+    // Quotes are corrected in `fields`, which is validated next, and also in `json`. The cluster stores that JSON, and
+    // every node reads it without shorthands.
+    if allows_shorthands && let Some(stored) = json.as_object_mut() {
         known.shape().correct_quotes(stored);
         known.shape().correct_quotes(&mut fields);
     }
@@ -174,6 +177,7 @@ struct Identified<'a> {
     fields: Map<String, Value>,
 }
 
+/// Reads an object's `apiVersion`, `kind` and `metadata`, and finds its schema.
 fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Identified<'a>, Vec<Problem>> {
     let Value::Object(mut fields) = json.clone() else {
         return Err(vec![origin.problem(lines, "", summarize(json), EXPECTED_OBJECT)]);
@@ -201,6 +205,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     let metadata = match metadata(&origin, lines, fields.remove("metadata")) {
         Ok(metadata) => metadata,
         Err(mut errors) => {
+            // The content is checked too, so that all errors are reported at once.
             errors.extend(content(&origin, lines, known, fields).err().into_iter().flatten());
             return Err(errors);
         }
@@ -225,6 +230,7 @@ fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem>
     let Some(intended) = intended::kind(json) else {
         let names: Vec<_> = kinds().iter().map(|known| known.kind).collect();
         let expected = format!("one of {}", names.join(", "));
+        // Without an `apiVersion`, the object cannot belong to another project, so its unknown kind is a mistake.
         let is_short_form = json.get("apiVersion").is_none() && json["kind"].is_string();
         return is_short_form.then(|| origin.problem(lines, "kind", actual("kind"), &expected));
     };
@@ -272,6 +278,7 @@ fn metadata(origin: &Origin<'_>, lines: &Lines, value: Option<Value>) -> Result<
         .map_err(|error| vec![origin.problem(lines, "metadata", String::new(), &error.to_string())])
 }
 
+/// Validates the fields other than the kind and metadata, and deserializes them. Secrets in errors are redacted.
 fn content(
     origin: &Origin<'_>,
     lines: &Lines,

@@ -45,6 +45,7 @@ fn complete(
     if !spec.contains_key("url") && !spec.contains_key("backendRef") {
         let base = provider.default_url.ok_or(format!("a url next to it ({name} has no public address)"))?;
         let url = format!("{base}{}", provider.suffix);
+        // The two slashes are those of `://`. Without a prefix of `/`, the schema's default such as `/v1` would apply.
         let has_no_path = url.matches('/').count() == 2;
         if has_no_path {
             schema["prefix"] = "/".into();

@@ -14,7 +14,10 @@ use crate::schema::{Audience, REDACTED, Secrecy, Shape, ShapeKind, push_index, p
 /// The fields that no schema has, and that hold no secret.
 const HEAD_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 const PUBLIC_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
+/// The field names that count as secret where the schema does not know the field.
 const SECRET_NAMES: [&str; 8] = ["value", "values", "inline", "hash", "key", "apiKey", "data", "stringData"];
+/// The name to pass to `Shape::child` for the items of a list, which ignores the name.
+const LIST_ITEM: &str = "";
 /// `kubectl apply` copies the whole resource into this annotation.
 const LAST_APPLIED: &str = "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
 
@@ -92,7 +95,7 @@ impl View {
             (Some(secrecy), value) => self.hide(secrecy, value),
             (None, Value::Array(items)) => {
                 for item in items {
-                    self.redact(name, item, shape.and_then(|shape| shape.child("")));
+                    self.redact(name, item, shape.and_then(|shape| shape.child(LIST_ITEM)));
                 }
             }
             (None, Value::Object(fields)) => {
@@ -126,7 +129,7 @@ fn holds_secret(shape: &Shape) -> bool {
             .values()
             .any(|field| field.secrecy.is_some_and(|secrecy| secrecy != Secrecy::Url));
     }
-    shape.child("").is_some_and(holds_secret)
+    shape.child(LIST_ITEM).is_some_and(holds_secret)
 }
 
 /// Whether the value is the object or list that the schema expects.
@@ -137,6 +140,7 @@ const fn fits(shape: &Shape, value: &Value) -> bool {
     )
 }
 
+/// Whether the value is `sha256:` followed by 64 characters, the length of such a hash in hex.
 fn is_hash(value: &Value) -> bool {
     value.as_str().and_then(|text| text.strip_prefix("sha256:")).is_some_and(|hash| hash.len() == 64)
 }
@@ -187,7 +191,7 @@ pub fn secret_fields() -> BTreeSet<String> {
             all.insert(format!("{parent}.{name}"));
         } else if let ShapeKind::Object(object) = &shape.kind {
             object.fields.iter().for_each(|(child, shape)| collect(name, child, shape, all));
-        } else if let Some(item) = shape.child("") {
+        } else if let Some(item) = shape.child(LIST_ITEM) {
             collect(parent, name, item, all);
         }
     }
@@ -282,7 +286,7 @@ impl Restorer {
                 self.restore(path, field, &stored[name], child, secrecy)
             }),
             Value::Array(items) => items.iter_mut().enumerate().try_for_each(|(i, item)| {
-                let Some(child) = shape.child("") else { return Ok(()) };
+                let Some(child) = shape.child(LIST_ITEM) else { return Ok(()) };
                 let mut path = path.clone();
                 push_index(&mut path, i);
                 let stored = counterpart(item, i, stored);
@@ -297,6 +301,7 @@ impl Restorer {
                 secrecy.redact(&mut shown, Audience::Others);
                 let secret = if shown == *text { stored.as_str() } else { None };
                 match secret {
+                    // The text is loaded again with substitution, so a `$` in the secret must be escaped.
                     Some(secret) if self.has_variables => *text = secret.replace('$', "$$"),
                     Some(secret) => secret.clone_into(text),
                     None if secrecy == Secrecy::Url || text == REDACTED => return Err(path),
@@ -311,8 +316,10 @@ impl Restorer {
 
 /// The stored item with the same name, so that reordering a list never sends a secret elsewhere.
 fn counterpart<'s>(item: &Value, position: usize, stored: &'s Value) -> &'s Value {
+    // A body mutation has no `name`, and is identified by its `path`.
     let id = if item["name"].is_null() && item["value"].is_string() { "path" } else { "name" };
     let is_same = |other: &&Value| other[id] == item[id];
+    // The item at the same position is tried first, which decides between items with equal or missing names.
     let mut all = [&stored[position]].into_iter().chain(stored.as_array().into_iter().flatten());
     all.find(is_same).unwrap_or(&Value::Null)
 }

@@ -53,6 +53,7 @@ pub(super) fn is_one_variable(text: &str) -> bool {
         .is_some_and(|inside| !inside.contains(['$', '}']))
 }
 
+/// Resolves the text between `${` and `}`. As in a shell, the default also replaces an empty value.
 fn lookup(inside: &str, variables: &dyn Fn(&str) -> Option<String>) -> Result<String, VariableError> {
     let (name, default) = match inside.split_once(":-") {
         Some((name, default)) => (name, Some(default)),
@@ -104,6 +105,7 @@ fn number(text: &str) -> Option<Number> {
         return Some(number);
     }
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    // This keeps words such as `inf` and `nan` from the float parser.
     if !unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.')
         || !unsigned.contains(|c: char| c.is_ascii_digit())
     {

@@ -92,6 +92,7 @@ pub(super) fn header(model: &str) -> Value {
     json!({"name": MODEL_HEADER, "type": "RegularExpression", "value": parts.join(".*")})
 }
 
+/// Escapes text for use in a regular expression.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
@@ -118,6 +119,7 @@ fn hash_key(key: &mut Map<String, Value>, i: usize, lines: &Lines) {
         Value::Number(number) => Some(number.to_string()),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
     });
+    // An empty or invalid key gives an empty hash, which validation rejects.
     let hash = match text {
         Some(text) if !text.is_empty() => format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes()))),
         Some(_) | None => String::new(),

@@ -53,6 +53,7 @@ fn search(value: &Value, path: &mut String, suspects: &mut Vec<Suspect>) {
 }
 
 fn check(field: &str, text: &str) -> Option<Suspect> {
+    // Only a text that looks like the name of a variable is suspect.
     name_in(text)?;
     let expected = if is_unexpanded_variable(text) {
         "a secret instead of a variable's name, which authenticates nobody (only ${NAME} in a file is expanded)"

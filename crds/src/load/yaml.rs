@@ -168,7 +168,8 @@ impl Reader<'_> {
         self.complete(tree, anchor, line, nodes_before)
     }
 
-    /// Adds a finished node to the open collection, or makes it the root.
+    /// Adds a finished node to the open collection, or makes it the root. `anchor` is 0 if the node has none.
+    /// `nodes_before` is the node count at its start, from which an anchor's size is calculated.
     fn complete(
         &mut self,
         tree: Tree,
@@ -195,6 +196,7 @@ impl Reader<'_> {
                 lines.push(own_lines);
             }
             OpenKind::Map { fields, lines, key, merged } => match key.take() {
+                // The nodes of a mapping alternate between keys and values.
                 None => *key = Some((key_text(&value, line)?, line)),
                 Some((name, _)) if name == "<<" => merged.push((value, own_lines)),
                 Some((name, key_line)) => {
@@ -302,6 +304,7 @@ fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (val
     }
 }
 
+/// The nesting depth of a value. The recursion stops below `limit` levels.
 fn depth(value: &Value, limit: usize) -> usize {
     let child_depth = |child: &Value| depth(child, limit - 1);
     match value {

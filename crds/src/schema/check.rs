@@ -70,6 +70,8 @@ impl Checker<'_> {
                 *value = Value::String(number.to_string());
             }
             (ShapeKind::String(text), value @ (Value::Number(_) | Value::Bool(_))) => {
+                // A number or boolean stands where a string belongs. If quotes would fix it, only that is reported.
+                // Otherwise the errors of its text are reported.
                 self.text(&value.to_string(), text);
                 if self.errors.len() == before || shape.kind.convert(value).is_some() {
                     self.errors.truncate(before);
@@ -86,6 +88,7 @@ impl Checker<'_> {
         }
     }
 
+    /// Where a string is expected, replaces a variable's value that YAML read as another type with its original text.
     fn restore_string(&self, value: &mut Value, shape: &Shape) {
         if matches!(shape.kind, ShapeKind::String(_) | ShapeKind::IntegerOrString)
             && !value.is_string()
@@ -96,6 +99,7 @@ impl Checker<'_> {
     }
 
     fn object(&mut self, fields: &mut Map<String, Value>, shape: &ObjectShape) {
+        // A variable whose text is `null` must become a string again before the nulls are dropped.
         for (name, field) in fields.iter_mut().filter(|(_, value)| value.is_null()) {
             if let Some(shape) = shape.fields.get(name).or(shape.additional.as_deref()) {
                 self.at_key(name, |checker| checker.restore_string(field, shape));
@@ -234,8 +238,8 @@ impl Shape {
 }
 
 impl ShapeKind {
-    /// The value with this type, if it has another one and its meaning is clear. A name such as `1.10` or `007` has
-    /// lost digits as a number, so only amounts become strings.
+    /// Converts a value of another type to this type, if its meaning is clear: `"3"` to 3, or 1.5 to `"1.5"`. Only
+    /// amounts become strings, because a name such as `1.10` or `007` has already lost digits as a number.
     fn convert(&self, value: &Value) -> Option<Value> {
         match (self, value) {
             (Self::Integer { .. } | Self::IntegerEnum(_), Value::String(text)) => {
@@ -243,6 +247,8 @@ impl ShapeKind {
             }
             (Self::Boolean, Value::String(text)) => text.parse::<bool>().ok().map(Value::from),
             (Self::String(StringShape { pattern: Some(pattern), .. }), Value::Number(number)) => {
+                // The schema has no type for amounts, so the field's pattern is probed with a decimal number and a
+                // letter.
                 let is_amount = pattern.get().is_match("0.5") && !pattern.get().is_match("a");
                 if !is_amount {
                     return None;
@@ -295,6 +301,7 @@ fn describe_pattern(pattern: &Regex) -> String {
     if let Some(choices) = choices(pattern.as_str()) {
         return format!("one of {choices}");
     }
+    // A duration is recognized by probing its pattern with examples.
     let is_duration = ["12h", "30m"].iter().all(|text| pattern.is_match(text)) && !pattern.is_match("12x");
     let example = if is_duration { "a duration such as 12h or 30m, that is " } else { "" };
     format!("{example}a string matching {pattern}")
@@ -302,6 +309,7 @@ fn describe_pattern(pattern: &Regex) -> String {
 
 /// Lists the alternatives of a pattern such as `^(team|label:[a-z]+)$`: `team, label:NAME`.
 fn choices(pattern: &str) -> Option<String> {
+    // This matches a colon and a repeated character class, such as `:[a-z]+`.
     static NAME: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r":\[[^\]]+\]\+").expect("the pattern is valid"));
     let words = NAME.replace_all(pattern.strip_prefix("^(")?.strip_suffix(")$")?, ":NAME");

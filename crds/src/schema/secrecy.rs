@@ -56,7 +56,8 @@ impl Secrecy {
 /// Hides the parts of a URL that can hold a key: the login, the query, and long path segments with a digit.
 pub fn redact_url(url: &str) -> String {
     let (base, query) = url.split_at(url.find(['?', '#']).unwrap_or(url.len()));
-    // A host name may be long and have digits, but it is never a key.
+    // A host name may be long and have digits, but it is never a key. It is the second segment after the scheme,
+    // because `//` encloses an empty one.
     let host_position = base.find("://").map(|at| base[..at].matches('/').count() + 2);
     let segments = base.split('/').enumerate().map(|(i, segment)| match segment.rsplit_once('@') {
         Some((_login, host)) => format!("{REDACTED}@{host}"),

@@ -16,6 +16,7 @@ pub(crate) fn schema_of<T: JsonSchema>() -> Value {
     schema
 }
 
+/// Converts a schema and all its nested schemas in place.
 fn normalise(schema: &mut Value) {
     let Value::Object(fields) = schema else {
         // The schema `true` accepts any value.
@@ -83,6 +84,7 @@ fn collect_enum(fields: &mut Map<String, Value>) {
     fields.insert("enum".into(), Value::Array(values));
 }
 
+/// Removes null from the allowed types and values.
 fn drop_null(fields: &mut Map<String, Value>) {
     fields.remove("nullable");
     if let Some(Value::Array(types)) = fields.get("type") {

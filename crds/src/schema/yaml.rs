@@ -15,6 +15,8 @@ pub fn write(value: &Value) -> String {
     out
 }
 
+/// Writes a value and ends its last line. The caller has already positioned the first line, so only later ones are
+/// indented.
 fn write_node(out: &mut String, value: &Value, indent: usize) {
     match value {
         Value::Object(fields) if !fields.is_empty() => {
@@ -46,6 +48,7 @@ fn write_node(out: &mut String, value: &Value, indent: usize) {
     }
 }
 
+/// Writes what follows `key:`. A nested mapping is indented, and a list stays at the indentation of its key.
 fn write_field_value(out: &mut String, value: &Value, indent: usize) {
     let is_mapping = value.as_object().is_some_and(|fields| !fields.is_empty());
     let indent = if is_mapping { indent + 2 } else { indent };

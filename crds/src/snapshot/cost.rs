@@ -125,6 +125,8 @@ impl Expression {
         let mut last_error = None;
         let mut any_succeeded = false;
         for unit in [0, 1, 1_000, 10_000_000] {
+            // The factors are arbitrary, but consistent: cached and reasoning tokens fit within the input and the
+            // output.
             let usage = Usage {
                 input: 7 * unit,
                 cached_input: 2 * unit,
@@ -236,6 +238,7 @@ impl From<&ExecutionError> for EvalError {
     }
 }
 
+/// Estimates the parser's stack use from the text's brackets and operators, and rejects the text if that is too high.
 fn check_complexity(text: &str) -> Result<(), String> {
     if text.len() > MAX_EXPRESSION_BYTES {
         return Err(format!("the expression has {} bytes, the limit is {MAX_EXPRESSION_BYTES}", text.len()));
@@ -263,6 +266,7 @@ fn check_complexity(text: &str) -> Result<(), String> {
             b'?' | b'+' | b'-' | b'*' | b'/' | b'%' | b'!' | b'=' | b'<' | b'>' | b'&' | b'|' => {
                 operators += 1;
             }
+            // A dot selects a field, unless it is a decimal point.
             b'.' if !previous.is_ascii_digit() => operators += 1,
             _ => {}
         }

@@ -37,7 +37,7 @@ pub struct HttpRule {
     pub path: Option<PathChange>,
     /// Responds with a redirect instead of proxying.
     pub redirect: Option<Redirect>,
-    /// The total weight of invalid backends. Their share of the requests fails, as Gateway API requires.
+    /// The total weight of invalid backends. That fraction of the requests fails, as Gateway API requires.
     pub invalid_weight: u32,
     /// Set if the rule serves an MCPRoute endpoint instead of proxying.
     pub mcp: Option<McpEndpoint>,
@@ -229,6 +229,7 @@ impl HttpMatch {
     fn match_request(&self, request: &HttpMatchInput<'_>) -> Option<usize> {
         let prefix = self.path.match_path(request.path)?;
         let method = self.method.as_ref().is_none_or(|method| method == request.method);
+        // A request to an HTTPRoute has no model, so the model name is empty.
         let headers = || self.headers.iter().all(|header| header.matches("", request.headers));
         let query = || {
             self.query.iter().all(|(name, expected)| {
@@ -244,6 +245,7 @@ impl HttpMatch {
 }
 
 impl PathCondition {
+    /// Returns the length of the matched prefix, which is 0 for a pattern. A prefix matches only whole path segments.
     pub(crate) fn match_path(&self, path: &str) -> Option<usize> {
         match self {
             Self::Exact(exact) => (exact == path).then_some(path.len()),

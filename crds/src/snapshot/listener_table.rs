@@ -51,6 +51,8 @@ impl ListenerTable {
             let Some(port) = listener.node_port() else { continue };
             let by_host = table.by_port.entry((port, *protocol)).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
+            // The node's own address serves a listener only if it has no Service of its own, and is not a tenant's
+            // listener that would take requests from an earlier one.
             let shadows =
                 |one: &Listener| one.address == ListenerAddress::Shared && listener.would_shadow(one);
             if listener.address != ListenerAddress::Shared
@@ -69,6 +71,7 @@ impl ListenerTable {
         self.at(inbound)?.matching(host).find_map(|(_, listener_id)| *listener_id)
     }
 
+    /// The listeners that serve a connection: those of its port, or else those of the node's own address.
     fn at(
         &self,
         InboundPort { port, protocol, is_node_address }: InboundPort,

@@ -22,6 +22,8 @@ pub(crate) enum ValueMatch {
 
 /// The max size of a compiled regular expression, so that a manifest cannot exhaust the gateway's memory.
 const MAX_REGEX_BYTES: usize = 1 << 18;
+/// The max nesting depth of a regular expression.
+const MAX_REGEX_NESTING: u32 = 32;
 
 impl HeaderMatch {
     /// Whether any value of the header matches. The model header is matched against `model`, never against a client's
@@ -54,7 +56,7 @@ impl ValueMatch {
         let build = |text: &str| {
             regex::RegexBuilder::new(text)
                 .size_limit(MAX_REGEX_BYTES)
-                .nest_limit(32)
+                .nest_limit(MAX_REGEX_NESTING)
                 .build()
                 .map_err(|error| error.to_string().lines().last().unwrap_or_default().to_owned())
         };

@@ -11,7 +11,8 @@ use regex::{Captures, Regex};
 use super::specificity::Specificity;
 use super::{HeaderMatch, MODEL_HEADER, ValueMatch};
 
-/// Matches an escape, a character class or a wildcard (group 1) in a regular expression.
+/// Finds the wildcards `.*` and `.+` (group 1) in the text of a regular expression. It also matches escapes and
+/// character classes, so that `\.*` and `[.*]` are not mistaken for wildcards.
 static WILDCARD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\\.|\[[^\]]*\]|(\.[*+])\??").expect("the pattern is valid"));
 
@@ -38,19 +39,23 @@ impl ModelOverride {
         (!self.name.contains('*')).then_some(&self.name)
     }
 
-    /// The requested names that become `upstream`. Only overrides and patterns with a single wildcard are inverted.
+    /// The inverse of `apply`: the requested names that become `upstream`. It handles only overrides and patterns with
+    /// a single wildcard.
     pub(super) fn sources(&self, upstream: &str) -> Vec<String> {
+        // `middle` is the part of `upstream` that the override's `*` stands for.
         let ends = self.name.split_once('*');
         let Some(middle) = ends.and_then(|(start, end)| upstream.strip_prefix(start)?.strip_suffix(end))
         else {
             return Vec::new();
         };
+        // A pattern has the text `^(?:START(?<star1>.*?)END)$`. This builds the name `START`, `middle`, `END`.
         let fill = |value: &ValueMatch| {
             let ValueMatch::Pattern(pattern) = value else { return None };
             let (start, rest) = pattern.as_str().strip_prefix("^(?:")?.split_once("(?<star1>")?;
             let (_, end) = rest.strip_suffix(")$")?.split_once(')')?;
             Some([&start.replace('\\', ""), middle, &end.replace('\\', "")].concat())
         };
+        // A `*` may also stand for the whole requested name. Each guess is verified by applying the override to it.
         let guesses = self.matches.iter().filter_map(fill).chain([middle.to_owned()]);
         guesses.filter(|requested| self.apply(requested) == upstream).collect()
     }

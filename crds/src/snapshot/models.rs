@@ -25,7 +25,8 @@ impl Snapshot {
                 names.unwrap_or_else(|| vec![upstream.to_owned()]).into_iter().find(|name| is_routed(name))
             };
             let prices = &self.quota.prices;
-            // `*` in front of an unknown server does not mean that it has OpenAI's models, but `gpt-*` does.
+            // If the rule accepts any name, it says nothing about the backend, so only the models that the backend
+            // certainly has are listed. A pattern such as `gpt-*` suggests that the backend has the models that match.
             let known = if requested(ARBITRARY_MODEL).is_some() {
                 prices.certain_models(&candidate.backend)
             } else {

@@ -47,7 +47,8 @@ impl Network {
             return None;
         }
 
-        // Clients' addresses are compared in their canonical form.
+        // Clients' addresses are compared in their canonical form, so a range such as `::ffff:10.0.0.0/104` becomes
+        // `10.0.0.0/8`. The IPv4 address starts after 96 bits.
         Some(match address.to_canonical() {
             mapped if mapped != address && bits >= 96 => Self { address: mapped, prefix_len: bits - 96 },
             IpAddr::V4(_) | IpAddr::V6(_) => Self { address, prefix_len: bits },
@@ -78,6 +79,7 @@ impl AddressDetection {
             Self::Hops(hops) => Some(forwarded_for(headers).nth(hops - 1).unwrap_or(peer)),
             Self::Proxies(proxies) => {
                 let is_proxy = |address| proxies.iter().any(|network| network.contains(address));
+                // Walk back from the peer. The client is the first address that is not a trusted proxy.
                 let mut client = peer;
                 let mut earlier = forwarded_for(headers);
                 while is_proxy(client)
@@ -104,7 +106,7 @@ fn forwarded_for(headers: &HeaderMap) -> impl Iterator<Item = IpAddr> {
     entries.map(|entry| parse_address(entry).unwrap_or(Ipv4Addr::UNSPECIFIED.into()))
 }
 
-/// Some proxies, such as Azure's Application Gateway, add the port.
+/// Parses an address with or without a port. Some proxies, such as Azure's Application Gateway, add the port.
 fn parse_address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?.trim();
     text.parse().ok().or_else(|| text.parse().ok().map(|socket: SocketAddr| socket.ip()))

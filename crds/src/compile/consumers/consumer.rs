@@ -225,6 +225,7 @@ fn allowed(loaded: &Loaded, field: &str, limited_to: &LimitedTo, problems: &mut 
             .iter()
             .map(|(name, value)| (name.clone(), value.to_string()))
             .collect(),
+        // If a range is invalid, the list is empty and allows no address. `None` would allow all.
         addresses: (!addresses.is_empty()).then(|| {
             networks::read(loaded, &format!("{field}.limitedTo.addresses"), addresses, problems)
                 .unwrap_or_default()

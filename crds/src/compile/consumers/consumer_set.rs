@@ -43,7 +43,7 @@ pub(in crate::compile) struct ConsumerSet {
     /// Each of `secrets` with the name of each Consumer that refers to it.
     secret_users: OrdSet<(ResourceName, Arc<str>)>,
     by_name: OrdMap<Arc<str>, Arc<Compiled>>,
-    /// The Consumers that claim a credential which already has an owner.
+    /// For each credential, the Consumers that claim it but lost it to its owner. One takes over if the owner goes.
     losers: imbl::HashMap<Credential, OrdSet<Arc<str>>>,
     /// The number of Consumers with each attribute. Consumer names are not counted here, because `table` has them.
     attribute_counts: OrdMap<Attribute, u32>,
@@ -139,6 +139,7 @@ impl ConsumerSet {
 
     /// Returns the names of the Consumers that refer to the Secret.
     fn users_of<'a>(&'a self, secret: &'a ResourceName) -> impl Iterator<Item = &'a Arc<str>> {
+        // The empty name sorts first, so the range starts at this Secret's first user.
         let later = self.secret_users.range((secret.clone(), Arc::from(""))..);
         later.take_while(move |(used, _)| used == secret).map(|(_, name)| name)
     }

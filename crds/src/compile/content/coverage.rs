@@ -33,6 +33,7 @@ pub(super) fn of_rejected(context: &Context<'_, '_>, loaded: &Loaded) -> Coverag
 
 fn read(context: &Context<'_, '_>, loaded: &Loaded, covers: &BudgetMatch) -> Coverage {
     let matchers = covers::matchers(context.index, loaded, covers);
+    // `any_model` is the same selector without its conditions on the model.
     let others = matchers.iter().filter(|matcher| matcher.dimension != Dimension::Model).cloned();
     Coverage {
         any_model: BudgetSelector { matchers: others.collect() },

@@ -32,6 +32,7 @@ pub(super) fn read(
     problems: &mut Vec<Problem>,
 ) -> Result<GuardrailService, FieldError> {
     let protocol = protocol(spec)?;
+    // The service is at a `url` or behind an AIServiceBackend. `base` is the path prefix of its API.
     let (backend, base) = match (&spec.url, &spec.backend) {
         (Some(url), None) if spec.api != ServiceApi::Bedrock => {
             let name =

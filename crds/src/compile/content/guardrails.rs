@@ -83,6 +83,7 @@ fn read(
             Err(FieldError::new(format!("[{i}]{field}"), value, expected))
         };
 
+        // A rule either calls an external service or uses the built-in scanner. Only the scanner supports `except`.
         let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
         let has_one_kind = if service.is_some() { !is_built_in && except.is_empty() } else { is_built_in };
         let blocks_unreadable = *unreadable == Unreadable::Block;

@@ -27,7 +27,7 @@ impl Filters {
     /// Returns `None` if a filter is invalid or unsupported. Requests must not be proxied without it.
     pub(super) fn read(
         loaded: &Loaded,
-        path: &str,
+        parent_field: &str,
         filters: &[HttpRouteFilter],
         problems: &mut Vec<Problem>,
     ) -> Option<Self> {
@@ -35,13 +35,14 @@ impl Filters {
         let mut all_valid = true;
         for (i, filter) in filters.iter().enumerate() {
             if let Err((field, expected)) = compiled.add(filter) {
-                problems.push(loaded.problem(&format!("{path}.filters[{i}]{field}"), "", expected));
+                problems.push(loaded.problem(&format!("{parent_field}.filters[{i}]{field}"), "", expected));
                 all_valid = false;
             }
         }
         all_valid.then_some(compiled)
     }
 
+    /// Adds one filter. An error has the invalid field, relative to the filter, and what was expected there.
     fn add(&mut self, filter: &HttpRouteFilter) -> Result<(), (&'static str, String)> {
         let HttpRouteFilter {
             filter_type,

@@ -53,6 +53,8 @@ pub(super) fn read(
         let secret = secret("clientAuth.clientSecretRef", client_secret_ref, "clientSecret")?;
         Ok::<_, FieldError>((client_id.clone(), secret))
     });
+    // The actor token identifies the gateway, which acts for the user. It is a stored token, or a JWT that the gateway
+    // signs.
     let actor = actor_token.as_ref().map(|McpActorToken { secret_ref, client_assertion_jwt }| {
         if let Some(reference) = secret_ref {
             return secret("actorToken.secretRef", reference, "token").map(Actor::Token);

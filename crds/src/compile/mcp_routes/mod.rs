@@ -82,6 +82,7 @@ fn effective_access(
     Some(Arc::new(own.merged_with(parent)))
 }
 
+/// Compiles the settings that do not depend on the Gateway. Returns `None` if one of them is invalid.
 fn read<'a>(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'a, McpRouteSpec>,
@@ -104,12 +105,13 @@ fn read<'a>(
         match read_header(header) {
             Ok(condition) => conditions.push(condition),
             Err((name, expected)) => {
-                let path = format!("spec.headers[{i}].{name}");
-                problems.push(loaded.problem(&path, excerpt(&header.value), expected));
+                let field = format!("spec.headers[{i}].{name}");
+                problems.push(loaded.problem(&field, excerpt(&header.value), expected));
                 return None;
             }
         }
     }
+    // Errors are checked only here, so that the problems of all these settings have been reported.
     Some(RouteSettings {
         path: spec.path.clone().unwrap_or_else(|| DEFAULT_PATH.to_owned()),
         conditions,
@@ -134,7 +136,7 @@ fn add_entries(
     let ListenerGroup { gateway, access, attachments } = group;
     let RouteSettings { path, conditions, selector, authorization, oauth, access: _ } = settings;
     let tags = super::tags::read(loaded, problems);
-    let mut rule = |candidates: Vec<Candidate>, name: Option<String>, access: Option<Arc<Access>>| {
+    let mut add_rule = |candidates: Vec<Candidate>, name: Option<String>, access: Option<Arc<Access>>| {
         let rule = Arc::new(Rule {
             route: loaded.name.clone(),
             name,
@@ -159,10 +161,10 @@ fn add_entries(
     };
     let mut servers = Vec::new();
     let mut rules = Vec::new();
-    let mut all = Vec::new();
+    let mut all_candidates = Vec::new();
     for ServerEntry { candidate, server } in servers::compile(context, loaded, route.spec, http, problems) {
-        rules.push(rule(vec![candidate.clone()], Some(server.name.clone()), access.clone()));
-        all.push(candidate);
+        rules.push(add_rule(vec![candidate.clone()], Some(server.name.clone()), access.clone()));
+        all_candidates.push(candidate);
         servers.push(server);
     }
     let scopes = oauth.map(|oauth| oauth.protected_resource_metadata.scopes_supported.clone());
@@ -177,17 +179,18 @@ fn add_entries(
         audience_is_url: oauth.is_some_and(|oauth| security::oauth::audiences(oauth).is_empty()),
         scopes: scopes.unwrap_or_default(),
     }));
-    let mut entries = vec![(path.clone(), rule(all, None, access), served)];
+    // Each entry is a URL path with its rule and endpoint. The MCP endpoint's rule has the backends of all servers.
+    let mut entries = vec![(path.clone(), add_rule(all_candidates, None, access), served)];
     if let Some(oauth) = oauth {
         // The discovery documents need no authentication: clients read them to learn how to get a token.
-        let public = rule(Vec::new(), None, None);
+        let public = add_rule(Vec::new(), None, None);
         let resource = security::oauth::resource_metadata(oauth, path);
-        for path in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
-            entries.push((path, Arc::clone(&public), McpEndpoint::ResourceMetadata(resource.clone())));
+        for at in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
+            entries.push((at, Arc::clone(&public), McpEndpoint::ResourceMetadata(resource.clone())));
         }
-        for path in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
+        for at in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
             let jwks = security::oauth::discovered_jwks(oauth);
-            entries.push((path, Arc::clone(&public), McpEndpoint::IssuerMetadata(jwks)));
+            entries.push((at, Arc::clone(&public), McpEndpoint::IssuerMetadata(jwks)));
         }
     }
     for (path, rule, target) in entries {

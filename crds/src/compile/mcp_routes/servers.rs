@@ -57,6 +57,7 @@ pub(super) fn compile(
     servers
 }
 
+/// Compiles one backend reference. An error's field is relative to that reference.
 fn read_server(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -86,6 +87,7 @@ fn read_server(
         .and_then(|()| context.upstreams.resolve_mcp(group, kind, &target, *port, loaded))
         .map_err(|expected| FieldError::new(".name", excerpt(name), expected))?;
 
+    // The backend's name is `kind/name`, followed by `:port` and `@region` if it has them.
     let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
     let id = match port {
         Some(port) => format!("{id}:{port}"),
@@ -113,6 +115,7 @@ fn read_server(
     let exchange = security_policy.as_ref().and_then(|policy| policy.token_exchange.as_ref());
     let exchange = exchange.map(|exchange| exchange::read(context.index, loaded, spec, exchange));
 
+    // The transport and the extra headers come from the annotations of a Backend. A Service gets the defaults.
     let backend = if kind == "Backend" { context.index.backends.find(&target) } else { None };
     let backend = backend.map(|backend| backend.loaded);
     let invalid = |expected| FieldError::new(".name", excerpt(name), expected);

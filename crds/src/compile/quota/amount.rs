@@ -21,6 +21,7 @@ pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
 
 /// Whether an amount has a currency. Any currency counts, so that a wrong one is not reported as a missing unit.
 pub(crate) fn is_money(text: &str) -> bool {
+    // A currency code is three capital letters, such as `EUR`.
     let is_code = |word: &str| word.len() == 3 && word.bytes().all(|byte| byte.is_ascii_uppercase());
     let mut words = text.split(|c: char| !c.is_alphabetic());
     text.contains(['$', '€', '£', '¥']) || words.any(|word| is_code(word) || word.eq_ignore_ascii_case("usd"))
@@ -53,6 +54,7 @@ fn without_groups(text: &str, separators: &[char]) -> Option<String> {
     is_grouped.then(|| text.replace(separators, ""))
 }
 
+/// Parses an integer with an optional `k`, `M` or `G` suffix.
 fn count(text: &str) -> Result<Amount, String> {
     let (digits, factor) = match text.strip_suffix(['k', 'M', 'G']) {
         Some(digits) if text.ends_with('k') => (digits, 1_000),

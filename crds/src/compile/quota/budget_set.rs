@@ -84,6 +84,7 @@ impl BudgetSet {
 
         if !self.exact.is_empty() {
             for attribute in attributes {
+                // The empty name sorts first, so the range starts at the first Budget that matches this attribute.
                 let from_attribute = self.exact.range((attribute.clone(), Arc::from(""))..);
                 for (_, name) in from_attribute.take_while(|(matched, _)| matched == attribute) {
                     self.mark(name, changes);

@@ -50,6 +50,9 @@ impl<'a> BudgetContext<'a> {
     }
 }
 
+/// The fewest boundaries that define a calendar window: its start and its end.
+const ONE_WINDOW_BOUNDARIES: usize = 2;
+
 /// Compiles a Budget, or a placeholder for an invalid one.
 pub(super) fn compile(
     context: &BudgetContext<'_>,
@@ -67,6 +70,7 @@ pub(super) fn compile(
             let unpriced = unpriced(context, loaded, &compiled);
             let before = problems.len();
             add(loaded, "spec", compiled, &mut budgets, problems);
+            // Missing prices are reported only for a budget that is otherwise valid.
             if problems.len() == before {
                 problems.extend(unpriced);
             }
@@ -100,6 +104,7 @@ fn placeholder(context: &BudgetContext<'_>, loaded: &Loaded) -> Option<CompiledB
         .then(|| limit_to_tenant(context, loaded, with_defaults(loaded, budget, None)))
 }
 
+/// Wraps a rate limiter budget with the default settings, which callers override as needed.
 pub(in crate::compile) fn with_defaults(
     loaded: &Loaded,
     budget: Budget,
@@ -135,7 +140,7 @@ pub(in crate::compile) fn add(
     problems: &mut Vec<Problem>,
 ) {
     // Validation does not depend on the window boundaries, so any time will do.
-    let checked = compiled.definition(Timestamp(0), 2).map(|budget| budget.check());
+    let checked = compiled.definition(Timestamp(0), ONE_WINDOW_BOUNDARIES).map(|budget| budget.check());
     let failure = match checked {
         Ok(Ok(())) => None,
         Ok(Err(InvalidField { field: "name", expected })) => Some(("metadata.name".to_owned(), expected)),
@@ -200,6 +205,7 @@ fn read(
 
         missing_dimension: match without_session {
             WithoutSession::Skip => MissingDimension::SkipWithoutSession,
+            // A shadow budget never refuses, so it puts such requests into the shared bucket instead.
             WithoutSession::Refuse if budget.enforcement != Enforcement::Shadow => {
                 MissingDimension::RefuseWithoutSession
             }
@@ -214,6 +220,7 @@ fn read(
     Ok(limit_to_tenant(context, loaded, compiled))
 }
 
+/// Compiles `per` and `sessions`. Returns the dimensions, and how a request without a session is treated.
 fn read_dimensions(
     per: &[DimensionSpec],
     sessions: Option<&SessionsSpec>,
@@ -252,6 +259,7 @@ fn limit_to_tenant(context: &BudgetContext<'_>, loaded: &Loaded, budget: Compile
     }
 }
 
+/// Compiles `reserved`: for each region, the part of the limit that only that region may spend.
 fn read_reserved(spec: &BTreeMap<String, AmountText>, budget: &Budget) -> Result<RegionReserves, FieldError> {
     let mut reserved = RegionReserves::new();
     let mut remaining = budget.limit;
@@ -354,7 +362,9 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Field
         PeriodSpec::Month => Period::Month,
         PeriodSpec::Year => Period::Year,
     };
-    let is_known = !zone.contains(START_SEPARATOR) && window::upcoming(every, zone, Timestamp(0), 2).is_ok();
+    // A window's start is stored after the zone's name and a separator, so the name must not contain that separator.
+    let is_known = !zone.contains(START_SEPARATOR)
+        && window::upcoming(every, zone, Timestamp(0), ONE_WINDOW_BOUNDARIES).is_ok();
     if !is_known {
         return Err(FieldError {
             field: "window.timeZone".into(),

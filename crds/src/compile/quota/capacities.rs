@@ -1,5 +1,8 @@
 //! Compiles Capacities and InferenceObjectives. An invalid Capacity is reported and limits nothing, because the
 //! provider enforces its limits anyway.
+//!
+//! A Capacity queues the requests for some backends, to stay within the provider's rate and concurrency limits. Its
+//! classes are groups of requests, each with a priority and a weight in that queue.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -52,7 +55,8 @@ pub(super) fn compile(
         }
     }
 
-    // A request keeps a slot while it waits at a later Capacity, so slots come last, and the scarcest of them first.
+    // A request keeps its concurrency slot while it waits at a later Capacity. Capacities with a concurrency limit
+    // therefore come last (`None` sorts first), and among them the lowest limit comes first.
     all.sort_by_key(|capacity| (capacity.settings.concurrency, Arc::clone(&capacity.name)));
     all.into()
 }
@@ -164,6 +168,7 @@ fn read(
             objective: class.objective.as_deref().map(Arc::from),
         }
     };
+    // Limits that are learned from the provider's responses always apply per backend and per model.
     let is_per = |dimension| settings.is_learned() || per.contains(&dimension);
     let capacity = Capacity {
         name: loaded.name.to_string().into(),
@@ -183,6 +188,7 @@ fn read(
     };
 
     // The default burst depends on how the backends count tokens, so it is set last.
+    // A Capacity covers many models, so the counting is looked up without a model name.
     let default_ms = backends.iter().map(|backend| capacity.counting(backend, "").default_burst_ms()).min();
     let burst_ms = read_duration("burst", burst.as_ref(), &BURST_RANGE)?
         .and_then(|burst| u64::try_from(burst.as_millis()).ok());

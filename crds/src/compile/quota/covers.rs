@@ -25,6 +25,7 @@ pub(super) fn cover(
     BudgetSelector { matchers }
 }
 
+/// Converts `match` to one matcher per condition. A request must meet all of them.
 pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &BudgetMatch) -> Vec<Matcher> {
     let BudgetMatch {
         organization,
@@ -40,6 +41,7 @@ pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &
     } = covers;
     let namespace = loaded.name.namespace.as_str();
     let mut matchers = Vec::new();
+    // A tenant's values have its namespace as a prefix, so its patterns get the same prefix.
     let own = |pattern: &Pattern| vec![tenants::qualify(index, loaded, pattern)];
     let mut add_optional = |dimension, pattern: &Option<Pattern>| {
         matchers.extend(pattern.as_ref().map(|pattern| matcher(dimension, own(pattern))));
@@ -121,6 +123,7 @@ fn report_unmatched(
 ) {
     let reach = &context.base.reach;
     for Matcher { dimension, patterns } in matchers {
+        // `names` are the existing names. If it is `None`, the pattern is compared with the Consumers instead.
         let (field, subject, names) = match dimension {
             // People who sign in bring these values in their claims.
             Dimension::Organization | Dimension::Team | Dimension::User if reach.has_sign_in => continue,

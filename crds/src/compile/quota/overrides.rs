@@ -1,4 +1,6 @@
 //! Compiles the `overrides` of a Budget into limits by bucket key.
+//!
+//! An override gives one bucket, such as that of one user, a limit other than the Budget's.
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::overrides::{BucketLimit, Overrides};
@@ -36,11 +38,13 @@ pub(super) fn read(
         let read =
             |field, text: &str| amount::read(text, &budget.unit).map_err(|error| invalid(field, text, error));
         let limit = read("limit", limit_text)?;
-        // A reserve stays in its region as part of the advance, which a bucket with a lower limit does not get.
+        // A region holds its reserve as part of its advance. A bucket with a lowered limit gets no advance, so its
+        // reserve could not be kept.
         if reserved > 0 && limit < budget.limit {
             let expected = "at least the Budget's limit, because the Budget has `reserved`";
             return Err(invalid("limit", limit_text, expected.to_owned()));
         }
+        // The capacity is the most that the bucket can hold: the burst of a rolling window, or else the limit.
         let capacity = match (&budget.window, burst) {
             (Window::Rolling(_), Some(burst)) => read("burst", burst)?,
             (Window::Rolling(rolling), None) => scaled_burst(rolling.burst, limit, budget.limit),
@@ -86,6 +90,7 @@ fn key(index: &Index<'_>, loaded: &Loaded, spec: &BudgetOverride, per: &[Dimensi
             Dimension::Consumer | Dimension::Route | Dimension::Backend => {
                 covers::qualified(namespace, value)
             }
+            // These values are `namespace/consumer/name`. With only one slash, the namespace was left out.
             Dimension::ApiKey | Dimension::Session { .. } if value.matches('/').count() == 1 => {
                 format!("{namespace}/{value}")
             }

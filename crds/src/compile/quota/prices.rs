@@ -1,4 +1,7 @@
 //! Compiles PriceLists, and the entries of the built-in catalog, into the price table.
+//!
+//! Each PriceList is in one of three layers: the operator's own prices (`Override`), imported ones (`Catalog`), or
+//! those for models without another price (`Fallback`). A price's version identifies its content in the ledger.
 
 use std::sync::Arc;
 
@@ -32,6 +35,7 @@ const WITHOUT_OUTPUT: [&str; 3] = ["embed", "rerank", "moderation"];
 
 /// Compiles every PriceList.
 pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTable {
+    // The rows of each layer, indexed by `PriceLayer`.
     let mut layers: [Vec<PriceRow>; 3] = Default::default();
     let mut drops_built_in_prices = false;
     for Entry { loaded, spec } in index.price_lists.iter() {
@@ -77,6 +81,7 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
 fn lacks_output(entry: &PriceEntry) -> bool {
     let has_output =
         |model: &Pattern| !WITHOUT_OUTPUT.iter().any(|word| model.to_ascii_lowercase().contains(word));
+    // A price is decimal text, so it is above zero if it has a digit other than 0.
     let is_paid = |price: &PriceText| price.contains(|digit| ('1'..='9').contains(&digit));
     let is_missing =
         |prices: &TokenPrices| prices.output.is_none() && prices.input.as_ref().is_some_and(is_paid);
@@ -96,6 +101,7 @@ pub(super) fn read(
     let PriceEntry { models, provider, vendor, not_before, not_after, .. } = entry;
     let (from_day, until_day) = days(not_before.as_ref(), not_after.as_ref())?;
     let providers = provider.map(|schema| PriceScope::Providers(vec![api_schema(schema)]));
+    // The most specific scope that the entry sets applies: backends, then the provider, then the vendor.
     let scope = backends
         .map(PriceScope::Backends)
         .or(providers)
@@ -190,7 +196,8 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
     })
 }
 
-/// Whether an entry sets a price, changes one, or has only limits and capabilities.
+/// Returns the price that an entry sets, or its change to another entry's price (a discount, or a patch with
+/// `inherit`). Both are `None` for an entry that has only limits and capabilities.
 fn effect(
     entry: &PriceEntry,
     price: Price,
@@ -206,6 +213,7 @@ fn effect(
             return Err(invalid(".discountPercent", "an entry without prices (put them into another entry)"));
         }
         Some(factor) => PriceChange::Discount(Discount { version: price.version, factor }),
+        // A patch has only the prices that the entry writes, because `price` has 0 for those that it omits.
         None if entry.inherit == Some(true) => PriceChange::Patch(Box::new(Patch {
             input: tokens.and_then(|prices| prices.input.as_ref()).map(|_| rates.input),
             output: tokens.and_then(|prices| prices.output.as_ref()).map(|_| rates.output),
@@ -222,7 +230,7 @@ fn effect(
     Ok((None, Some(change)))
 }
 
-/// The factor of an entry's discount.
+/// The factor of an entry's discount, in billionths. A discount of 20 percent gives 0.8.
 fn discount(entry: &PriceEntry) -> Result<Option<Factor>, FieldError> {
     let Some(text) = &entry.discount_percent else { return Ok(None) };
     let factor = (100 * NANO_USD)
@@ -287,6 +295,7 @@ pub(super) fn fingerprint(content: &str) -> String {
     format!("{first:08x}")
 }
 
+/// Splits the backend patterns of entry `i` into namespace and name, and reports those that match nothing.
 fn backend_patterns(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -359,6 +368,7 @@ fn long_input_tiers(path: &str, tiers: &[PriceTier]) -> Result<Vec<Tier>, FieldE
     tiers.iter().enumerate().map(tier).collect()
 }
 
+/// Compiles token prices, which must include the input price.
 fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     if prices.input.is_none() {
         return Err(invalid(&format!("{path}.perMillionTokens.input"), "a price"));
@@ -366,6 +376,7 @@ fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     partial_rates(path, prices)
 }
 
+/// Compiles token prices of which any may be missing, as in an entry with `inherit`.
 fn partial_rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     let TokenPrices {
         input,
@@ -406,6 +417,7 @@ fn partial_rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> 
     })
 }
 
+/// Parses a decimal number into billionths. It is used for factors and percentages as well as for dollars.
 pub(in crate::compile) fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
     parse_usd(&format!("{} USD", &**price)).map_err(|_| {
         let expected = "a USD amount of at most 2,300,000,000 with at most 9 decimal places".to_owned();

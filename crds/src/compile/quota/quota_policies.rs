@@ -34,7 +34,7 @@ struct QuotaTarget<'s> {
     backend: ResourceName,
 }
 
-/// A QuotaPolicy bucket, from which one budget is built.
+/// A `defaultBucket`, a bucket rule or a `serviceQuota`. Each becomes a whole budget, not a bucket of one.
 struct Bucket<'b> {
     /// The bucket's field path in the policy.
     path: &'b str,
@@ -53,6 +53,7 @@ struct Bucket<'b> {
 pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
     let mut policies: Vec<Entry<'_, QuotaPolicySpec>> = context.index.quota_policies.iter().collect();
     policies.sort_by_key(|policy| &policy.loaded.name);
+    // The policy that sets the quota of each backend and model.
     let mut owners: BTreeMap<(ResourceName, String), ResourceName> = BTreeMap::new();
     for Entry { loaded, spec } in policies {
         let QuotaPolicySpec { target_refs, service_quota, per_model_quotas } = spec;
@@ -179,6 +180,7 @@ fn add_model_quota(
     if default_bucket.is_none() && bucket_rules.is_empty() {
         problems.push(scope.loaded.problem(&path, "", "defaultBucket or bucketRules"));
     }
+    // Several enforced buckets form a group of alternatives: one with quota left is enough to admit a request.
     let enforced = bucket_rules.iter().filter(|rule| !rule.shadow_mode).count();
     let several = enforced + usize::from(default_bucket.is_some()) > 1;
     let alternatives = several.then(|| budgets.next_alternative_group());

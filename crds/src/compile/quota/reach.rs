@@ -94,7 +94,8 @@ impl Base {
         })
     }
 
-    /// Whether a cost budget that was compiled with `old` may have other problems now.
+    /// Whether a cost budget that was compiled with `old` may have other problems now. If `old` never computed its
+    /// unpriced models, no budget depends on them.
     pub(super) fn has_other_prices_than(&self, old: &Self) -> bool {
         old.reach.unpriced.get().is_some_and(|unpriced| unpriced != self.unpriced())
     }
@@ -105,6 +106,7 @@ impl Base {
         let admitting =
             listeners.iter().zip(&tenants.admitted).filter(|(_, admitted)| admitted.contains(namespace));
         let gateways: BTreeSet<_> = admitting.map(|(listener, _)| &listener.gateway).collect();
+        // A tenant reaches its own routes and Gateways, and the platform's routes on the Gateways that accept it.
         let reachable = routes.rules().iter().filter(|rule| {
             [&rule.route, &rule.gateway].iter().any(|name| name.namespace == namespace)
                 || (gateways.contains(&rule.gateway) && !tenants.has_route(&rule.route))
@@ -148,6 +150,7 @@ fn names<T>(all: &Entries<'_, T>) -> BTreeSet<String> {
     all.iter().map(|entry| entry.loaded.name.to_string()).collect()
 }
 
+/// Whether the selector's conditions on `dimension` accept `value`. Its other conditions are ignored.
 fn can_match(covers: &BudgetSelector, dimension: &Dimension, value: &str) -> bool {
     let mut matchers = covers.matchers.iter().filter(|matcher| matcher.dimension == *dimension);
     matchers.all(|matcher| matcher.patterns.iter().any(|pattern| selector::matches(pattern, value)))

@@ -67,6 +67,8 @@ pub(super) fn read(
 }
 
 impl Selection {
+    /// Adds a header selector. The type `Distinct` matches no value, but gives each value its own bucket. An error has
+    /// the invalid field and what was expected.
     fn header(&mut self, header: &HeaderSelector) -> Result<(), (&'static str, String)> {
         let HeaderSelector { selector_type, name, value, invert } = header;
         let name = HeaderName::from_bytes(name.as_bytes())

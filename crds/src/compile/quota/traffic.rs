@@ -3,6 +3,9 @@
 //!
 //! Envoy's rate limit service charges after the response. Tollgate reserves before it sends a request, so a cost that
 //! is known in advance never exceeds the limit. Windows follow the UTC calendar, including the length of months.
+//!
+//! A policy has rate limit rules, and they apply to route rules, which are identified by their index. A [`Claim`] lists
+//! the route rules that one target of a policy covers.
 
 use std::collections::BTreeMap;
 
@@ -137,8 +140,8 @@ fn report_retries(
     }
 }
 
-/// A local rule without selectors counts only the requests that no other matches (`AlwaysConsumeDefaultTokenBucket` in
-/// Envoy Gateway's `local_ratelimit.go`).
+/// The conditions for a local rate limit rule without selectors. It counts only the requests that no other local rule
+/// matches (`AlwaysConsumeDefaultTokenBucket` in Envoy Gateway's `local_ratelimit.go`).
 fn unless_other_local_rules(loaded: &Loaded, spec: &BackendTrafficPolicySpec) -> Vec<Condition> {
     let others =
         rules(spec).into_iter().filter(|(place, rule)| place.is_local && !rule.client_selectors.is_empty());
@@ -157,6 +160,7 @@ fn unsupported_fields(json: &Value, path: &str) -> Vec<String> {
     let fields = json.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
     let check_field = |(name, value): (&String, &Value)| {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+        // If a supported field is nested in this one, its children are checked one by one.
         let is_within =
             |supported: &str| supported.strip_prefix(&*path).is_some_and(|rest| rest.starts_with('.'));
         if TRAFFIC_FIELDS.contains(&&*path) {
@@ -280,7 +284,7 @@ fn compile_rule(
     }
 }
 
-/// Groups the rules by their cost expression.
+/// Groups route rules by their cost expression. If there are several groups, each label gets a hash of its expression.
 fn group_by_cost(
     context: &Context<'_, '_>,
     label: &str,
@@ -300,10 +304,10 @@ fn group_by_cost(
     Ok(by_source.into_iter().map(group).collect())
 }
 
-/// The total cost of a request under a rule, as a CEL expression.
+/// The total cost of a request under a route rule, as a CEL expression: `cost.request` plus `cost.response`.
 fn source(
     context: &Context<'_, '_>,
-    rule: usize,
+    rule_index: usize,
     cost: Option<&RateLimitCost>,
 ) -> Result<String, FieldError> {
     let request = cost.and_then(|cost| cost.request.as_ref());
@@ -328,7 +332,7 @@ fn source(
         let expected = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
         return Err(FieldError::new("cost.response.metadata.namespace", excerpt(namespace), expected));
     }
-    let route_rule = &context.rules[rule];
+    let route_rule = &context.rules[rule_index];
     let Some(cost) = route_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
         let expected =
             format!("a metadataKey from the llmRequestCosts of {} or its Gateway", route_rule.route);
@@ -340,6 +344,7 @@ fn source(
     })
 }
 
+/// Formats a fixed cost as a CEL literal. The suffix `u` makes it unsigned, like the token counts.
 fn constant(count: u64) -> Result<String, FieldError> {
     match count {
         0 => Err(FieldError::new("cost", "0", "a cost greater than 0")),

@@ -60,6 +60,7 @@ pub(super) fn compile(
     })
 }
 
+/// Builds a consumer for a client in a Secret, which has no Consumer resource. The client's name is also its user.
 fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
     let full_name = format!("{}/{client}", loaded.name);
     let consumer = Consumer {

@@ -84,6 +84,7 @@ fn read(
         let mut backend = backend(index, upstreams, loaded, reference, name).map_err(|expected| {
             FieldError::new(format!("{field}.backendRefs"), excerpt(&reference.name), expected)
         })?;
+        // gRPC requires HTTP/2.
         if spec.grpc.is_some() {
             backend.h2 = true;
             backend.tls.iter_mut().for_each(|tls| tls.offers_h2 = true);
@@ -110,6 +111,7 @@ fn read(
     })
 }
 
+/// Compiles the settings of an HTTP service. The request's path is appended to `path`, but not to `pathOverride`.
 fn http_protocol(service: &ExtAuthService) -> Result<ExtAuthProtocol, FieldError> {
     let invalid = |path: &str, expected: &str| FieldError::new(".http.path", excerpt(path), expected);
     let path = match (&service.path, &service.path_override) {
@@ -148,6 +150,7 @@ fn backend(
     Ok(upstream?.into_backend(ResourceName::new(namespace, name)))
 }
 
+/// Resolves a context extension: a name and a value that are sent to a gRPC service with each check.
 fn extension(
     index: &Index<'_>,
     loaded: &Loaded,

@@ -49,12 +49,14 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
     let mut compiled = AccessPolicies::default();
     let mut unenforced = Vec::new();
     let index_ref = &*index;
-    // Rarely needed. The resolver for routes reports the problems.
+    // Only `extAuth` needs the resolver, so it is built lazily. Its problems are dropped, because the resolver for
+    // routes reports the same ones.
     let upstreams = LazyCell::new(|| UpstreamResolver::new(index_ref, &mut Vec::new()));
     for policy in index.access_policies.oldest_first() {
         let external = policy.spec.ext_auth.as_ref();
         let external = external
             .map(|spec| ext_auth::compile(index, &upstreams, policy.loaded, "spec.extAuth", spec, problems));
+        // The outer `Option` says whether `extAuth` is set, and the inner one whether it is valid.
         let is_ext_auth_invalid = matches!(external, Some(None));
         let is_enforced = match access(index, policy, external.flatten(), problems) {
             // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
@@ -65,6 +67,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
             unenforced.push(policy.loaded);
         }
     }
+    // The resolver borrows the index, which is changed below.
     drop(upstreams);
     for loaded in unenforced {
         if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
@@ -104,6 +107,7 @@ impl AccessPolicies {
         groups.into_iter().map(|(access, group)| (self.merge(own, access), group.into())).collect()
     }
 
+    /// Merges a rule's or route's policy with that of its listener or Gateway. If only one exists, it applies as it is.
     fn merge(&self, own: Option<&Arc<Access>>, parent: Option<&Arc<Access>>) -> Option<Arc<Access>> {
         let Some((own, parent)) = own.zip(parent) else { return own.or(parent).cloned() };
         let mut merged = self.merged.borrow_mut();
@@ -184,6 +188,8 @@ fn disable_extension_targets(index: &mut Index<'_>, problems: &mut Vec<Problem>)
         let named = targets.iter().map(|(_, target)| (target.kind.to_string(), target.name.to_string()));
         let expected = "no extensions (they are not supported, so the targets of this policy are disabled)";
         problems.push(loaded.problem("spec", "", expected));
+        // An empty list of targets disables the whole namespace. That is right for a policy that names no target, but
+        // not for one whose selectors currently match nothing.
         if !targets.is_empty() || refs.is_empty() {
             let rejected = RejectedPolicy { kind: Protection::Access, targets: named.collect() };
             index.disable_targets(&loaded.name.namespace, &rejected);

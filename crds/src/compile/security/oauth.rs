@@ -85,7 +85,8 @@ fn issuer(
         audiences: audiences(oauth),
         jwks,
         claims: claims.ok()?,
-        // MCP requires the token in the `Authorization` header and forbids it in the query.
+        // MCP requires the token in the `Authorization` header, which is the first default source, and forbids it in
+        // the query.
         sources: tokens::default_sources().into_iter().take(1).collect(),
     })
 }
@@ -112,7 +113,7 @@ pub(in crate::compile) fn discovered_jwks(oauth: &McpOauth) -> Jwks {
 /// and OpenID Connect Discovery puts it before.
 fn well_known(issuer: &str) -> Vec<String> {
     let issuer = issuer.trim_end_matches('/');
-    let after_scheme = issuer.find("://").map_or(0, |at| at + 3);
+    let after_scheme = issuer.find("://").map_or(0, |at| at + "://".len());
     let host_end = issuer[after_scheme..].find('/').map_or(issuer.len(), |at| after_scheme + at);
     let (host, path) = issuer.split_at(host_end);
     vec![

@@ -118,7 +118,7 @@ pub(super) fn read_remote_jwks(
         cache_duration,
         failed_refetch_duration,
     } = remote;
-    // The CRDs set this default, so it says nothing about what the operator wants.
+    // The CRDs fill in `300s` by default, so that value does not count as set and gets no warning.
     let cache_duration = &cache_duration.clone().filter(|Untyped(duration)| duration != "300s");
     let unsupported = [
         ("backendRef", backend_ref),
@@ -158,6 +158,7 @@ fn read_claim(ClaimToHeader { header, claim, claim_path }: &ClaimToHeader) -> Op
     Some(ClaimHeader { header, claim: dotted.or_else(|| claim_path.clone())? })
 }
 
+/// Where a token is looked for by default: first the `Authorization` header, then the query.
 pub(super) fn default_sources() -> Vec<KeySource> {
     let bearer = KeySource::Header { name: header::AUTHORIZATION, prefix: BEARER.into() };
     vec![bearer, KeySource::Query(TOKEN_PARAMETER.to_owned())]

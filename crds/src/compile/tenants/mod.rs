@@ -14,6 +14,8 @@
 //! | BackendSecurityPolicy | cannot use the node's cloud identity | `aws`, `google` |
 //!
 //! [`CompileSettings::platform_namespaces`]: super::CompileSettings::platform_namespaces
+//!
+//! A tenant is a Kubernetes namespace that is not one of the platform's namespaces, if any of those are set.
 
 pub(super) mod routes;
 pub(super) mod shared;
@@ -40,6 +42,7 @@ pub(super) fn table(
     issuers: &[Arc<Issuer>],
 ) -> TenantTable {
     let mut table = TenantTable { with_consumers, ..TenantTable::default() };
+    // The tenants' resources that can define token issuers.
     let mut policies = HashSet::new();
     for loaded in index.all().filter(|loaded| index.is_tenant(loaded)) {
         if ["SecurityPolicy", "MCPRoute"].contains(&loaded.kind) {
@@ -55,6 +58,7 @@ pub(super) fn table(
         policy.is_some_and(|policy| policies.contains(policy))
     };
     table.issuers = issuers.iter().map(|issuer| &issuer.name).filter(is_tenant).cloned().collect();
+    // For each listener, the tenants whose routes it allows. Their Consumers may use that listener.
     let admitted = |entry: &CompiledListener| {
         table.with_consumers.iter().filter(|tenant| entry.allowed.contains(index, tenant)).cloned().collect()
     };

@@ -15,6 +15,7 @@ use crate::snapshot::{
 
 /// One match of one route rule.
 struct Claim<'a> {
+    /// The index of the match in its list of table entries.
     position: usize,
     route: &'a Loaded,
     attachments: &'a [Attachment],

@@ -165,7 +165,8 @@ impl McpClaim {
     }
 
     pub(in crate::snapshot) fn matches(&self, claims: &Value) -> bool {
-        // A name may be a URL, whose dots separate nothing.
+        // A claim's name may be a URL, whose dots do not mean nesting. If no nested claim exists, the whole name is
+        // tried.
         let nested = self.path.iter().fold(claims, |value, name| &value[name.as_str()]);
         let value = if nested.is_null() { &claims[self.path.join(".")] } else { nested };
         let is_listed = |value: &Value| {
@@ -182,6 +183,7 @@ impl McpCondition {
     }
 
     fn evaluate(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Result<bool, String> {
+        // `headers_all` has all values of each header, and `headers` only the last.
         let headers = |all: bool| -> Value {
             let named = caller.headers.keys().map(|name| {
                 let mut values = caller.headers.get_all(name).iter().filter_map(|value| value.to_str().ok());

@@ -31,6 +31,7 @@ pub struct CompiledBudget {
     pub alternative_group: Option<u32>,
     /// Whether the budget depends on the backend, and must be looked up again on failover.
     pub depends_on_backend: bool,
+    /// The conditions that a request must meet in addition to the budget's selector.
     pub(crate) conditions: Vec<Condition>,
     /// The sorted indexes of the rules that the budget applies to. If `None`, it applies to all rules.
     pub(crate) rules: Option<Arc<[usize]>>,
@@ -47,6 +48,7 @@ pub struct CompiledBudget {
     pub overrides: Arc<Overrides>,
     /// Whether this only stands for an invalid budget, and refuses the requests that it covers.
     pub(crate) is_invalid: bool,
+    /// The budget's position among all budgets.
     pub(crate) rank: Rank,
 }
 
@@ -116,7 +118,8 @@ impl CompiledBudget {
         self.budget.covers.matchers.iter().map(|matcher| &matcher.dimension).chain(&self.budget.per)
     }
 
-    /// The end user counts as part of the client's identity, not as a request attribute.
+    /// Whether the budget depends on a request's headers, address, method, path or session. The end user counts as part
+    /// of the client's identity, not as a request attribute.
     pub(super) fn uses_request_attributes(&self) -> bool {
         self.conditions.iter().any(Condition::uses_request_attributes)
             || self.dimensions().any(|dimension| {
@@ -148,6 +151,7 @@ impl CompiledBudget {
             | MissingDimension::RefuseWithoutSession => {
                 let label = attributes.label;
                 let header = attributes.header;
+                // Each missing value becomes an empty one, which puts all requests without it into the same bucket.
                 let empty = Some("");
                 let attributes = RequestAttributes {
                     organization: attributes.organization.or(empty),
@@ -186,6 +190,7 @@ impl BudgetBuilder {
         self.last_group
     }
 
+    /// Ranks the budgets by `tier`, and within it in the order in which they were added.
     pub(crate) fn build(self, tier: &Tier) -> Box<[Arc<CompiledBudget>]> {
         let ranked = (0..).zip(self.all);
         ranked
