@@ -16,6 +16,7 @@ use super::records::Record;
 const MAX_ENTRIES_PER_WRITE: usize = 1_000;
 /// Kinds that are not audited, because controllers change them constantly.
 const UNAUDITED_KINDS: [&str; 3] = ["EndpointSlice", "Endpoints", "Pod"];
+/// kubectl's copy of the whole manifest, which would repeat every change.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Returns one entry for each resource whose content changed.
@@ -44,6 +45,7 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     });
 
     let mut all: Vec<AuditEntry> = described.take(MAX_ENTRIES_PER_WRITE).collect();
+    // The iterator still has the changes that were not reached before the limit.
     if changes.len() > 0 {
         all.push(entry("changed", format!("up to {} more resources", changes.len()), String::new()));
     }
@@ -69,6 +71,7 @@ fn describe_identity(resources: &ResourceMap, Change { key, .. }: &Change) -> Op
 
 /// The action and the detail of the entry for a written resource. `None` if its content is the same.
 fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option<(&'static str, String)> {
+    // A resource that has only moved to another line of its file has not changed.
     let is_only_moved = |before: &ResourceSource| {
         let mut moved = before.clone();
         moved.line = after.line;
@@ -89,6 +92,7 @@ fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option
     match before {
         None => Some(("created", fields.join("; "))),
         Some(_) if !fields.is_empty() => Some(("changed", fields.join("; "))),
+        // The redacted versions are equal and the loaded ones are not, so the difference is in a hidden value.
         Some(before) if loaded(before) != loaded(after) => {
             Some(("changed", "a secret or the value of a variable".to_owned()))
         }

@@ -1,4 +1,7 @@
 //! Splits a change that is too large for one write. After each part, every key that is valid has all its Budgets.
+//!
+//! To that end, a large change is ordered by *stage*. Each Consumer has a stage of its own, which also has the Budgets
+//! that can first be written with it. All other resources have stage 0. A stage other than 0 is never split.
 
 use std::cmp::Reverse;
 
@@ -48,6 +51,7 @@ pub fn split(items: &[(Option<&Loaded>, usize)]) -> Vec<Vec<usize>> {
     }
 
     let mut parts: Vec<Vec<usize>> = Vec::new();
+    // Start as if a part were full, so that the first round opens one.
     let mut bytes = BATCH_BYTES;
     for together in write_order(items).chunk_by(|one, other| one.stage == other.stage && one.stage > 0) {
         if bytes >= BATCH_BYTES {
@@ -69,7 +73,7 @@ pub fn split(items: &[(Option<&Loaded>, usize)]) -> Vec<Vec<usize>> {
 struct Placed {
     /// See `tollgate_crds::stages`. The items of a stage other than 0 must be written together.
     stage: usize,
-    /// See [`layer_of`].
+    /// The dependency layer: resources are written before those that refer to them. See [`layer_of`].
     layer: usize,
     /// The index among the items.
     position: usize,

@@ -1,5 +1,8 @@
 //! Reconciles the quota state's budgets with the configured ones. Only the leader does this. After a change it looks
 //! only at the changed budgets, and it reads the quota state in chunks, because a read delays Raft.
+//!
+//! A budget that is no longer configured is first *retired*: it matches no request, but keeps its spend. It is deleted
+//! once its spend no longer matters, or when its place is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +24,7 @@ use super::{ActiveConfig, Config};
 
 /// Interval between checks whether this node has become the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// All budgets are reconciled this often, because the precomputed boundaries run out.
+/// All budgets are reconciled this often, because each stores only a limited number of future window boundaries.
 const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout for one call to the cluster.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,7 +61,9 @@ impl RecentChanges {
 /// The kinds of budgets that the cluster's data format allows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Supported {
+    /// Whether a budget may have overrides (data format 7).
     overrides: bool,
+    /// Whether capacity budgets and budgets with an idle timeout are allowed (data format 8).
     sessions: bool,
 }
 
@@ -93,6 +98,7 @@ pub async fn reconcile(config: Config, member: Arc<Member>) {
     let mut reconciler: Option<Reconciler> = None;
     loop {
         let _polls_on_timeout = tokio::time::timeout(POLL_INTERVAL, config.published.notified()).await;
+        // Revision 0 is the empty configuration before the first load.
         if config.latest().revision == 0 || !member.node.is_leader() {
             continue;
         }
@@ -124,6 +130,7 @@ impl Reconciler {
 
     /// Runs one pass: removes the obsolete budgets, then defines the new and changed ones.
     async fn update(&mut self, ActiveConfig { snapshot, view, .. }: &ActiveConfig, member: &Member) {
+        // An outdated or partly unreadable configuration may lack budgets, which would then be removed by mistake.
         if view.revision < self.min_revision || !view.unreadable.is_empty() {
             return;
         }
@@ -164,6 +171,7 @@ impl Reconciler {
         // Budgets get their IDs, by which they are listed, in the order of the files.
         desired.sort_by(|one, other| one.cmp_position(other));
 
+        // The number of obsolete budgets that must be deleted now, so that all wanted ones fit within the limit.
         let surplus = (wanted.all().len() + obsolete.len()).saturating_sub(max);
         let is_done = self.remove(&obsolete, surplus, member).await.is_some()
             && self.define(&desired, member).await.is_some();
@@ -236,9 +244,10 @@ impl Reconciler {
     }
 }
 
-/// The upcoming boundaries of each calendar that budgets use.
+/// A cache of the upcoming window boundaries for each period and time zone that budgets use.
 struct Calendars {
     now: Timestamp,
+    /// The value is `None` for an unknown time zone.
     known: BTreeMap<(Period, String), Option<Vec<Timestamp>>>,
 }
 

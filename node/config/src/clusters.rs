@@ -5,6 +5,8 @@
 //!
 //! The registry is one entry of the resource store, since data format 5. A watcher's writes are conditional on that
 //! entry's revision, so a replaced watcher cannot write. This module does no I/O.
+//!
+//! Clusters other than the config cluster are *standby* clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,6 +107,7 @@ impl Registry {
         let Applicant { node, cluster_id, cluster_name, region, pod, platform_namespaces, takes_over } =
             *applicant;
         let known = self.all().find(|(_, cluster)| cluster.id == cluster_id).map(|(number, _)| number);
+        // A node that has moved to another cluster leaves its former one.
         if self.cluster_of(node).map(|(number, _)| number) != known {
             self.clusters.values_mut().for_each(|cluster| cluster.remove_node(node));
         }
@@ -125,6 +128,7 @@ impl Registry {
             cluster.watcher = Some(node);
             cluster.epoch += 1;
         }
+        // Only the watcher may change the cluster's name and settings.
         if cluster.watcher != Some(node) {
             return;
         }
@@ -146,6 +150,7 @@ impl Registry {
             for node in &gone {
                 cluster.remove_node(*node);
             }
+            // Keep the config cluster, a cluster that has lost no node just now, and one that still has nodes.
             *number == config || gone.is_empty() || !cluster.nodes.is_empty()
         });
     }
@@ -192,7 +197,8 @@ pub fn is_local_kind(kind: &str) -> bool {
     matches!(kind, "Service" | "EndpointSlice" | "Pod" | "InferencePool")
 }
 
-/// The key under which an object of a cluster is stored.
+/// The key under which an object of a cluster is stored. A local object of cluster 2 has `@2` after its API group.
+/// Cluster 0 has no suffix.
 pub(super) fn stored_key(key: &ResourceKey, cluster: ClusterNumber) -> ResourceKey {
     let mut key = key.clone();
     if cluster > 0 && is_local_kind(&key.kind) {

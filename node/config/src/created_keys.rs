@@ -126,6 +126,7 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
     let revoked: BTreeSet<&str> = revoked_keys::hashes(resources).collect();
     let mut warnings = Vec::new();
     for loaded in request.loaded.iter_mut().filter(|loaded| loaded.kind == CONSUMER) {
+        // Warn if the manifest brings back a revoked key. Without revoked keys, the conversion to JSON is skipped.
         let json = if revoked.is_empty() { Value::Null } else { loaded.to_json().into_owned() };
         for key in json["spec"]["apiKeys"].as_array().into_iter().flatten() {
             if let Some(hash) = key["hash"].as_str()
@@ -143,6 +144,7 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
 
         let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
         let Some(stored) = stored else { continue };
+        // There is nothing to merge if the manifest is unchanged, or if the stored Consumer has no created keys.
         if stored.source() == loaded.source()
             || stored.to_json()["metadata"]["annotations"][ANNOTATION].is_null()
         {
@@ -172,6 +174,7 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
     };
 
     let count = manifest.keys.len();
+    // A created key that the manifest's own annotation lists is left to the manifest, which may have removed it.
     for name in stored.created.difference(&manifest.created.clone()) {
         let Some(key) = stored.key(name) else { continue };
         match manifest.key(name) {

@@ -45,6 +45,7 @@ pub(super) fn referenced_providers<'a>(
 
 /// Like `referenced_providers`, for stored resources. Provider copies do not count as definitions.
 fn stored_references(written: &ResourceMap) -> BTreeSet<String> {
+    // A resource counts if it is no provider copy and one of its versions can be parsed.
     let counts = |stored: &StoredResource| {
         !is_provider_copy(stored) && (stored.written.is_some() || stored.good.is_some())
     };
@@ -109,7 +110,7 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
     Some(all)
 }
 
-/// Returns the provider copies that are missing from the store or differ from this node's.
+/// Returns this node's provider resources that routes need, and whose copy in the store is missing or different.
 pub(super) fn outdated_copies(written: &ResourceMap, defaults: &ResourceMap) -> ResourceMap {
     let complete = with_defaults(written, defaults).unwrap_or_default();
     let is_new = |(key, stored): &(&ResourceKey, &std::sync::Arc<StoredResource>)| {
@@ -150,6 +151,7 @@ pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
     copies.into_iter().filter(|key| !referenced.contains(&key.name)).cloned().collect()
 }
 
+/// Whether a resource may refer to default resources. Those from Kubernetes may not.
 fn can_use_defaults(stored: &StoredResource) -> bool {
     !matches!(stored.entry.source, Source::Kubernetes(_))
 }

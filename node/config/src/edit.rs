@@ -49,6 +49,7 @@ impl ApplyRequest {
 }
 
 impl EditScope {
+    /// Whether a request with this scope may modify the resource.
     fn covers(self, stored: &StoredResource) -> bool {
         match stored.entry.source {
             Source::Api => true,
@@ -98,6 +99,8 @@ pub fn apply(
     let ApplyRequest { loaded, mut problems, at_s, scope } = request;
     let mut edits = Edits::default();
     let mut after = resources.clone();
+    // Without parsing problems, the parsed resources can be reused. Otherwise each is parsed again, which attaches its
+    // own problems to it.
     let is_clean = problems.is_empty();
 
     for item in loaded {
@@ -217,6 +220,7 @@ pub fn delete(
     for key in keys {
         after.remove(key);
     }
+    // A deletion can only make provider copies unused. No copy is added, so no defaults and no time are needed.
     edits.sync_provider_copies(resources, &mut after, &ResourceMap::new(), 0);
     Ok(edits)
 }

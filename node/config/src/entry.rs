@@ -72,6 +72,8 @@ pub struct StoredResource {
     pub revision: u64,
     pub entry: Entry,
     /// See [`crate::identities`].
+    ///
+    /// It tells a Consumer apart from earlier ones with the same name, and is 0 if there is none.
     pub(crate) identity: u64,
     /// `entry.written`, parsed. `None` if it cannot be parsed.
     pub written: Option<Arc<Loaded>>,
@@ -227,7 +229,8 @@ impl EntryCodec {
         Manifest::Encrypted(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
     }
 
-    /// The encrypted form of an entry that is stored in the clear, if its view hides anything.
+    /// Encrypts an entry that an earlier release stored in the clear. Returns `None` unless it has a secret, which is
+    /// any value that redaction changes.
     pub(crate) fn encrypt_old(&self, key: &ResourceKey, manifest: &Manifest) -> Option<Manifest> {
         let Manifest::Plain(bytes) = manifest else { return None };
         let (entry, identity) = Entry::decode(bytes).ok()?;

@@ -31,6 +31,7 @@ pub(super) const AUTH_KINDS: [&str; 2] = [CONSUMER, "SignIn"];
 /// Name of the keyless Consumer that is added when the last Consumer is deleted.
 pub(crate) const PLACEHOLDER_NAME: &str = "nobody";
 
+/// A Consumer without keys, attributed to `file`. `name` is inserted into YAML, and may be followed by more metadata.
 pub(super) fn keyless_consumer(file: &str, name: &str) -> Loaded {
     let text = format!(
         "{{apiVersion: tollgate.dev/v1alpha1, kind: {CONSUMER}, metadata: {{name: {name}}}, spec: {{}}}}"

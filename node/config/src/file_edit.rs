@@ -21,8 +21,8 @@ const MAX_EDITED_DOCUMENTS: usize = 10_000;
 pub(crate) struct Synced(ResourceMap);
 
 impl Synced {
-    /// `stored` is the store after `plan` was written. Returns `None` if the files are not all of its resources from
-    /// files.
+    /// `stored` is the store after `plan` was written. Returns `None` if the plan was incomplete, or if the stored
+    /// resources from files differ from the planned ones.
     pub(crate) fn after(plan: &Plan, stored: &ResourceMap) -> Option<Self> {
         let is_as_planned = |Difference { before, after, .. }| file_source(before) == file_source(after);
         (plan.is_complete && differences(&plan.after, stored).all(is_as_planned))
@@ -40,11 +40,14 @@ impl Synced {
         let removed: BTreeSet<ResourceKey> = parse(&edited.removed, files)?.into_keys().collect();
         let added = parse(&edited.added, files)?;
 
+        // An added document may replace a removed one or have a new name, but must not take a name from another source.
         let is_free = |key: &ResourceKey| {
             (removed.contains(key) || !self.0.contains_key(key))
                 && resources.get(key).is_none_or(|stored| stored.entry.source == Source::Files)
         };
-        // Another node with the same files may have stored the edit first.
+        // The store may have changed since it was synced. That is harmless for a Consumer, Budget or Secret whose text
+        // from files is the same. It is also harmless for an edited one, because another node with the same files may
+        // have stored the edit first.
         let is_harmless = |Difference { key, before, after }| {
             let is_edited = removed.contains(key) || added.contains_key(key);
             is_numerous(key) && (is_edited || file_source(before) == file_source(after))

@@ -87,6 +87,7 @@ pub fn read(paths: &[PathBuf]) -> Vec<File> {
             file.text = Err(FileError::IncompleteMcpRoute { other: invalid.clone() });
         }
     } else if let Some(Ok(text)) = lists.first_mut().map(|file| &mut file.text) {
+        // The shared route is appended to the first file.
         *text += &converter.finish();
     }
     files

@@ -80,7 +80,8 @@ pub struct ActiveConfig {
 }
 
 impl ActiveConfig {
-    /// Checks that the user of an authenticated client was not offboarded and, for a key, has not lapsed.
+    /// Checks that the user of an authenticated client was not offboarded. For an API key, also checks that the
+    /// identity provider has confirmed the user recently enough.
     pub fn check_user(
         &self,
         KeyRecord { consumer, key, .. }: &KeyRecord,

@@ -1,5 +1,7 @@
 //! Selects the Services, endpoints and pools that a node uses, when several Kubernetes clusters supply them. This
 //! module does no I/O.
+//!
+//! These objects are *local*: each cluster has its own copy. All other resources are *global*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +28,7 @@ impl ScopedResources {
     /// Replaces or deletes the resource with this key in the store.
     pub(super) fn set(&mut self, stored_key: &ResourceKey, stored: Option<Arc<StoredResource>>) {
         let (key, cluster) = split_key(stored_key);
+        // Remove the old version from both scopes. Only a key without a cluster's number can be global.
         if cluster == 0 {
             self.global.remove(&key);
         }
@@ -77,6 +80,7 @@ impl ScopedResources {
         }
 
         add_missing(&mut all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
+        // Each pool gets the Pods of the first cluster in which one of them is ready.
         let with_pools = all.clone();
         let pods: Vec<Item<'_>> = of_kind(&with_pools, "InferencePool")
             .filter_map(|pool| {
@@ -129,6 +133,7 @@ fn is_external(service: Item<'_>) -> bool {
 /// Whether a Pod, or any endpoint of an EndpointSlice, is ready.
 fn is_ready(item: &Item<'_>) -> bool {
     let mut endpoints = json(*item)["endpoints"].as_array().into_iter().flatten();
+    // A stored Pod has only its `Ready` condition. An endpoint is ready unless it says otherwise.
     json(*item)["status"]["conditions"][0]["status"] == "True"
         || endpoints.any(|endpoint| endpoint["conditions"]["ready"] != false)
 }

@@ -1,4 +1,7 @@
 //! Who has been offboarded, and when the identity provider last confirmed each user. Every credential is checked here.
+//!
+//! Each sign-in *confirms* its user. If the SignIn has `confirmWithin`, a user's keys *lapse* when that time has passed
+//! since their last confirmation, and work again after the next one.
 
 use std::borrow::Cow;
 
@@ -76,6 +79,7 @@ impl People {
 
     /// Checks the user of any credential.
     pub fn check_user(&self, user: &str) -> Result<(), Inactive> {
+        // The latest possible time of issue leaves only the check whether the user is offboarded now.
         self.check_issued(user, u64::MAX)
     }
 
@@ -102,6 +106,7 @@ impl People {
         is_personal: impl FnOnce() -> bool,
     ) -> Result<(), Inactive> {
         let Some(period) = sign_in.confirm_within else { return Ok(()) };
+        // No key lapses before this time.
         if now_ms / 1_000 < sign_in.confirm_from_s {
             return Ok(());
         }

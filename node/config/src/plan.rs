@@ -123,7 +123,7 @@ pub(crate) fn plan_difference(
     compare(resources, removed, DesiredState { resources: added, ..DesiredState::default() }, files)
 }
 
-/// Stores what is desired, and deletes those of `deletable` that came from files and are not.
+/// Plans to store the desired resources, and to delete those in `deletable` that came from files and are not desired.
 fn compare<'a>(
     resources: &ResourceMap,
     deletable: impl Iterator<Item = Item<'a>>,
@@ -134,6 +134,7 @@ fn compare<'a>(
     let mut plan = Plan::default();
     let mut kept = BTreeMap::<_, Vec<_>>::new();
     let mut after = resources.clone();
+    // Without problems, parsed resources are reused. Otherwise each is parsed again, to get its own problems.
     let is_clean = desired.problems.is_empty();
 
     for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
@@ -144,6 +145,7 @@ fn compare<'a>(
             continue;
         }
         if desired.retains(key, stored, files.texts) {
+            // An invalid resource is left out of this count, because `revise` accounts for it.
             plan.retained += usize::from(!current.invalid.contains(&name_of(key)));
             if key.kind == CONSUMER {
                 kept.entry(&*stored.entry.written.file).or_default().push(name_of(key));
@@ -187,6 +189,7 @@ fn compare<'a>(
     }
     plan.conflicts = desired.conflicts;
     let is_valid = rejected(&desired.problems).is_empty();
+    // Leave out the problems that the stored resources will report by themselves.
     let stored: HashSet<&Problem> = next.problems.iter().collect();
     desired.problems.retain(|problem| !stored.contains(problem));
     let is_complete = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
@@ -220,6 +223,7 @@ pub fn changes<'a>(
         differences(before, after).map(|change| change.key).chain(next.irregular.keys()).collect();
     keys.into_iter().filter_map(move |key| {
         let stored = after.get(key)?;
+        // The saved last valid version is stale once the latest version is valid.
         let stale = stored.entry.good.is_some() && !next.invalid.contains(&name_of(key));
         let existing = before.get(key);
         let changed = existing.is_none_or(|existing| !Arc::ptr_eq(existing, stored));
@@ -265,6 +269,7 @@ impl DesiredState {
         if loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
             loaded.retain(|resource| !is_unnamed(resource));
         }
+        // A file that had Consumers and is now empty may be half written, so it counts as unreadable.
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
         if is_empty
             && resources.iter().any(|(key, stored)| AUTH_KINDS.contains(&&*key.kind) && is_from_file(stored))
@@ -299,6 +304,7 @@ impl DesiredState {
             })
         };
         let has_loaded = |file: &FileText| from_files().any(|(_, stored)| is_from(stored, file));
+        // A path that cannot be read and has never loaded may be a mistyped name of a file that has.
         let unknown_path = files.texts.iter().find(|file| file.text.is_err() && !has_loaded(file));
         let is_partly_parsed =
             |file: &FileText| file.text.is_ok() && self.unreadable_files.contains(&file.name);
@@ -310,6 +316,7 @@ impl DesiredState {
             return;
         }
 
+        // Find the files that stored resources came from, and that are neither given now nor deleted from a directory.
         let missing = from_files().filter(|(key, _)| !self.resources.contains_key(*key));
         let mut former_files: BTreeSet<&str> =
             missing.map(|(_, stored)| &*stored.entry.written.file).collect();
@@ -385,6 +392,7 @@ impl DesiredState {
             stored.entry.source != Source::Files && !is_provider_copy(stored) && is_relevant
         });
         let others = others.filter_map(|(key, stored)| Some((key, stored.written.as_ref()?.json())));
+        // Only AIGatewayRoutes and AIServiceBackends refer to providers or define them.
         let own = self.resources.iter().filter(|(key, _)| key.kind.starts_with("AI"));
         let referenced =
             referenced_providers(others.chain(own.map(|(key, resource)| (key, resource.json()))));
@@ -402,8 +410,8 @@ impl DesiredState {
         referenced
     }
 
-    /// Warns if a file lacks more Consumers than its mistakes can explain: somebody believes that they have removed a
-    /// key.
+    /// Warns if more Consumers are missing from a file than it has problems. Some were then removed on purpose, but
+    /// their keys still work. `kept` has the names of the missing Consumers by file.
     fn report_kept(&mut self, kept: BTreeMap<&str, Vec<String>>, texts: &[FileText]) {
         for (file, names) in kept {
             let is_in_file = |problem: &&Problem| problem.location.as_ref().is_some_and(|at| at.file == file);

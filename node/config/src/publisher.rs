@@ -94,6 +94,7 @@ impl Publisher {
         }
 
         self.store.persist();
+        // Add the default resources or, if nothing stored defines routing, the generated ones. `None` adds nothing.
         let resources = if self.generated.is_empty() || defines_routing(&view) {
             with_defaults(&view.resources, &self.store.defaults)
         } else {
@@ -109,6 +110,8 @@ impl Publisher {
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
         self.revoke(&mut revision.snapshot.consumers, &view, &revocations);
         let has_deferred_budget = revision.has_deferred_budget;
+        // With unchanged inputs, this compilation only retried a deferred budget. If that is still deferred, there is
+        // nothing new to publish.
         if !(is_published && has_deferred_budget) {
             self.publish(revision, &serving, file_status);
             self.published = Some(Published { view, file_status: file_status.clone(), revocations });
@@ -138,6 +141,7 @@ impl Publisher {
     /// Makes a compiled revision the active configuration, and reports it in logs and metrics.
     fn publish(&mut self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
         let Revision { mut snapshot, problems: found, fallbacks, .. } = revision;
+        // An entry that cannot be decoded may be the only Consumer, so it keeps authentication enabled.
         let is_consumer =
             |problem: &Problem| AUTH_KINDS.iter().any(|kind| problem.resource.starts_with(kind));
         if view.unreadable.iter().any(is_consumer) {
@@ -179,6 +183,7 @@ impl Publisher {
         if changed.iter().filter_map(|name| budgets.get(name)).any(|budget| counts_tokens(budget)) {
             bound::load_tokenizers();
         }
+        // The first revision has no predecessor, so only the quota state shows which budgets were removed.
         if previous.revision == 0 {
             changed.extend(
                 self.store.budgets_in_quota_state().into_iter().filter(|name| budgets.get(name).is_none()),

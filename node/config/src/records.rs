@@ -34,6 +34,7 @@ impl Record {
         }
     }
 
+    /// The kind of fact that is stored under this key, if any.
     pub(crate) fn of(key: &ResourceKey) -> Option<Self> {
         let all = [Self::DeletedKey, Self::Offboarded, Self::Confirmed];
         all.into_iter().find(|kind| {
@@ -41,6 +42,7 @@ impl Record {
         })
     }
 
+    /// The key of a subject's record. A subject is a user or an API key's hash, and is hashed to get a valid name.
     pub fn key(self, subject: &str) -> ResourceKey {
         let digest = ring::digest::digest(&ring::digest::SHA256, subject.as_bytes());
         let name = format!("{}{}", self.prefix(), hex::encode(&digest.as_ref()[..16]));

@@ -230,6 +230,7 @@ impl FileSource {
     /// Reads the files once they stop changing. They may be half written even at startup.
     fn read_stable(&self) -> Vec<FileText> {
         let mut debouncer = Debouncer::default();
+        // There are no fingerprints while a file has been modified very recently.
         while self.fingerprints().is_none() {
             match debouncer.poll(&[], self.read()) {
                 PollResult::Pending => std::thread::sleep(DEBOUNCE_INTERVAL),
@@ -311,10 +312,12 @@ impl FileSource {
             edit.unwrap_or_else(|| plan(&view.resources, &input))
         });
 
-        // Every node that runs stdio servers needs their file. That alone must not delete another node's manifests.
+        // Limit the deletions in two cases. First, every node that runs stdio servers needs their `mcpServers` file. A
+        // node that has only such files may delete only the resources that came from them.
         let is_server_list =
             |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
-        // An empty directory from which nothing was loaded may be a mistyped one, which container runtimes create.
+        // Second, a node deletes nothing if it has never had files, or if its directory is empty and no stored resource
+        // came from it. That directory may be a mistyped one, which container runtimes create.
         let is_wrong_directory = self.loaded.is_empty()
             && !view
                 .resources

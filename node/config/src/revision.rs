@@ -63,12 +63,13 @@ pub struct Revision {
 #[derive(Clone, Default)]
 pub(crate) struct Baseline {
     resources: ResourceMap,
-    /// The resources that have problems of their own, or a last valid version.
+    /// The resources that have problems of their own or a saved last valid version. Only these need attention in
+    /// `revise`.
     irregular: ResourceMap,
     attempt: Attempt,
 }
 
-/// One choice of versions, compiled.
+/// A compilation with one version chosen for each resource: the latest or the last valid one.
 #[derive(Clone, Default)]
 struct Attempt {
     compilation: Compilation,
@@ -86,6 +87,8 @@ struct SelectedVersion<'h> {
 /// Compiles the next revision.
 pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision {
     let Baseline { irregular, mut attempt, .. } = context.baseline.update(resources, context);
+    // Start with the resources that are invalid on their own. `selected` collects those that have a version to fall
+    // back to.
     let mut problems = Vec::new();
     let mut invalid = BTreeSet::new();
     let mut fallbacks = 0;
@@ -103,10 +106,12 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
         }
     }
 
-    // Resources that conflict with others fall back too: first tenants' takeovers, then one dependency layer at a time.
+    // Resources that conflict with others fall back too. First come the takeovers, which are tenants' edits that take
+    // something from another namespace. The rest follows one dependency layer at a time.
     let mut found = attempt.problems();
     let mut references = attempt.compilation.snapshot().references;
     let takeovers = takeovers(&attempt, &selected, &found, context);
+    // Switches the named resources to their last valid versions, compiles again, and updates `found`.
     let mut swap = |names: &BTreeSet<String>, found: &mut Vec<Problem>| {
         let swaps = fall_back(&mut selected, names);
         if !swaps.is_empty() {
@@ -126,6 +131,7 @@ pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision 
         invalid.extend(of_layer);
     }
 
+    // Leave out the budgets that still conflict with the quota state.
     let has_deferred_budget = !attempt.conflicts.is_empty();
     if has_deferred_budget {
         let omitted = rejected(attempt.conflicts.values()).into_iter();
@@ -225,6 +231,7 @@ fn takeovers(
     if conflicts.is_empty() {
         return Vec::new();
     }
+    // Compile without these edits. A conflict that then disappears was caused by its edit.
     let undone = fall_back(
         &mut selected.to_vec(),
         &conflicts.iter().map(|(edit, _)| display_name(&edit.version)).collect(),
@@ -240,6 +247,7 @@ fn takeovers(
 /// Whether a resource of another namespace was rejected because of a conflict with `owner`, which the problem then
 /// names.
 fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
+    // A resource is written `Kind namespace/name`. The winner appears as `namespace/name` in the problem's text.
     let (kind, name) = problem.resource.split_once(' ').unwrap_or_default();
     let is_owner = |word: &str| word.split('/').take(2).eq([&*owner.name.namespace, &*owner.name.name]);
     problem.severity == Severity::Rejected
@@ -248,7 +256,8 @@ fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
         && problem.expected.split([' ', ')']).any(is_owner)
 }
 
-/// Number of dependency layers. Referenced resources fall back first, because that may make their dependents valid.
+/// Number of dependency layers; see [`layer_of`]. Referenced resources fall back first, because that may make their
+/// dependents valid.
 const LAYERS: usize = 5;
 
 fn layer_of_resource(resource: &str) -> usize {

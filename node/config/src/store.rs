@@ -1,4 +1,7 @@
 //! Access to the cluster's resource store. Reads use this node's replica, and writes go through the leader.
+//!
+//! The *registry* is a special entry that lists the Kubernetes clusters and the node that watches each; see
+//! [`crate::clusters`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -132,6 +135,7 @@ impl Store {
         let registry_key = Registry::key();
         let (registry, changes): (Vec<_>, Vec<_>) =
             entries.changes_since(&cache.entries).partition(|(key, _)| **key == registry_key);
+        // A changed entry is decoded again, so its earlier problem no longer applies.
         if !cache.unreadable.is_empty() {
             for (key, _) in registry.iter().chain(&changes) {
                 let name = name_of(key);
@@ -273,6 +277,7 @@ impl Store {
         };
         let before = self.view().scoped.of_cluster(cluster);
         let mut edits = self.edits(&before, &view.settings, changes, cluster);
+        // Rewriting the unchanged registry makes the whole write conditional on its revision.
         edits.push(view.registry_edit(&view.registry));
         let proposal = self.audited(edits, || super::audit::entries(&before, changes, &author));
         self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
@@ -302,6 +307,7 @@ impl Store {
                 continue;
             }
             let entries = self.member.node.replica().with_state(|state| state.resources().clone());
+            // The changes since an empty store are all entries.
             let none = Resources::default();
             let stored = entries.changes_since(&none).filter(|(key, _)| !is_numerous(key));
             let edits = stored.filter_map(|(key, resource)| {
@@ -332,6 +338,7 @@ impl Store {
         self.member.node.replica().with_state(supports)
     }
 
+    /// Builds the proposal for changes that belong to no particular Kubernetes cluster, which is written as cluster 0.
     fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
         let view = self.view();
         let edits = self.edits(&view.resources, &view.settings, changes, 0);
@@ -411,6 +418,7 @@ impl StoreView {
         Self { resources, ..self.clone() }
     }
 
+    /// Decodes the registry's entry, and derives the settings from it and from this node's `own`.
     fn set_registry(&mut self, entry: Option<Arc<Resource>>, own: &CompileSettings) {
         self.registry = Registry::default();
         self.registry_entry = None;
@@ -431,7 +439,8 @@ impl StoreView {
         }
     }
 
-    /// Writes `registry` unless the entry has changed. The entry keeps its revision if it is equal.
+    /// The edit that writes `registry`, on condition that the stored entry is still that of this view. Writing equal
+    /// content keeps the entry's revision.
     fn registry_edit(&self, registry: &Registry) -> Edit {
         let bytes = serde_json::to_vec(registry).expect("the registry is plain JSON");
         let expects =

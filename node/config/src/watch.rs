@@ -48,6 +48,7 @@ fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Rece
     loop {
         // Watch before reading, so that a change after the read produces an event.
         directories.watch(&source.paths);
+        // Discard the pending events, because the following read covers them.
         while changes.try_recv().is_ok() {}
         let fingerprints = source.fingerprints();
         // Skip the read if the event was for an unrelated file. Logs may change constantly, and manifests may be large.

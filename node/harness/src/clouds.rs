@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::stub::{StubRequest, StubServer, chat};
 
-/// The client id and secret that the OpenID provider accepts.
+/// The client id and secret that the OpenID provider accepts. The secret is `s&cret`, in URL encoding.
 const CLIENT: &str = "gateway:s%26cret";
 
 /// The running mock services.

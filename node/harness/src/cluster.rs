@@ -104,6 +104,7 @@ impl Cluster {
         }
     }
 
+    /// Adds `count` nodes and waits for the voters: the target number, or only one if there are too few nodes for that.
     async fn grow(&mut self, count: usize) {
         for _ in 0..count {
             self.add().await;

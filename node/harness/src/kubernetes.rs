@@ -287,6 +287,7 @@ impl Kubernetes {
 
     /// Deletes an object directly in etcd, bypassing the API server, and compacts etcd's history.
     pub async fn delete_and_compact(&self, path: &str) {
+        // List all keys, to find the one that ends in `path`.
         let all = json!({"key": BASE64.encode("/"), "range_end": BASE64.encode("0"), "keys_only": true});
         let all = self.etcd_request("range", &all).await;
         let has_path = |key: &&str| BASE64.decode(key).unwrap().ends_with(path.as_bytes());
@@ -302,6 +303,7 @@ impl Kubernetes {
         self.etcd_request("put", &json!({"key": key, "value": value})).await;
     }
 
+    /// Calls etcd's JSON API, in which keys are Base64. The range from `/` to `0` covers all of the API server's keys.
     async fn etcd_request(&self, operation: &str, body: &Value) -> Value {
         let request = TestRequest::post(&format!("/v3/kv/{operation}"), body.to_string());
         self.etcd.send(&request).await.expect(200).json()

@@ -1,4 +1,4 @@
-//! The harness for end-to-end tests: the gateway and the provider mock provider as child processes, a low-level HTTP
+//! The harness for end-to-end tests: the gateway and the mock provider as child processes, a low-level HTTP
 //! client, and manifest builders.
 //!
 //! ```text

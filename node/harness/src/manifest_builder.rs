@@ -105,7 +105,8 @@ spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, n
         self
     }
 
-    /// Adds the HTTPRoute through which `ledger.py` sends its markers. The mock provider does not count that path.
+    /// Adds the HTTPRoute through which `ledger.py` sends a marker request, which it then waits for in the ledger. The
+    /// mock provider does not count that path.
     pub fn ledger_marker(mut self, backend: &str) -> Self {
         write!(
             self.resources,

@@ -142,6 +142,7 @@ impl Script {
                 response.header(header::CONTENT_ENCODING, "gzip")
             }
         };
+        // Run the steps up to the first data before returning, so that they also delay the headers.
         let (first, rest) = stream::iter(self.steps).filter_map(Step::run).boxed().into_future().await;
         let frames = stream::iter(first).chain(rest).map(|data| Ok(Frame::data(data)));
         let success = [(HeaderName::from_static("grpc-status"), HeaderValue::from(0))];

@@ -1,4 +1,4 @@
-//! The provider mock provider as a child process, with access to its stats and recorded requests.
+//! The mock provider as a child process, with access to its stats and recorded requests.
 
 use serde_json::Value;
 

@@ -26,6 +26,7 @@ impl Packages {
     /// Installs packages given as `name@version`. An error is a reason to skip the test.
     pub fn prepare(packages: &[&str]) -> Result<Self, String> {
         let mut key = packages.join(" ");
+        // With `@latest`, the cache key includes `newest()`, so that a new value installs the packages again.
         key.extend(newest().filter(|_| key.contains("@latest")));
         let directory = ensure_installed(&cache_path("test-packages", "npm", &key)?, |directory| {
             let mut install = Command::new("npm");

@@ -145,6 +145,7 @@ impl Process {
         status
     }
 
+    /// Waits until both reader threads have ended, which drops their references to `lines`.
     async fn drained(&self) {
         until("the process's output to end", async || (Arc::strong_count(&self.lines) == 1).then_some(()))
             .await;
@@ -164,6 +165,7 @@ impl Drop for Process {
     }
 }
 
+/// The command for `binary`. It runs under `prlimit` if `variables` has [`MAX_OPEN_FILES`].
 fn command(binary: &Path, variables: &[(&str, &str)]) -> Command {
     let Some((_, max)) = variables.iter().find(|(name, _)| *name == MAX_OPEN_FILES) else {
         return Command::new(binary);

@@ -53,6 +53,7 @@ impl Venv {
         let file = scripts().join("requirements").join(format!("{name}.txt"));
         let mut requirements =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+        // Without pinned versions, the cache key includes `newest()`, so that a new value installs them again.
         requirements.extend(newest().filter(|_| !requirements.contains("==")));
         let uv = ensure_installed(&cache_path(VENVS, "uv", UV)?, |directory| {
             run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;

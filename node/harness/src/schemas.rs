@@ -1,4 +1,4 @@
-//! Starts a gateway that has one backend for each API schema. One provider mock provider serves all the backends.
+//! Starts a gateway that has one backend for each API schema. One mock provider serves all the backends.
 
 use super::google::TokenEndpoint;
 use super::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};

@@ -49,6 +49,7 @@ impl<'a> CredentialFinder<'a> {
     pub fn header(&self, name: &HeaderName, prefix: &str) -> Option<&'a str> {
         let text = self.headers.get(name)?.to_str().ok()?.trim();
         let has_prefix = text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+        // A value without the prefix is accepted as it is.
         let rest = if has_prefix { text[prefix.len()..].trim() } else { text };
         (!rest.is_empty()).then_some(rest)
     }

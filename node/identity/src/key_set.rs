@@ -76,6 +76,7 @@ impl KeySet {
         text: &[u8],
         signature: &[u8],
     ) -> Result<(), TokenError> {
+        // A token without a key ID may use any key, and a key without an ID may serve any token.
         let matches_id = |key: &&Key| id.is_none() || key.id.is_none() || key.id.as_deref() == id;
         let mut error = TokenError::UnknownKey;
         for key in self.keys.iter().filter(matches_id) {

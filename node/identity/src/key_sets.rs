@@ -187,6 +187,7 @@ impl Slot {
 }
 
 impl State {
+    /// Whether to fetch now: the cached set is not good enough, and the last attempt was long enough ago.
     fn is_due(&self, freshness: Freshness) -> bool {
         let within = |moment: Option<Instant>, span: Duration| moment.is_some_and(|at| at.elapsed() < span);
         let is_fresh = within(self.fetched_at, CACHE_TTL) && freshness == Freshness::Cached;

@@ -44,6 +44,7 @@ pub fn consumer(
     }
 
     let consumers = &snapshot.consumers;
+    // A Consumer that names this person's token subject takes precedence, unless a tenant has defined it.
     if let Some(bound) = consumers.by_subject(&sign_in.issuer, &person.subject)
         && !bound.is_tenant
     {
@@ -76,6 +77,7 @@ pub fn consumer(
 /// The name of a user's Consumer, such as `alice-at-example.com`. Different users get different names.
 pub fn consumer_name(user: &str) -> String {
     let name = user.replacen('@', "-at-", 1);
+    // The readable name is used only if the place of the `@` can be told from it. Otherwise a hash makes it unique.
     let is_unambiguous =
         user.contains('@') && name.matches("-at").count() == 1 && name.matches("at-").count() == 1;
     if is_unambiguous && name.split('.').all(is_label) { name } else { with_hash(&name, user) }
@@ -96,6 +98,7 @@ pub fn label(team: &str) -> String {
     if is_label(team) && !is_personal(team) {
         return team.to_owned();
     }
+    // Dropping the word `at` keeps the label from looking like the name of a person's Consumer.
     with_hash(team, team).split('-').filter(|word| !["", "at"].contains(word)).collect::<Vec<_>>().join("-")
 }
 

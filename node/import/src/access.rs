@@ -79,9 +79,13 @@ impl Models {
 
         let families =
             BARE_NAMES.iter().filter(|(provider, _)| *provider == prefix).flat_map(|(_, families)| *families);
+        // Intersect `rest` with each of the provider's model families: the narrower pattern wins, if one covers the
+        // other.
         let common = families.filter_map(|family| {
             if matches(rest, family) { Some(*family) } else { matches(family, rest).then_some(rest) }
         });
+        // A pattern is kept unless it would also match a name that the operator has made up. It is then replaced by the
+        // provider's own names that the configuration has.
         let narrowed = |bare: &str| {
             let (known, invented): (Vec<_>, Vec<_>) = self
                 .names()
@@ -116,7 +120,8 @@ impl Allowed {
         Self(vec!["*".to_owned()])
     }
 
-    /// A pattern is covered if another matches its text: the other's wildcards then absorb its own.
+    /// Whether this list allows everything that `pattern` matches. It does if one of its patterns matches the text of
+    /// `pattern`, as `gpt-*` matches `gpt-4*`.
     pub(super) fn covers(&self, pattern: &str) -> bool {
         self.0.iter().any(|own| matches(own, pattern))
     }

@@ -14,7 +14,7 @@ use super::restrictions::Grant;
 const MAX_ALIASES: usize = 256;
 const MAX_NAME_BYTES: usize = 256;
 
-/// Whose list of models a grant has.
+/// The owner of a list of allowed models. Each list is part of a [`Grant`], which is what one database row allows.
 #[derive(Clone, Copy)]
 pub(super) enum Holder {
     Organization,
@@ -39,7 +39,8 @@ impl Aliases {
         Self { team: valid_of_team, key: valid_of_key, is_incomplete }
     }
 
-    /// Makes the grants allow exactly the aliases that LiteLLM allows, and returns those with their models.
+    /// Edits the grants so that they allow exactly the aliases that LiteLLM allows. Returns each allowed alias with the
+    /// model that it finally stands for.
     pub(super) fn resolve(&self, grants: &mut [(Holder, Grant)]) -> BTreeMap<String, String> {
         let names: BTreeSet<&String> = self.team.keys().chain(self.key.keys()).collect();
         let is_allowed =
@@ -54,11 +55,13 @@ impl Aliases {
 
     /// Whether LiteLLM's check of a holder's `list` passes for an alias.
     fn allows(&self, holder: Holder, list: &Allowed, alias: &String) -> bool {
+        // A name that is one of the team's aliases passes without being in the list.
         let is_allowed = |name: &String| list.covers(name) || self.team.contains_key(name);
         let after_team = self.by_team(alias);
         let target = self.by_key(self.by_team(alias));
         match holder {
             Holder::Member => list.covers(self.by_key(alias)),
+            // If the key's aliases change the name, the resulting model is checked instead of the alias.
             Holder::Other if target != after_team => is_allowed(target),
             Holder::Other | Holder::Organization => is_allowed(alias),
         }

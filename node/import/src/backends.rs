@@ -1,5 +1,7 @@
 //! Converts the connection parameters of a deployment into an AIServiceBackend. Deployments with the same address and
 //! credentials share one.
+//!
+//! A *template* is a string that may refer to environment variables; see `variables`.
 
 use http::Uri;
 use serde_json::{Value, json};
@@ -93,6 +95,7 @@ impl Backends {
     /// Returns the name of the backend for a deployment.
     pub(super) fn add(&mut self, import: &mut Import<'_>, connection: Connection, wanted: Use<'_>) -> String {
         let Use { provider, model, price, has_limits } = wanted;
+        // A backend has one price per model, so overlapping model names with different prices need separate backends.
         let conflicts = |(other, other_price): &(String, Option<Value>)| {
             *other_price != price && (matches(other, model) || matches(model, other))
         };
@@ -141,6 +144,7 @@ pub(super) fn write_connection(
     if let Some(mut policy) = policy {
         policy["targetRefs"] =
             json!([{"group": "aigateway.envoyproxy.io", "kind": "AIServiceBackend", "name": name}]);
+        // The policy has an empty reference to its Secret, whose name is known only now.
         let credentials =
             ["/awsCredentials/credentialsFile/secretRef", "/gcpCredentials/credentialsFile/secretRef"];
         for pointer in credentials.into_iter().chain(["/azureCredentials/clientSecretRef"]) {
@@ -199,6 +203,8 @@ pub(super) fn base_url(
         Some(url) if own.is_none() || provider.api == Api::Local => url,
         Some(_) | None => UNSET_URL,
     };
+    // The URL is the first of: the deployment's own, the provider's default (which its variables override), a variable
+    // that is set, and the provider's first variable even though it is unset.
     let implied = || provider.default_url.map(|default| variables.first_or(names, default));
     let url = own.or_else(implied).or_else(|| variables.first_set(names));
     let url =
@@ -222,6 +228,7 @@ pub(super) fn api_key(import: &mut Import<'_>, provider: &Provider, params: &mut
 /// Parses the current value of a URL's template.
 pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, DeploymentError> {
     let uri = import.variables.evaluate(template).and_then(|url| url.trim().parse::<Uri>().ok());
+    // The authority must be a host with an optional valid port, and no user name.
     let is_plain = |uri: &Uri| {
         let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-._[]:".contains(letter);
         let has_port = |text: &str| Some(text) == uri.host() || uri.port_u16().is_some_and(|port| port > 0);
@@ -263,7 +270,8 @@ pub(super) fn address(
     let path = uri.path().trim_end_matches('/');
     let path = ENDPOINTS.iter().find_map(|endpoint| path.strip_suffix(endpoint)).unwrap_or(path);
     let path = if path.ends_with(suffix) { path.to_owned() } else { format!("{path}{suffix}") };
-    // LiteLLM appends the endpoint to the URL as it is, but a backend's prefix defaults to /v1.
+    // LiteLLM appends the endpoint to the URL as it is, but a backend's prefix defaults to /v1. A URL without a path
+    // therefore needs an explicit prefix, unless it is only the placeholder for an unset variable.
     let is_certain = !base.contains(UNSET_URL);
     let root = if schema == "GCPVertexAI" { "/v1beta" } else { "/" };
     let prefix = if path.is_empty() && is_certain { Some(root) } else { None };

@@ -46,6 +46,7 @@ pub(super) fn azure(
     } else {
         json!({"url": with_path(import, &base, &uri, ""), "schema": {"name": "AzureOpenAI", "version": version}})
     };
+    // Microsoft Entra credentials are used only if there is no API key and all three are given.
     let names = ["tenant_id", "client_id", "client_secret"];
     if params.peek("api_key").is_some() || names.iter().any(|name| params.peek(name).is_none()) {
         spec["apiKey"] = api_key(import, provider, params).into();
@@ -107,6 +108,7 @@ pub(super) fn bedrock(
     }
     let variables = import.variables;
 
+    // The region is the fourth field of an ARN: `arn:aws:bedrock:REGION:…`.
     let in_arn = model.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(2)).map(str::to_owned);
     let region =
         params.template("aws_region_name").or(in_name).or(in_arn).filter(|region| !region.is_empty());
@@ -197,6 +199,7 @@ pub(super) fn vertex(
         return Err(DeploymentError::UnsupportedVertexModel);
     }
     let variables = import.variables;
+    // Each setting has two spellings as a parameter, and two as an environment variable.
     let mut param = |name: &str| {
         let upper = name.to_ascii_uppercase();
         let own = params

@@ -22,7 +22,7 @@ pub(super) type Row = Map<String, Value>;
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) rows: BTreeMap<String, Row>,
-    /// A unique name for each row, for Consumers and the ledger.
+    /// A unique, readable name for each row by its ID, for Consumers and the ledger.
     labels: BTreeMap<String, String>,
 }
 
@@ -104,6 +104,8 @@ impl Database {
 }
 
 impl Table {
+    /// Parses a table. The values of `id_columns` form a row's ID. `alias_column` has its readable name, and is empty
+    /// for a table without one.
     fn parse(rows: Value, id_columns: &[&str], alias_column: &str) -> Result<Self, TableError> {
         // `json_agg` returns null for an empty table.
         let rows: Option<Vec<Row>> = serde_json::from_value(rows).map_err(|_| TableError::NotRows)?;
@@ -177,6 +179,7 @@ fn without_empty_columns(mut row: Row) -> Row {
         hoisted.extend(IN_METADATA.iter().filter_map(|name| metadata.remove_entry(*name)));
         metadata.retain(|_, value| !empty.contains(value));
     }
+    // A user whom SCIM has deactivated counts as blocked.
     if hoisted.remove("scim_active").is_some_and(|active| active == false) {
         row.insert("blocked".to_owned(), true.into());
     }

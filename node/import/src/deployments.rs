@@ -23,6 +23,7 @@ pub(super) struct Deployment {
     /// The `backendRef`, without weight and priority.
     pub(super) reference: Value,
     pub(super) shares: Shares,
+    /// LiteLLM's priority. Deployments with a lower order are tried first.
     pub(super) order: Option<f64>,
     pub(super) timeout_s: Option<f64>,
     pub(super) stream_timeout_s: Option<f64>,
@@ -32,7 +33,7 @@ pub(super) struct Deployment {
     pub(super) is_limited: bool,
 }
 
-/// The settings from which a deployment's share of the traffic may be derived.
+/// The settings from which a deployment's load balancing weight may be derived.
 #[derive(Clone, Copy)]
 pub(super) struct Shares {
     pub(super) weight: Option<f64>,
@@ -152,6 +153,7 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
             || is_set(&provider.url_variables)
     };
     let prefixed = PROVIDERS.iter().filter(is_wanted).map(|provider| format!("{}/*", provider.name()));
+    // Each pair is the name that clients request and the model that it stands for.
     let mut pairs: Vec<(String, String)> = prefixed.map(|name| (name.clone(), name)).collect();
     if entry.peek("model_name").is_some_and(|name| name == "*") {
         let bare = [("claude-*", "anthropic/claude-*"), ("gemini-*", "gemini/gemini-*"), ("*", "openai/*")];
@@ -161,6 +163,7 @@ fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Field
         let mut entry = entry.clone();
         let mut params = params.clone();
         params["model"] = model.into();
+        // Removing a field and then setting its default replaces it.
         for (field, value) in [("model_name", name.into()), ("litellm_params", params)] {
             entry.take(field);
             entry.set_default(field, &value);
@@ -300,6 +303,7 @@ fn find_provider(
         Some(_) | None => written.to_owned(),
     };
     let named = |name| providers::named(name).ok_or(DeploymentError::UnknownProvider);
+    // The first value is the provider that the name implies, if known. The second is the name split at its prefix.
     match (providers::split(&model), model.split_once('/')) {
         // A key for a Gemini model without a prefix can only be one of the Gemini API.
         (Some((provider, name)), None) if provider.api == Api::Vertex && params.peek("api_key").is_some() => {

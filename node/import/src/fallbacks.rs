@@ -72,6 +72,7 @@ impl Fallbacks {
     pub(super) fn chain(&self, model: &str) -> Vec<String> {
         let mut chain = vec![model.to_owned()];
         self.extend(&mut chain, model, MAX_DEPTH);
+        // The model itself was in the chain only to stop cycles.
         chain.split_off(1)
     }
 
@@ -87,7 +88,8 @@ impl Fallbacks {
         }
     }
 
-    /// An exact name wins, then a name that differs by the provider's prefix, then a pattern, then `*`.
+    /// The list of fallbacks that applies to a model. An exact name wins, then a name that differs by the provider's
+    /// prefix, then a pattern, then `*`.
     pub(super) fn direct(&self, model: &str) -> &[String] {
         let bare = |name| providers::split(name).map_or(name, |(_, bare)| bare);
         let rank = |name| match name {
@@ -101,6 +103,7 @@ impl Fallbacks {
     }
 }
 
+/// Reports a fallback that has more than a model name.
 fn report_parameters(target: &Value, path: &str, report: &mut Report) {
     let is_plain = target.as_object().map_or(scalar(target).is_some(), |fields| fields.keys().eq(["model"]));
     if !is_plain {

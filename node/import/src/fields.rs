@@ -67,6 +67,7 @@ impl<'a> Fields<'a> {
         let variables = self.variables;
         self.take_if(name, |value| {
             let number: f64 = variables.evaluate(&scalar(value)?)?.trim().replace('_', "").parse().ok()?;
+            // `abs` turns -0 into 0.
             (number.is_finite() && number >= 0.0).then_some(number.abs())
         })
     }

@@ -14,6 +14,7 @@ const RESPONSE_MODES: [&str; 2] = ["post_call", "post_mcp_call"];
 /// By LiteLLM's name, the label of the Consumers that a Guardrail covers. `None` if it covers all.
 pub(super) type Labels = BTreeMap<String, Option<String>>;
 
+/// Writes a Guardrail for each entry that Tollgate can run, and reports the others.
 pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
     for mut entry in config.children("guardrails", &mut import.report) {
         let own_name = entry.text("guardrail_name").unwrap_or_default();
@@ -58,6 +59,7 @@ fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option
     if modes != ["logging_only"] {
         return enforcing_rules(import, name, params, &modes);
     }
+    // A guardrail that only logs checks requests and responses, and changes neither.
     let both = ["pre_call".to_owned(), "post_call".to_owned()];
     let mut rules = enforcing_rules(import, name, params, &both)?;
     for rule in &mut rules {
@@ -99,6 +101,7 @@ fn enforcing_rules(
         }
         _ => return None,
     };
+    // The timeout is limited to between 1 ms and 60 s.
     rule["service"]["timeout"] =
         timeout.map(|seconds| format!("{:.0}ms", (seconds * 1e3).clamp(1.0, 6e4))).into();
     Some(if kind == "presidio" { presidio_rules(rule, params) } else { vec![rule] })
@@ -163,6 +166,7 @@ fn generic(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Opti
 /// One rule for the entities that are masked, and one for those that are blocked.
 fn presidio_rules(mut rule: Value, params: &mut Fields<'_>) -> Vec<Value> {
     let scope = params.text("presidio_filter_scope");
+    // Unless the mode covers only responses, the filter scope decides. A null `applyTo` means requests.
     if rule["applyTo"] != "Responses" {
         rule["applyTo"] = match scope.as_deref() {
             Some("input") => Value::Null,
@@ -179,6 +183,7 @@ fn presidio_rules(mut rule: Value, params: &mut Fields<'_>) -> Vec<Value> {
     let read =
         |all: &Value| all.as_object().filter(|all| !all.is_empty() && all.values().all(is_known)).cloned();
     let Some(entities) = params.take_if("pii_entities_config", read) else { return vec![masking(rule)] };
+    // `own` is LiteLLM's name of an action, and `action` is Tollgate's.
     let of_action = |(own, action): (&str, &str)| {
         let names: Vec<_> =
             entities.iter().filter(|(_, wanted)| *wanted == own).map(|(name, _)| name).collect();
@@ -191,6 +196,7 @@ fn presidio_rules(mut rule: Value, params: &mut Fields<'_>) -> Vec<Value> {
     [("BLOCK", "Block"), ("MASK", "Mask")].into_iter().filter_map(of_action).collect()
 }
 
+/// The URL in `field`, or else in the environment variable. `None` unless it has a value now.
 fn address(import: &Import<'_>, params: &mut Fields<'_>, field: &str, variable: &str) -> Option<String> {
     let url = params.template(field).or_else(|| import.variables.first_set(&[variable]));
     url.filter(|url| import.variables.evaluate(url).is_some())

@@ -1,6 +1,9 @@
 //! Converts virtual keys into Consumers, and the limits of keys and their owners into Budgets.
 //!
 //! A key must pass the checks of its team, user and organization too (`proxy/auth/auth_checks.py`, `common_checks`).
+//!
+//! A *virtual key* is an API key that LiteLLM has issued. Each row of the database yields Budgets for its limits and a
+//! [`Grant`] for everything else that it allows. A key's Consumer gets the intersection of all grants that apply to it.
 
 use std::collections::BTreeMap;
 
@@ -66,6 +69,7 @@ pub(super) fn write(
 }
 
 impl<'a> Converter<'_, 'a> {
+    /// Wraps a row for reading. The report names it `table[label]`.
     fn fields(&self, table: &str, label: &str, row: &Row) -> Fields<'a> {
         Fields::new(format!("{table}[{label}]"), row.clone().into(), self.import.variables)
     }
@@ -82,9 +86,11 @@ impl<'a> Converter<'_, 'a> {
                 let label = rows.label(id);
                 let mut fields = self.fields(table, &label, row);
                 let scope = Scope::new(format!("{dimension}-{label}"), &json!({dimension: label}));
+                // These columns are read from the original row elsewhere. Taking them keeps them out of the report.
                 for link in ["organization_id", "team_id", "team_member_budget_id", "model_id"] {
                     fields.take(link);
                 }
+                // By default, a user's spending limit covers only their keys without a team.
                 if table == "users" && !policy.applies_user_budget_to_teams {
                     let mut personal =
                         Scope { spent: fields.number("spend").unwrap_or(0.0), ..scope.clone() };
@@ -118,6 +124,7 @@ impl<'a> Converter<'_, 'a> {
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
         let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
         let own = row.get("budget_id").and_then(budget);
+        // `own` is the membership's budget, and `default` is the team's budget for members if it has a spending limit.
         let mut ignored = Vec::new();
         if let Some(id) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
             let is_limit =
@@ -197,7 +204,7 @@ impl<'a> Converter<'_, 'a> {
             linked = Some(Fields::new(row.path_of("budget"), budget.into(), self.import.variables));
         }
 
-        // Only true and values that are not booleans are left in a row.
+        // Parsing has removed the columns that are false, so any value of `blocked` blocks.
         let mut grant = Grant {
             is_blocked: row.take("blocked").is_some(),
             models: Allowed::all(),
@@ -261,10 +268,12 @@ impl<'a> Converter<'_, 'a> {
         Some(grants)
     }
 
+    /// Reads the aliases of a key and its team, and reports those that cannot be imported.
     fn aliases(&mut self, team: Option<&str>, key: &mut Fields<'_>) -> Aliases {
         let Database { teams, team_aliases, .. } = self.database;
         let id = team.and_then(|team| teams.rows.get(team)?.get("model_id"));
         let of_team = id.map(|id| team_aliases.get(&id.to_string()));
+        // `Some(None)` means that the team refers to aliases that are not in the export.
         if let (Some(None), Some(team)) = (of_team, team) {
             let reason =
                 "The team's model aliases need `model_tables` in the export (use the query in the manual)";

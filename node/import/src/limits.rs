@@ -35,6 +35,7 @@ impl Scope {
         Self { name: name.to_owned(), spec, spent: 0.0 }
     }
 
+    /// Narrows the scope to one model and its aliases.
     fn for_model(&self, model: &str, models: &Models) -> Self {
         let mut spec = self.spec.clone();
         spec["match"]["models"] = models.with_aliases(vec![model.to_owned()]).into();
@@ -127,6 +128,7 @@ pub(super) fn write_cost(import: &mut Import<'_>, scope: &Scope, usd: f64, entry
         };
         import.report.changed(entry.path_of("max_budget"), reason);
     }
+    // A budget that never resets gets only what is left.
     let usd = if window.is_none() { (usd - scope.spent).max(0.0) } else { usd };
     let window = window.unwrap_or_else(|| json!({"lifetime": true}));
     write(
@@ -161,6 +163,7 @@ fn window(duration: &str) -> (Value, Option<&'static str>) {
     };
     let seconds = unit_s.zip(digits.parse::<u64>().ok()).map(|(unit_s, count)| unit_s.saturating_mul(count));
 
+    // A duration of exactly one calendar unit becomes a calendar window. Thirty days count as a month.
     let period = match (seconds, &*duration) {
         (Some(1), _) => "second",
         (Some(60), _) => "minute",

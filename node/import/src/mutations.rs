@@ -70,7 +70,7 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
     json!({"headerMutation": {"set": headers}, "bodyMutation": {"set": set, "remove": remove}})
 }
 
-/// True for a template whose variable is not set.
+/// Whether a template's value is valid in a header. A template whose variable is not set passes.
 pub(super) fn is_header_value(variables: &Variables<'_>, template: &str) -> bool {
     variables
         .evaluate(template)

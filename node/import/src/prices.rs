@@ -60,7 +60,8 @@ pub(super) fn read(model: &str, params: &mut Fields<'_>, info: &mut Fields<'_>) 
     let prices = |name: &Value| built_in(name.as_str()?);
     let base = params.take_if("base_model", prices).or(info.take_if("base_model", prices));
     if is_custom {
-        // `_inherited_cache_pricing` in `router_rust/surface/registry.py`.
+        // A custom input price inherits the missing cache prices of the base model, or else of the model itself
+        // (`_inherited_cache_pricing` in `router_rust/surface/registry.py`).
         let inherited = if tokens.contains_key("input") { base.or_else(|| built_in(model)) } else { None };
         for name in CACHE_PRICES {
             if let Some(price) = inherited.as_ref().and_then(|base| base.get("perMillionTokens")?.get(name)) {
@@ -89,6 +90,7 @@ fn built_in(model: &str) -> Option<Map<String, Value>> {
         models.iter().filter_map(|entries| serde_json::from_str(entries.first()?).ok()).collect()
     });
     let name = model.rsplit('/').next()?;
+    // The entry with the most specific matching pattern wins, measured by its characters other than `*`.
     let length = |entry: &Value| {
         let patterns = entry["models"].as_array()?.iter().filter_map(Value::as_str);
         patterns.filter(|pattern| matches(pattern, name)).map(|pattern| pattern.replace('*', "").len()).max()

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Explanations for settings without an equivalent, by the start of their name.
+/// Explanations for settings without an equivalent. Each row has the report's section, the prefixes of the settings'
+/// names separated by spaces, and the explanation. The first match applies.
 #[rustfmt::skip]
 const REASONS: [(Kind, &str, &str); 13] = [
     (Kind::Unenforced, "guardrail policies policy_ banned_keywords prompt_injection",
@@ -55,7 +56,8 @@ impl Report {
     pub(super) fn add(&mut self, kind: Kind, path: impl Into<String>, reason: &str) {
         let paths = self.0.entry((kind, reason.to_owned())).or_default();
         let path = path.into();
-        // An entry that expands to several deployments is read several times.
+        // An entry that expands to several deployments is read several times in a row, so it is enough to look for a
+        // duplicate among the latest paths.
         if !paths.iter().rev().take(256).any(|known| *known == path) {
             paths.push(path);
         }

@@ -21,11 +21,13 @@ const MAX_AT_ONCE: u64 = 1_000_000;
 pub(super) struct Grant {
     pub(super) is_blocked: bool,
     pub(super) models: Allowed,
+    /// The max number of concurrent requests.
     pub(super) at_once: Option<u64>,
     /// The labels by which Guardrails select its keys.
     pub(super) labels: Vec<String>,
 }
 
+/// A key's own expiry and allowed client addresses.
 pub(super) struct KeyLimits {
     pub(super) not_after: Option<String>,
     pub(super) addresses: Option<Vec<String>>,
@@ -112,6 +114,7 @@ pub(super) fn limited_to(
     } else if models.len() < before {
         import.report.changed(path, "Only the first 256 of its models are allowed");
     }
+    // With `*` among the models, the Consumer needs no list.
     let models = (!models.iter().any(|model| model == "*")).then_some(models);
     let at_once = at_once.map(|limit| limit.min(MAX_AT_ONCE));
     Ok(json!({"models": models, "addresses": policy.addresses, "requestsAtOnce": at_once}))

@@ -13,7 +13,7 @@ use super::limits::{count, format_duration};
 use super::providers::BARE_NAMES;
 use super::settings::Sections;
 
-/// The limits of an AIGatewayRoute.
+/// The limits of an AIGatewayRoute: rules per route, backends per rule, and the weight of a backend.
 const MAX_RULES: usize = 15;
 const MAX_BACKENDS: usize = 128;
 const MAX_WEIGHT: f64 = 1e6;
@@ -52,6 +52,7 @@ pub(super) fn write(
 ) -> Models {
     let router = Router::read(import, deployments, sections);
     router.report_unknown_names(import);
+    // The number of retries is set per route, so rules are grouped by it.
     let mut by_retries: BTreeMap<Option<u64>, Vec<Value>> = BTreeMap::new();
     for name in router.names() {
         if let Some((retries, rule)) = router.rule(import, &name) {
@@ -136,6 +137,7 @@ impl<'a> Router<'a> {
     fn names(&self) -> Vec<String> {
         let groups = self.deployments.iter().map(|deployment| deployment.name.clone());
         let mut names: Vec<String> = groups.chain(self.aliases.keys().cloned()).collect();
+        // `openai/*` also serves that provider's models without the prefix, unless another name covers them.
         for (provider, patterns) in BARE_NAMES {
             let bare = patterns.iter().filter(|pattern| !names.iter().any(|name| matches(name, pattern)));
             let bare: Vec<String> = bare.map(|pattern| (*pattern).to_owned()).collect();
@@ -192,6 +194,7 @@ impl<'a> Router<'a> {
         for fallback in self.fallbacks.chain(key(&self.fallbacks)) {
             add_group(&mut candidates, &self.group(&fallback), name);
         }
+        // These are the fallbacks for a prompt that exceeds the context window.
         let mut larger = Vec::new();
         for fallback in self.context_fallbacks.chain(key(&self.context_fallbacks)) {
             add_group(&mut larger, &self.group(&fallback), name);
@@ -202,7 +205,8 @@ impl<'a> Router<'a> {
 
         let first = &candidates[0];
         let has_one_priority = candidates.iter().all(|one| one.reference["priority"].is_null());
-        // A Budget can pass a request on only if the rule has a second priority.
+        // A Budget can pass a request on only if the rule has a second priority, so the first deployment is repeated
+        // there.
         if has_one_priority && candidates.iter().chain(&larger).any(|one| one.deployment.is_limited) {
             let mut again = Candidate { deployment: first.deployment, reference: first.reference.clone() };
             again.reference["priority"] = 1.into();
@@ -217,7 +221,7 @@ impl<'a> Router<'a> {
         }
 
         let (timeout, idle) = self.timeouts(import, name, &candidates);
-        // Tollgate counts each fallback as a retry.
+        // Tollgate counts each fallback as a retry, so the rule needs enough retries to reach its last candidate.
         let needed = candidates.len() as u64 - 1;
         let given =
             candidates[0].deployment.retries.or(self.retries).map(|retries| count(retries.min(MAX_WEIGHT)));
@@ -278,6 +282,7 @@ fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, 
         let weights = weights(&tier.iter().map(|(one, _)| one.shares).collect::<Vec<_>>());
         // LiteLLM uses a deployment without a weight only if the others are unavailable.
         for is_standby in [false, true] {
+            // The first priority is left unset, which means 0.
             let priority = candidates.last().map(|last| last.reference["priority"].as_u64().unwrap_or(0) + 1);
             for ((deployment, model), weight) in
                 tier.iter().zip(&weights).filter(|(_, weight)| (**weight == 0) == is_standby)
@@ -298,13 +303,15 @@ fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, 
     }
 }
 
-/// The first of `weight`, `rpm` and `tpm` that any deployment has decides (`router_strategy/simple_shuffle.py`).
+/// The weight of each deployment. The first of `weight`, `rpm` and `tpm` that any deployment has decides
+/// (`router_strategy/simple_shuffle.py`).
 fn weights(shares: &[Shares]) -> Vec<u64> {
     let metrics: [fn(&Shares) -> Option<f64>; 3] = [|one| one.weight, |one| one.rpm, |one| one.tpm];
     for metric in metrics {
         let values: Vec<f64> = shares.iter().map(|share| metric(share).unwrap_or(0.0)).collect();
         let largest = values.iter().copied().fold(0.0, f64::max);
         if largest > 0.0 {
+            // Fractions and very large values are scaled to whole weights. A positive value never rounds to 0.
             let fits = largest <= MAX_WEIGHT && values.iter().all(|value| value.fract() == 0.0);
             let scaled = |value: f64| if fits { value } else { value / largest * MAX_WEIGHT };
             return values.into_iter().map(|value| count(scaled(value)).max((value > 0.0).into())).collect();
@@ -314,6 +321,8 @@ fn weights(shares: &[Shares]) -> Vec<u64> {
 }
 
 /// Replaces each `*` of `model` by the text of `name` that the corresponding `*` of `pattern` matches.
+///
+/// For example, the pattern `fast-*`, the name `fast-mini` and the model `gpt-5-*` give `gpt-5-mini`.
 fn substitute(pattern: &str, name: &str, model: &str) -> String {
     if pattern == name {
         return model.to_owned();

@@ -42,6 +42,7 @@ impl<'a> Sections<'a> {
         for section in [&mut self.router, &mut self.library] {
             for name in names {
                 let Some(value) = section.number(name) else { continue };
+                // The first value wins, and a later one that differs is reported.
                 if first.get_or_insert(value).total_cmp(&value).is_ne() {
                     report.dropped(
                         section.path_of(name),
@@ -109,6 +110,7 @@ fn write_master_key(
         general.template("master_key").or_else(|| import.variables.first_set(&["LITELLM_MASTER_KEY"]))?;
     let value = import.variables.evaluate(&key);
     let hash = value.as_ref().map(|key| hex::encode(digest(&SHA256, key.as_bytes())));
+    // A literal key is written as its hash. A key from a variable stays a reference to that variable.
     let entry = match &hash {
         Some(hash) if import.variables.fix(&key).as_ref() == Some(&key) => {
             json!({"name": "master", "hash": format!("sha256:{hash}")})

@@ -25,6 +25,7 @@ pub(super) fn apply(
     let uri = parse_url(import, url)?;
     let (Some("https"), Some(host)) = (uri.scheme_str(), uri.host()) else { return Ok(()) };
 
+    // The third part of `https://host/path` is the host.
     let is_public = |url: &str| url.split('/').nth(2) == Some(host);
     let tls = if !setting.eq_ignore_ascii_case("false") {
         json!({"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": bundle(import, &setting)?}]})
@@ -46,6 +47,7 @@ pub(super) fn apply(
         json!({"fqdn": {"hostname": host.to_ascii_lowercase(), "port": port}})
     };
     connection.address = Some(json!({"endpoints": [endpoint], "tls": tls}));
+    // The Backend replaces the URL, whose path becomes the schema's prefix.
     let spec = &mut connection.spec;
     spec["url"] = Value::Null;
     spec["schema"]["name"] = spec["schema"]["name"].as_str().unwrap_or("OpenAI").into();

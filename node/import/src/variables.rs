@@ -14,7 +14,7 @@ use super::report::{Kind, Report};
 /// The default for a credential whose variable is not set. The provider rejects it, and other models keep working.
 pub(super) const UNSET: &str = "unset";
 
-/// Matches `${NAME}` or `${NAME:-default}`.
+/// Matches `${NAME}` or `${NAME:-default}`. Group 1 is the name, and group 2 the default.
 const REFERENCE: &str = r"\$\{([A-Za-z_][A-Za-z0-9_]*)(?::-([^}$]*))?\}";
 /// LiteLLM does not expand `${NAME}`, but files that are passed through `envsubst` use it.
 static IN_INPUT: LazyLock<Regex> = LazyLock::new(|| Regex::new(&format!(r"{REFERENCE}|\$")).expect("valid"));
@@ -115,11 +115,13 @@ impl<'a> Variables<'a> {
                 &found[1],
                 "Set these for `tollgate run` or `apply`, or the models that use them may fail",
             );
+            // `default` stands for the whole value, so a variable that is only a part of it gets `UNSET`.
             format!("${{{}:-{}}}", &found[1], if found[0] == *template { default } else { UNSET })
         };
         IN_TEMPLATE.replace_all(template, convert).into_owned()
     }
 
+    /// The value of a match of `IN_TEMPLATE`: `$` for `$$`, or else the variable's value or default.
     fn value_of(&self, found: &Captures<'_>) -> Option<String> {
         let Some(name) = found.get(1) else { return Some("$".to_owned()) };
         let default = found.get(2).map(|default| default.as_str().to_owned());

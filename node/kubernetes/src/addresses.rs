@@ -1,4 +1,6 @@
 //! Finds the addresses at which clients reach the Gateways of this Kubernetes cluster.
+//!
+//! Either all Gateways share one Service (`--gateway-service`), or each has its own (`--service-per-gateway`).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -37,6 +39,7 @@ pub(crate) struct Addresses {
 pub(crate) struct Exposure {
     /// The addresses of all Gateways, unless each has its own Service.
     pub(super) shared: Addresses,
+    /// The addresses of the Gateways that have their own Service.
     pub(super) own: BTreeMap<ResourceName, Addresses>,
     /// The listeners that are valid but cannot be reached, by Gateway and name, with the reason.
     pub(super) unreachable: BTreeMap<(ResourceName, String), String>,
@@ -72,6 +75,8 @@ impl Exposure {
     /// own port may have any port of the Service.
     pub(super) fn check(&mut self, snapshot: &Snapshot, client_port: Option<u16>) {
         for (id, listener) in snapshot.listeners.iter().enumerate() {
+            // A port of the Service reaches the listener if its number fits and its target port leads there. A named
+            // target is taken to be `client_port`, the nodes' own port.
             let reaches = |(port, target): (&u16, &Option<u16>)| {
                 (*port == listener.port || Some(listener.port) == client_port)
                     && target
@@ -103,6 +108,7 @@ impl Addresses {
         let mut lists =
             [ingress.collect(), items(&spec["externalIPs"]), items(&spec["clusterIPs"])].into_iter();
         let hosts = lists.find(|list| !list.is_empty()).unwrap_or_default();
+        // A headless Service has the cluster IP `None`.
         let hosts = hosts.iter().filter_map(Value::as_str).filter(|host| *host != "None").map(str::to_owned);
 
         let number = |port: &Value| u16::try_from(port.as_u64()?).ok();

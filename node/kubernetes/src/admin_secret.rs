@@ -19,7 +19,7 @@ use super::client::{Activity, ConnectError};
 pub(super) const TOKEN_FILE: &str = "admin-token";
 /// The key of the token in the Secret's data.
 const KEY: &str = "token";
-/// 256 bits.
+/// This many random letters and digits have 256 bits of entropy.
 const TOKEN_CHARS: usize = 43;
 const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -67,7 +67,7 @@ pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenErr
     };
 
     if saved.as_ref() == Some(&token) {
-        return Ok(token); // The disk may be full.
+        return Ok(token); // Avoid a needless write, because the disk may be full.
     }
     let save = || {
         DirBuilder::new().recursive(true).mode(0o700).create(data)?;

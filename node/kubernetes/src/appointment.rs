@@ -119,6 +119,8 @@ impl Registration {
         let node = self.shared.member.node.id();
         let is_watcher = Appointment::current(&self.shared, &view).is_some();
         let takes_over = !is_watcher && self.should_take_over(&view.registry);
+        // The API server need not be asked if its known ID leaves the registry unchanged. A watcher still asks at every
+        // `CHECK_INTERVAL`.
         let is_checked = self.cluster_id.as_ref().is_some_and(|(id, checked_at)| {
             (!is_watcher || checked_at.elapsed() < CHECK_INTERVAL)
                 && self.next(&view, id, takes_over) == view.registry
@@ -141,6 +143,7 @@ impl Registration {
             let write = async move { write_registry(&store, &view, &next).await };
             self.shared.on_cluster_runtime(write).await.unwrap_or(Ok(()))?;
         }
+        // Report a failed check only now, after the registry has recorded it.
         id?;
         Ok(())
     }
@@ -149,7 +152,7 @@ impl Registration {
     fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
         let Shared { member, options, pod, .. } = &*self.shared;
         let mut next = view.registry.clone();
-        // This includes the nodes of the cluster that a backup was restored from.
+        // Remove the nodes that are no longer members. After a restore from a backup, these include the former ones.
         member
             .node
             .replica()
@@ -176,6 +179,7 @@ impl Registration {
         let node = &self.shared.member.node;
         let Some((_, cluster)) = registry.cluster_of(node.id()) else { return node.is_leader() };
         let peers = node.gossip().peers();
+        // This is `None` for a node that gossip does not see, and `Some(false)` for one that is seen but not serving.
         let is_serving =
             |id| peers.borrow().get(&id).map(|peer| peer.status.serving_state == ServingState::Serving);
         let watcher_is_serving = cluster.watcher.and_then(is_serving);

@@ -142,6 +142,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        // The request of `cluster_id` has the same path as the watch of Namespaces, and must not make that look alive.
         let is_identity_check = request.uri().query().is_some_and(|query| query.contains(ID_NAMESPACE));
         let is_read = request.method() == http::Method::GET && !is_identity_check;
         let path = request.uri().path().to_owned();

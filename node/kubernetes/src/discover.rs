@@ -42,6 +42,7 @@ async fn list_kinds(client: &Client, api_version: &str) -> PluralNames {
     };
     match response {
         Ok(list) => {
+            // A name with a slash is a subresource, such as `pods/status`.
             let top_level = list.resources.into_iter().filter(|resource| !resource.name.contains('/'));
             Some(top_level.map(|resource| (resource.kind, resource.name)).collect())
         }

@@ -1,5 +1,7 @@
 //! Builds the status of a Gateway: its conditions (Accepted, Programmed) and addresses, and each listener's conditions
 //! (Accepted, Conflicted, Programmed, ResolvedRefs) and number of attached routes.
+//!
+//! Problems have no codes, so Gateway API's reasons are derived from their field paths and texts.
 
 use serde_json::{Value, json};
 use tollgate_config::entry::name_of;
@@ -147,6 +149,7 @@ impl<'a> GatewayState<'a> {
     }
 }
 
+/// The [`INSECURE_MODE`] condition, if the default or any port allows clients without a valid certificate.
 fn insecure_mode(frontend: &Value) -> Option<Condition> {
     let per_port = frontend["perPort"].as_array().into_iter().flatten().map(|one| &one["tls"]);
     per_port
@@ -193,6 +196,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
     // One invalid CA reference invalidates them all.
     let authority = references.iter().find(|problem| problem.field.contains("caCertificateRefs"));
+    // The reason to report if Accepted is false.
     let accepted = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
         "UnsupportedProtocol"
     } else if authority.is_some() {
@@ -200,6 +204,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     } else {
         "Invalid"
     };
+    // The reason to report if ResolvedRefs is false.
     let invalid = if references.iter().any(|problem| problem.field.contains(".kinds")) {
         "InvalidRouteKinds"
     } else if !granted {
@@ -237,6 +242,8 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
 /// Whether a problem concerns this listener and not the whole Gateway. Port conflicts identify the listener by name,
 /// not by field path. `frontend` is the Gateway's `tls.frontend`.
 fn concerns_listener(problem: &Problem, index: usize, listener: &Value, frontend: &Value) -> bool {
+    // A problem with client CAs concerns the HTTPS listeners that use those settings: the entry for their port, or else
+    // the default. A listener with its own `frontendValidation` uses neither.
     if let Some(settings) = problem.field.strip_prefix("spec.tls.frontend.")
         && settings.contains("caCertificateRefs")
     {
@@ -258,8 +265,8 @@ fn concerns_listener(problem: &Problem, index: usize, listener: &Value, frontend
         || (problem.field == "spec.listeners" && by_name())
 }
 
-/// Counts the routes attached to a listener. If it is not served, they are those whose `parentRefs` select it and were
-/// not rejected.
+/// Counts the routes attached to a listener. A served listener has its count from compilation. For any other, this
+/// counts the routes whose `parentRefs` select it and were not rejected.
 fn attached_routes(
     view: &StatusInputs<'_>,
     ownership: &Ownership,

@@ -14,6 +14,9 @@
 //! 5. A mirror starts empty and lives for one appointment as watcher.
 //! 6. The mirror of a standby cluster changes only that cluster's local objects.
 //! 7. No route is added while a kind that restricts clients is still being listed, because it would be open meanwhile.
+//!
+//! The *config cluster* supplies all resources. Any other is a *standby*, and supplies only its *local* objects:
+//! Services, EndpointSlices, Pods and InferencePools.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +82,7 @@ pub(crate) struct Mirror {
     since_plan: Option<SincePlan>,
 }
 
-/// What a plan must look at, if it can leave the other objects alone.
+/// What has changed since the last plan, so that the next one can skip all other objects.
 #[derive(Debug)]
 struct SincePlan {
     /// The inputs of the last plan.
@@ -133,6 +136,7 @@ impl Mirror {
             true
         };
         match (&event, &mut self.since_plan) {
+            // An event for a Consumer, Budget or Secret adds its key. Any other relevant event requires a full plan.
             _ if !affects_store => {}
             (Event::Applied(object) | Event::Deleted(object), Some(since)) if is_numerous(&object.key) => {
                 since.keys.insert(object.key.clone());
@@ -287,11 +291,12 @@ impl Mirror {
         self.object(&key)
     }
 
-    /// Whether this mirror may change objects of the kind (rule 6).
+    /// Whether this mirror may change objects of the kind. That of a standby cluster may change only local kinds.
     fn manages(&self, kind: &str) -> bool {
         !self.is_standby || is_local_kind(kind)
     }
 
+    /// Compiles `resources` together with the local objects of other clusters.
     fn compile(&self, resources: &ResourceMap, known: CompileContext<'_>) -> Revision {
         if self.foreign.is_empty() {
             return revise(resources, known);
@@ -316,6 +321,7 @@ impl Mirror {
         let mut plan = Plan::default();
         let mut after = resources.clone();
 
+        // First, delete the mirrored resources that are certainly gone or no longer owned (rules 1, 3 and 6).
         let is_synced = self.may_delete(resources);
         if is_synced {
             scope.retain(&mut after, |key, stored| {
@@ -325,6 +331,7 @@ impl Mirror {
                     || !self.is_authoritative(&key.kind, resources)
             });
         }
+        // Second, add the new and changed objects.
         for (key, object) in &desired {
             let is_bad = || bad.contains(&name_of(key));
             if let Some(next) = plan.next_entry(object, resources.get(key), is_bad) {
@@ -332,6 +339,7 @@ impl Mirror {
             }
         }
 
+        // Third, drop the dependencies that nothing refers to (rule 4). Stored ones stay until deleting is safe.
         let compiled = self.compile(&after, known);
         scope.retain(&mut after, |key, stored| {
             let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
@@ -342,6 +350,7 @@ impl Mirror {
         });
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
 
+        // Finally, order the changes: a resource is written after those that it refers to, and deleted before them.
         let removed = resource_map::differences(resources, &after).filter(|change| change.after.is_none());
         plan.changes.extend(changes(resources, &after, &compiled, is_from_kubernetes));
         plan.changes.retain(|change| self.manages(&change.key.kind));

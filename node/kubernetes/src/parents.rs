@@ -36,6 +36,7 @@ pub(super) fn route_status(
         let is_this_parent = |problem: &&&Problem| problem.field == field;
         let is_other_parent =
             |problem: &&Problem| problem.field.starts_with("spec.parentRefs[") && problem.field != field;
+        // A problem with this parent reference comes first. Otherwise any problem of the route as a whole applies.
         let rejected = rest.iter().find(is_this_parent).copied();
         let invalid = rest.iter().find(|problem| !is_other_parent(problem)).copied();
         let reason = rejected.map_or("UnsupportedValue", rejection_reason);

@@ -58,7 +58,8 @@ impl StatusWriter {
             let incomplete = self.write_all(&updates, &pending).await;
             let changed = pending.changed();
             keep_running = if incomplete {
-                // Retry after a delay, unless newer updates arrive first.
+                // Retry after a delay, or as soon as newer updates arrive. `has_changed` fails only if the sender is
+                // gone.
                 tokio::time::timeout(RETRY_DELAY, changed).await.is_ok_and(|changed| changed.is_ok())
                     || pending.has_changed().is_ok()
             } else {

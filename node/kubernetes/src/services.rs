@@ -2,6 +2,8 @@
 //!
 //! The watcher of the config cluster assigns node ports, and the watcher of each cluster creates Services for them. A
 //! Service selects only pods of its own namespace, so they are next to the `--gateway-service`, which owns them.
+//!
+//! A *node port* is a port that Tollgate's nodes listen on for one Gateway, not a Kubernetes `NodePort`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -70,6 +72,7 @@ fn listener_ports(gateway: &StoredResource) -> BTreeSet<u16> {
 pub(super) fn name_of(shared: &str, gateway: &str) -> String {
     let (namespace, name) = shared.split_once('/').unwrap_or_default();
     let mut readable = format!("{name}-{}", gateway.replace(['/', '.'], "-"));
+    // Leave room for a hyphen and the hash in hexadecimal.
     readable.truncate(MAX_NAME_BYTES - 2 * HASH_BYTES - 1);
     format!("{namespace}/{readable}-{}", hash(&format!("{name}/{gateway}")))
 }
@@ -97,6 +100,7 @@ pub(super) fn changes(
         let (Some(ports), Some(loaded)) = (ports, stored.good.as_ref().or(stored.written.as_ref())) else {
             continue;
         };
+        // Remove the `namespace/` prefix.
         let name = name_of(&shared_name, &gateway).split_off(namespace.len() + 1);
         let infrastructure = &loaded.json()["spec"]["infrastructure"];
         let is_tenant = view.settings.is_tenant_namespace(&key.namespace);
@@ -107,6 +111,7 @@ pub(super) fn changes(
         }
     }
 
+    // What is left in `existing` belongs to no Gateway any more.
     let delete =
         |name: &str| ServiceChange { namespace: namespace.clone(), name: name.to_owned(), manifest: None };
     existing.into_keys().map(delete).chain(changes).collect()
@@ -171,7 +176,7 @@ impl GatewayService<'_> {
     }
 }
 
-/// Whether `manifest` was applied, and nobody has changed what decides about the traffic.
+/// Whether `manifest` was applied, and the Service still has its type, selector and ports.
 fn is_applied(service: &Object, manifest: &Value, ports: &BTreeMap<u16, u16>) -> bool {
     metadata(service)["annotations"][HASH_ANNOTATION] == manifest["metadata"]["annotations"][HASH_ANNOTATION]
         && service.spec_str("type") == manifest["spec"]["type"].as_str()

@@ -1,4 +1,7 @@
 //! Runs the Kubernetes controller for one appointment as watcher. No state carries over between appointments.
+//!
+//! The watcher is the node that mirrors a Kubernetes cluster into the store. This session is unrelated to a node
+//! session.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +29,7 @@ use super::status_queue::StatusQueue;
 use super::watch::{KindEvent, Watchers};
 use super::{STORE_TIMEOUT, Shared, service_writer};
 
-/// Capacity of the event queue. A full queue applies backpressure to the watchers.
+/// Capacity of the event queue. A full queue applies backpressure to the tasks that watch each kind.
 const MAX_QUEUED_EVENTS: usize = 1_024;
 const TICK_INTERVAL: Duration = Duration::from_millis(20);
 /// Events are batched until none has arrived for this long, so that objects applied together are stored together.
@@ -227,6 +230,7 @@ impl Session<'_> {
         own
     }
 
+    /// Computes what would change if this cluster became the config cluster.
     async fn difference(&mut self) -> Result<Difference, DifferenceError> {
         let stored = self.shared.store.view();
         self.check_cluster(&stored).await?;
@@ -285,6 +289,7 @@ impl Session<'_> {
         Some(Arc::new(updates))
     }
 
+    /// With `--service-per-gateway`, passes the needed changes of Services to their writer.
     fn plan_services(&self, view: &StoreView) {
         let options = &self.shared.options;
         let shared = options.gateway_service.as_ref().and_then(|name| self.mirror.service(name));

@@ -78,6 +78,7 @@ impl DifferenceRequests {
         let (reply, response) = mpsc::sync_channel(1);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(reply);
         response.recv_timeout(DIFFERENCE_TIMEOUT).unwrap_or_else(|_| {
+            // Discard the pending requests, so that they do not pile up while no watcher takes them.
             self.take();
             Err(DifferenceError::TimedOut)
         })

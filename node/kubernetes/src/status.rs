@@ -135,6 +135,7 @@ pub(crate) fn status_updates(view: &StatusInputs<'_>, queue: &mut StatusQueue) -
 fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object) -> Option<StatusUpdate> {
     let mismatch = view.standby_of.and_then(|name| standby::mismatch(object, view.resources, name));
     let validation = view.validation(object, mismatch.as_ref())?;
+    // A status that is shared with other controllers is written only if the object still has this version.
     let version = Some(object.origin.resource_version);
     let (status, resource_version) = match object.key.kind.as_str() {
         "ReferenceGrant" | "EnvoyProxy" | "InferenceObjective" => return None,
@@ -161,6 +162,8 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
     };
     let is_exact =
         !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
+    // Skip the write if the status is already there. Unless `is_exact` is set, the object may have further conditions,
+    // so an outdated mark of insecure mode needs its own check.
     if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact)
         && gateway::is_marked_insecure(&status) == gateway::is_marked_insecure(&object.status)
     {
@@ -203,6 +206,8 @@ impl<'a> StatusInputs<'a> {
         let for_object = |problems: &'a [Problem]| {
             problems.iter().filter(|item| item.resource == name).collect::<Vec<_>>()
         };
+        // Store problems are the reasons why this version is not in the store. If one rejects the object, the
+        // compiler's problems are about another version and are left out.
         let store_problems = [for_object(self.store_problems), mismatch.into_iter().collect()].concat();
         let has_store_problems = !store_problems.is_empty();
         let mut problems = store_problems;
@@ -224,6 +229,8 @@ impl<'a> StatusInputs<'a> {
 
         let (rejected, ignored): (Vec<_>, Vec<_>) =
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
+        // An older version serves if the new one could not be stored, or if the last valid one was kept. A standby copy
+        // that differs from the config cluster's is not such a case.
         let older = stored
             .is_some_and(|stored| is_mirrored(stored) && (has_store_problems || stored.entry.good.is_some()));
         let serves_older_version =
@@ -370,6 +377,8 @@ fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition
         } else {
             "InvalidKind"
         };
+        // A problem with the list as a whole means that no CA is valid. Problems with single entries leave the policy
+        // accepted, unless it has others.
         if find(&|problem| problem.field.ends_with("caCertificateRefs")).is_some() {
             accepted.reason = "NoValidCACertificate";
         } else if find(&|problem| !problem.field.contains("caCertificateRefs")).is_none() {

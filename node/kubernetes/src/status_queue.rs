@@ -66,6 +66,7 @@ impl StatusQueue {
             visits += 1;
         }
         self.has_backlog = visits == MAX_VISITS;
+        // Queue the updated objects again. A later round drops each once its status is on the API server.
         self.keys.extend(updates.iter().map(|update| update.key.clone()));
         updates
     }

@@ -1,4 +1,6 @@
 //! Runs one watcher per kind, and starts and stops watchers as periodic discovery finds and loses kinds.
+//!
+//! In this module, a watcher is kube's list-and-watch stream for one kind.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -121,6 +123,7 @@ impl Watchers {
     async fn watch(&self, kind: &'static str, resource: &ApiResource) {
         let all = watcher::Config::default().timeout(WATCH_TIMEOUT_S);
         if kind == "Secret" {
+            // This call returns early if the API server rejects the selector.
             self.watch_with(kind, resource, all.clone().fields(SECRET_SELECTOR)).await;
             tracing::info!(kind, "the API server cannot filter by type; watching all Secrets");
         }
@@ -204,6 +207,7 @@ struct ParseCache {
     previous: BTreeMap<ResourceKey, Arc<StoredResource>>,
 }
 
+/// Parses the object of one of kube's events, and updates the cache. Returns `None` for an event to ignore.
 fn convert_event(
     resource: &ApiResource,
     event: watcher::Event<DynamicObject>,

@@ -58,6 +58,7 @@ impl CallError {
         Self::Broken { reason: reason.to_string() }
     }
 
+    /// Classifies a gRPC error as the peer's refusal, a failure to connect, or else a broken call.
     pub(super) fn from_status(status: &Status) -> Self {
         if let Some(refusal) = Refusal::from_status(status) {
             return Self::Refused(refusal);

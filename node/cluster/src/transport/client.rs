@@ -1,4 +1,6 @@
 //! The RPC client for other nodes. Connections are reused, and re-established after a failure.
+//!
+//! Each node is reached over several connections, one per [`Lane`], so that large transfers cannot delay heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -155,7 +157,7 @@ impl Peers {
         lock(&self.channels).addresses.clone()
     }
 
-    /// Returns the progress of the connection to `target`.
+    /// Returns the progress of the connection to `target`: when a part of a large message last arrived over it.
     pub(crate) fn progress(&self, target: &Target) -> Progress {
         self.link(target).progress
     }
@@ -184,6 +186,7 @@ impl Peers {
             grpc.unary(request, PathAndQuery::from_static(method.path()), RawCodec).await
         };
         let connection = self.progress(target);
+        // A forwarded write is answered only after replication, so progress in replication also extends its timeout.
         let sources: &[&Progress] =
             if method.awaits_replication() { &[&connection, &self.replication] } else { &[&connection] };
         match progress::timeout(sources, within, response).await {
@@ -244,6 +247,7 @@ impl Peers {
         }
 
         let progress = Progress::default();
+        // Whatever moves on a connection for log entries also counts as progress in replication.
         if target.lane == Lane::Log {
             progress.include_in(&self.replication);
         }

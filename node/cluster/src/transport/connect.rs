@@ -133,6 +133,8 @@ impl Connector {
     /// Connects directly, or through another member if that fails or takes too long.
     async fn connect_node(&self) -> Result<TlsStream<PeerStream>, DialError> {
         let mut direct = pin!(self.connect_direct());
+        // The direct attempt runs alone during its head start. After that it races a peer relay, and the first success
+        // wins. If both fail, the error is that of the direct attempt.
         match timeout(HEAD_START + 2 * self.round_trips.farthest(), &mut direct).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => self.connect_by_peer_relay().await.ok_or(error),

@@ -24,9 +24,9 @@ pub(super) struct Frame {
 /// A position in a sequence of frames.
 #[derive(Debug, Default)]
 pub(super) struct FrameCursor {
-    /// The part of the next header that has passed.
+    /// The bytes of the next header that have been seen so far.
     header: Vec<u8>,
-    /// The last frame whose header has passed.
+    /// The last frame whose header was seen completely.
     frame: Option<Frame>,
     /// The number of bytes before the next header.
     remaining_bytes: usize,

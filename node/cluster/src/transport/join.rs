@@ -137,6 +137,7 @@ async fn attempt_join(
     let connecting = connect(address, join_server_name(token.cluster), Arc::new(config(token)));
     let connected = timeout(HANDSHAKE_TIMEOUT, connecting).await;
     let stream = connected.map_err(|_| CallError::TimedOut { within: HANDSHAKE_TIMEOUT })??;
+    // The URI is a placeholder, because the connection is already established.
     let channel =
         Endpoint::from_static("http://join").connect_with_connector_lazy(ExistingConnection(Some(stream)));
     let mut grpc = Grpc::new(channel);

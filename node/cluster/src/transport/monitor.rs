@@ -37,7 +37,10 @@ const FULL_FRAME_BYTES: usize = 16 << 10;
 const RECEIPT: u8 = 0xf7;
 /// The flag of a receipt for a part of a large message.
 const PROGRESS_FLAG: u8 = 0x1;
+/// A receipt that only shows that the receiver is alive. A receipt is a frame header without a payload: three bytes of
+/// length, the type, the flags, and four bytes of stream ID.
 const ALIVE_RECEIPT: [u8; HEADER_BYTES] = [0, 0, 0, RECEIPT, 0, 0, 0, 0, 0];
+/// A receipt that also extends the sender's timeouts.
 const PROGRESS_RECEIPT: [u8; HEADER_BYTES] = [0, 0, 0, RECEIPT, PROGRESS_FLAG, 0, 0, 0, 0];
 
 /// A stream that records its progress, and fails when the peer goes silent.
@@ -94,6 +97,7 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
 
         let mut due: Option<&'static [u8]> = None;
         self.incoming.advance(bytes, |frame| match frame.kind {
+            // The peer has received more of a large message from this node.
             RECEIPT if frame.flags & PROGRESS_FLAG != 0 => self.progress.record(now),
             DATA => {
                 if self.transfer.advance(frame, now) {
@@ -161,6 +165,7 @@ impl<S: AsyncWrite + Unpin> Monitored<S> {
 impl Transfer {
     /// Records a part of a DATA frame. Returns whether it is time to report progress.
     fn advance(&mut self, frame: Frame, now: Instant) -> bool {
+        // A full frame means that a large message continues. A shorter frame on the same stream ends that message.
         let is_full = frame.payload_bytes >= FULL_FRAME_BYTES;
         let restarted = Self::Receiving { stream: frame.stream, reported_at: now };
         match *self {

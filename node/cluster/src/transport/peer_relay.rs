@@ -91,6 +91,7 @@ impl PeerRelays {
         let (outgoing, incoming) = split(remote_end);
         let outgoing =
             ReaderStream::with_capacity(outgoing, MAX_CHUNK_BYTES).filter_map(|read| ready(read.ok()));
+        // The first message names the target. All later ones are the tunnel's bytes.
         let messages = stream::once(ready(pack(&node))).chain(outgoing);
         let responses =
             self.members.stream(&member, Method::PeerRelay, messages, 2 * CONNECT_TIMEOUT).await?;
@@ -151,6 +152,7 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
             }
         });
         let responses = ReaderStream::with_capacity(reader, MAX_CHUNK_BYTES).map(move |read| {
+            // This moves the permit into the closure, so that it is released only when the stream is dropped.
             let _held_by_stream = &permit;
             read.map_err(Refusal::outcome_unknown)
         });

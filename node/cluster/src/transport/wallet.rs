@@ -21,7 +21,7 @@ use super::progress::Progress;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
-/// The `group` of every message: the Raft group that the call is addressed to.
+/// The `group` of every message. It stands for whichever Raft group the call's header addresses.
 pub(crate) const ADDRESSED_GROUP: u32 = 0;
 
 /// A message from a wallet to the leader.
@@ -160,6 +160,7 @@ fn decode_leader_message(message: &[u8]) -> Result<LeaderMessage, Refusal> {
     }
 }
 
+/// Joins the type byte, the group as four big-endian bytes, and the payload.
 fn encode_frame(kind: u8, group: u32, payload: &[u8]) -> Bytes {
     [&[kind][..], &group.to_be_bytes(), payload].concat().into()
 }

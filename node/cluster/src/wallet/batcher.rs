@@ -176,9 +176,11 @@ impl Batcher {
                 );
                 return;
             }
+            // A skipped batch gets no response, so the wallet sends it again.
             if !self.may_serve(&batch).await {
                 continue;
             }
+            // The first batch on a new stream means that the wallet has connected or reconnected.
             let previous = lock(&self.0.wallets).insert(session, replies.clone());
             if previous.is_none_or(|previous| !previous.same_channel(&replies)) {
                 self.resend_recalls(session, &replies);
@@ -198,6 +200,7 @@ impl Batcher {
             let (is_expired, has_unknown_budget) = self.0.replica.with_state(|state| {
                 let quota_state = state.quota();
                 let now = stamp();
+                // The global quota state has no group state, and serves every batch.
                 let Some(group_state) = quota_state.group_state() else { return (false, false) };
 
                 let names_unknown_budget = |item: &Item| {
@@ -258,6 +261,8 @@ impl Batcher {
                     if self.0.forward.has_left_group() {
                         return;
                     }
+                    // The leader proposes a tick at every interval while wallets send batches or regional groups exist.
+                    // Otherwise it proposes one only every `IDLE_TICK_INTERVAL`.
                     let has_groups = self.0.replica.with_state(|state| !state.quota().groups().is_empty());
                     let is_idle = last_batch_at.elapsed() > IDLE_TICK_INTERVAL && !has_groups;
                     if self.is_leader() && (!is_idle || ticked_at.elapsed() > IDLE_TICK_INTERVAL) {
@@ -275,6 +280,7 @@ impl Batcher {
                 this.commit_batches(batches).await;
                 drop(permit);
             });
+            // Batches queue up for the next entry during this wait. After a timeout, the commit continues in its task.
             let _may_time_out = tokio::time::timeout(FILL_TIMEOUT, commit).await;
         }
     }

@@ -1,5 +1,11 @@
 //! The task that exchanges a wallet's batches (lease requests and usage) with the leader. It runs at a fixed interval,
 //! and immediately when a request waits for a lease.
+//!
+//! One batch is in flight at a time. It is appended to the journal, flushed, and then sent until the leader responds.
+//! Each of its items is an update for one lease.
+//!
+//! A node session is identified to the leader by the node and an *incarnation*, a counter in the data directory that
+//! increases for each new session. If the quota state drops the session, the driver opens another.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -54,6 +60,8 @@ pub(super) struct Driver {
     /// The batch that awaits a response.
     in_flight: Option<Batch>,
     /// How many times `in_flight` was sent.
+    ///
+    /// A count above 1 means that an earlier copy may have been applied.
     send_count: u64,
     /// The sequence number of the last batch that was written to the journal.
     journaled_sequence: u64,
@@ -62,7 +70,7 @@ pub(super) struct Driver {
     /// The task that opens a new session after the current one was lost.
     reopening: Option<Reopening>,
     reopened_at: Option<Instant>,
-    /// The last session whose leases were forfeited.
+    /// The last session that was closed with all its leases counted as spent. See `forfeit`.
     forfeited: Option<SessionId>,
     /// The flush after which `in_flight` is sent. It returns the sequence number that it has made durable.
     flush: Option<JoinHandle<Result<u64, JournalFailed>>>,
@@ -164,6 +172,7 @@ impl Driver {
     fn tick(&mut self) {
         let shared = Arc::clone(&self.shared);
         shared.dispatch(shared.wallet.tick(clock::now()));
+        // Evict a few unused local buckets.
         shared.wallet.sweep();
         if shared.wallet.session_is_lost() {
             self.reopen();
@@ -175,6 +184,7 @@ impl Driver {
             return;
         }
         let Some(batch) = shared.wallet.poll(clock::now()) else { return };
+        // The wallet returns the same batch until it has a response. The latency is measured from the first time.
         if self.in_flight.as_ref().is_none_or(|previous| previous.sequence != batch.sequence) {
             self.shared.counters.pending_since.store(clock::now().0, Ordering::Relaxed);
         }
@@ -205,6 +215,7 @@ impl Driver {
         let Some(batch) = &self.in_flight else { return };
         let sequence = batch.sequence;
         let journal = Arc::clone(&self.shared.journal);
+        // A batch passes three steps: append, flush, send. `handle_flush` calls this function again for the last one.
         if sequence > self.journaled_sequence {
             let record = Record::Sent { sequence, rows: Cow::Borrowed(batch.rows.as_slice()) };
             if journal.append(&mut journal.lock(), record).is_err() {
@@ -273,6 +284,7 @@ impl Driver {
             let is_ours = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
             if is_ours && response.verdict == BatchVerdict::Applied {
                 let Some(batch) = &self.in_flight else { return };
+                // Record the leases that the response has granted or closed.
                 for (item, item_response) in batch.items.iter().zip(&response.items) {
                     let record = match (&item.target, item_response) {
                         (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
@@ -297,12 +309,14 @@ impl Driver {
                 let counters = &self.shared.counters;
                 let pending_since = counters.pending_since.swap(0, Ordering::Relaxed);
                 let latency_ms = clock::now().0.saturating_sub(pending_since);
+                // Report the shorter of the last two latencies, so that one election does not count.
                 counters.latency_ms.store(latency_ms.min(self.last_latency_ms), Ordering::Relaxed);
                 self.last_latency_ms = latency_ms;
                 histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
                 record_verdicts(&response.items);
             }
             let woken = self.shared.wallet.handle(response, clock::now());
+            // Dropping a pending write unlocks the log and writes the new records.
             drop(PendingWrite::new(&self.shared.journal, log));
             woken
         };
@@ -332,6 +346,8 @@ impl Driver {
             Ok(opened) => opened,
             Err(error) => return tracing::error!("cannot open a new session: {error}"),
         };
+        // A batch that was sent at most once was certainly not applied, so the new session reports its rows again.
+        // After a resend, an earlier copy may have been applied, and its rows must not be counted twice.
         let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
         let _panic_is_logged = spawn_blocking(move || shared.journal.resume(opened, last)).await;
@@ -436,6 +452,7 @@ impl ClusterHandles {
         }
     }
 
+    /// Opens the stream to the leader. If this node is the leader, the stream is a channel to its own batcher.
     async fn connect(self, Leader { node: leader, member }: Leader) -> Option<OpenLink> {
         if leader == self.peers.local_id() {
             let (requests, mut from_batcher) = self.batcher.attach(leader).ok()?;

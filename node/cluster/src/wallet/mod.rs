@@ -49,6 +49,7 @@ pub(crate) use self::recover::{unreported_rows, write_until_applied};
 
 use crate::sync::lock;
 
+/// The name of the journal's directory.
 const JOURNAL: &str = "journal";
 /// Inline capacity for per-budget lists. A request with more budgets causes a heap allocation.
 const INLINE_BUDGETS: usize = 8;
@@ -56,6 +57,7 @@ const INLINE_BUDGETS: usize = 8;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The highest batch latency that timeouts adapt to. A node that is slower is reported as not ready.
 const MAX_LATENCY: Duration = Duration::from_secs(2);
+/// The refusal while the journal cannot be written. It concerns no particular budget, so it names the first part.
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
 const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
 
@@ -111,7 +113,7 @@ pub struct NodeWalletStats {
     pub batches: u64,
     /// Batch retransmissions.
     pub resends: u64,
-    /// Items in the sent batches.
+    /// Lease updates in the sent batches.
     pub items: u64,
     /// Requests that had to wait for a lease.
     pub waits: u64,
@@ -277,6 +279,7 @@ impl NodeWallet {
 }
 
 impl Shared {
+    /// Reserves the parts, each an amount from one local bucket. If they need a new lease, waits up to `max_wait_ms`.
     async fn reserve(&self, parts: &[Part<'_>], max_wait_ms: u64) -> ReserveResult {
         let reserved = match self.wallet.reserve(parts, clock::now()) {
             Err(refused) if refused.reason.needs_lease() && max_wait_ms > 0 => {
@@ -352,6 +355,7 @@ impl fmt::Debug for Shared {
 /// A request that waits for a lease. Dropping it cancels the wait.
 struct Waiting<'a> {
     shared: &'a Shared,
+    /// The request's place in the wallet's queue. `None` once it has a result, so that there is nothing to cancel.
     ticket: Option<Ticket>,
     parts: &'a [Part<'a>],
 }

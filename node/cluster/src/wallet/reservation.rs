@@ -30,7 +30,7 @@ pub struct Reservation {
     local_buckets: Arc<[Arc<LocalBucket>]>,
     /// The row key that the journal has for this reservation.
     key: Arc<RowKey>,
-    /// `None` once the reservation is settled or released.
+    /// The wallet's side of the reservation, which holds the amounts. `None` once it is settled or released.
     hold: Option<WalletReservation>,
     pending: Option<PendingExtension>,
     /// The record of an extension that is granted, but must not be spent yet.
@@ -88,7 +88,8 @@ impl Reservation {
         self.journal_extension(&before, usage, cost_nano_usd)
     }
 
-    /// Increases each part by the amount in `more`, all or nothing. Waits for a lease if necessary.
+    /// Increases each part by the amount in `more`, all or nothing. Waits for a lease if necessary, and then until the
+    /// extension is in the journal. `intent` is the usage and the cost in nano-USD that the journal records with it.
     pub fn poll_extend(
         &mut self,
         context: &mut Context<'_>,
@@ -114,6 +115,7 @@ impl Reservation {
         more: &[Amount],
         (usage, cost_nano_usd): (Usage, Amount),
     ) -> Poll<Result<(), Refused>> {
+        // On the first poll, try the current leases. If they are not enough, queue a request for more.
         if self.pending.is_none() {
             match self.extend(more, usage, cost_nano_usd) {
                 Err(refused) if refused.reason.needs_lease() => {}
@@ -183,10 +185,12 @@ impl Reservation {
             spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
         });
         let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
+        // The journal already has the reservation's key, so the record needs one only if it differs.
         let other_key = (!Arc::ptr_eq(&key, &self.key)).then(|| Arc::clone(&key));
         let record =
             Record::Settled { hold: spending.id(), parts: Cow::Borrowed(&parts), key: other_key, row };
         let write = journal.append_and_write(log, record);
+        // Give the row to the wallet, which reports it to the leader.
         spending.record((key, row));
         self.shared.wake_if_urgent();
         write.ok()
@@ -208,7 +212,8 @@ impl Reservation {
         true
     }
 
-    /// Settles one part now at a cost of `actual`, so that its rolling bucket refills while the request runs.
+    /// Settles one part now at a cost of `actual`, so that a budget with a rolling window refills while the request
+    /// runs.
     pub fn prepay(&mut self, part: usize, actual: Amount) {
         if let Some(hold) = &mut self.hold {
             hold.prepay(part, actual);
@@ -248,6 +253,7 @@ fn to_journal_part(reserved: &ReservedPart, local_buckets: &[Arc<LocalBucket>]) 
     }
 }
 
+/// What pays for a part: its lease, or the bucket itself if the part was reserved before a lease arrived.
 fn funding_source(lease: Option<LeaseId>, part: usize, local_buckets: &[Arc<LocalBucket>]) -> FundingSource {
     lease.map_or_else(|| FundingSource::Bucket(local_buckets[part].name().clone()), FundingSource::Lease)
 }

@@ -105,6 +105,8 @@ struct Entry<'a> {
 impl Entry<'_> {
     /// Rejects near misses of the fields that hide tools. Ignoring one would expose tools that were meant to be hidden.
     fn check_spelling(&self) -> Result<(), EntryError> {
+        // Ignore case, separators, and the letters of plurals and past tenses: `excluded_tool` resembles
+        // `excludeTools`.
         let stem = |name: &str| name.to_lowercase().replace(['_', '-', 'd', 's'], "");
         for field in self.fields.as_object().into_iter().flatten().map(|(field, _)| field) {
             let mut known = ["includeTools", "excludeTools", "disabledTools", "disabled"].into_iter();
@@ -140,6 +142,7 @@ impl Entry<'_> {
         let field = ["httpUrl", "url", "serverUrl"].into_iter().find(|field| !self.fields[field].is_null());
         let field = field.ok_or_else(|| EntryError::new("", "a `url` or a `command`"))?;
         let url = self.text(field)?.and_then(|url| url.trim().parse::<Uri>().ok());
+        // The authority must be a host alone, or a host with a valid port and no user name.
         let is_valid = |url: &Uri| {
             matches!(url.scheme_str(), Some("http" | "https"))
                 && url.authority().is_some_and(|authority| {

@@ -1,4 +1,6 @@
 //! Converts the servers of all `mcpServers` files to Backends and to one MCPRoute.
+//!
+//! A *released* node is one that still runs an earlier release during a rolling upgrade.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -169,6 +171,7 @@ fn http_endpoint(name: &str, url: &Uri, objects: &mut Vec<Value>) -> Value {
 /// The socket at which a released node serves the program. Nothing listens there otherwise, but a Backend needs an
 /// endpoint, and this one keeps the released nodes working during a rolling upgrade.
 pub(super) fn released_socket(Program { name, command, args, env, cwd, .. }: &Program) -> PathBuf {
+    // The hashed text and the length of the suffix must stay exactly as a released node computes them.
     let text = format!(
         "Program {{ name: {name:?}, command: {command:?}, args: {args:?}, env: {env:?}, cwd: {cwd:?} }}"
     );

@@ -59,6 +59,7 @@ fn parse_with(
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Option<Result<McpServersFile, McpServersError>> {
     let text = text.trim_start_matches('\u{feff}');
+    // Such a file starts with an object or a comment, and mentions a list of servers.
     let is_candidate = text.trim_start().starts_with(['{', '/'])
         && (text.contains("\"mcpServers\"") || text.contains("\"servers\""));
     if !is_candidate {
@@ -85,6 +86,7 @@ fn parse_with(
     let variables = Variables::new(path, &section["inputs"], environment);
     let mut parsed = McpServersFile { servers: Vec::new(), problems: Vec::new() };
     for (name, entry) in entries {
+        // The parsed value has no positions, so the entry's line is taken to be the first that has its quoted name.
         let line = text.lines().position(|line| line.contains(&Value::from(name.as_str()).to_string()));
         let location = SourceLocation { file: path.display().to_string(), line: line.unwrap_or(0) + 1 };
         match entry::read(name, entry, location.clone(), &variables) {

@@ -157,6 +157,7 @@ impl<'a> Charge<'a> {
 
     /// How the ledger identifies the key: Google's projects and Azure's resources by name, and AWS's roles by account.
     fn identity(&self) -> Option<String> {
+        // The account is the fifth field of an ARN: `arn:aws:iam::123456789012:role/name`.
         let name = match self.key.split(':').nth(4) {
             Some(account) if self.key.starts_with("arn:") => account,
             _ => self.key,
@@ -185,6 +186,7 @@ fn model_id<'a>(record: &Record<'a>) -> &'a str {
     let Some((_, after_name)) = record.get(Column::SkuPriceDetails).split_once("\"ModelId\"") else {
         return "";
     };
+    // A JSON object has `:` after the name, and a map from a Parquet file is printed with `->`.
     let Some(value) = after_name.trim_start_matches([' ', ':', '-', '>']).strip_prefix('"') else {
         return "";
     };
@@ -213,11 +215,13 @@ pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals:
 
     // Some of Azure's exports divide the quantity by the block size twice. The cost and the price of a block reveal that.
     let price = positive(Column::ContractedUnitPrice).or_else(|| positive(Column::ListUnitPrice));
+    // The ratio of the cost to price times quantity is about 1 in a correct row, and about `block` in such a row.
     let excess = price.map_or(1.0, |price| cost / price / quantity);
     let is_divided_twice =
         excess > MAX_PRICE_FACTOR && (block / MAX_PRICE_FACTOR..block * MAX_PRICE_FACTOR).contains(&excess);
     let blocks = if is_divided_twice { quantity * block } else { quantity };
 
+    // If the unit states a size, `Charge::add_to` multiplies by it later. Otherwise that is done here.
     let text = words(&format!("{} {}", record.get(Column::ChargeDescription), record.get(Column::SkuMeter)));
     let unit_has_size = unit_size(&words(record.get(Column::PricingUnit)), &text) > 1.0;
     if unit_has_size { blocks } else { blocks * block }

@@ -43,7 +43,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
     let positions = sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?;
 
     let mut row = ByteRecord::new();
-    // Rows are numbered as in a spreadsheet.
+    // Rows are numbered as in a spreadsheet: from 1, including the skipped lines and the header.
     for number in skipped + 2.. {
         let at_row = |error: String| format!("row {number}: {error}");
 
@@ -59,7 +59,8 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
             break;
         }
 
-        // Parts that were joined repeat the header.
+        // Files that were concatenated repeat the header. Its first field is not compared, so a byte order mark there
+        // does not matter.
         let is_header = row.iter().skip(1).eq(header.iter().skip(1));
         if is_header || row.as_slice().trim_ascii().is_empty() {
             continue;

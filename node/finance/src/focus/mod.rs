@@ -176,6 +176,7 @@ fn read_file(path: &Path, sums: &mut Sums) -> Result<(), String> {
         [b'P', b'K', 3, 4] => {
             Err("this is a ZIP archive or an Excel workbook; unpack it, or save it as CSV".to_owned())
         }
+        // These bytes start a gzip file.
         [0x1f, 0x8b, ..] => csv_file::read(flate2::read::MultiGzDecoder::new(start.chain(file)), sums),
         _ => csv_file::read(start.chain(file), sums),
     }
@@ -280,6 +281,7 @@ impl Sums {
             return Err("the charge spans several days; export the costs by day or by hour".to_owned());
         }
 
+        // Join the charge's values into the map key. Any separator within a value is removed.
         self.key.clear();
         for value in charge.to_values() {
             self.key.extend(truncate(value).split(SEPARATOR));
@@ -316,6 +318,7 @@ impl Sums {
             invoice.open_from = exported_on.saturating_sub(OPEN_DAYS);
             invoice.notes = self.notes.iter().cloned().collect();
 
+            // The export covers its billing period up to today, and at least every day that has a row.
             let end = period_end.min(today + 1).max(last_day + 1);
             exports.push(Export {
                 provider,

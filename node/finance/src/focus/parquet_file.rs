@@ -62,7 +62,8 @@ fn text(field: &Field, is_time: bool) -> Cow<'_, str> {
         Field::Date(days) => time(i64::from(*days) * DAY_S),
         Field::TimestampMillis(ms) => time(ms / 1_000),
         Field::TimestampMicros(micros) => time(micros / 1_000_000),
-        // The reader has no variant for nanoseconds.
+        // The reader has no variant for nanoseconds. In a time column, a number this large (after 1973) is taken for
+        // them.
         Field::Long(nanos) if is_time && *nanos > 100_000_000_000_000_000 => time(nanos / 1_000_000_000),
         other => other.to_string().into(),
     }

@@ -35,9 +35,12 @@ impl Decimals {
         self.known.zip(self.assumed).is_none_or(|(known, assumed)| known == assumed)
     }
 
+    /// Parses a number such as `1,234.5`, `1.234,5` or `($12)`. Returns `None` if it is malformed.
     pub(super) fn parse(&mut self, text: &str) -> Option<f64> {
         let (sign, text) = strip_formatting(text);
         let last = text.chars().rfind(|c| matches!(c, ',' | '.'));
+        // The decimal separator is the one that the number shows, or else the file's. If neither is known, the first
+        // ambiguous separator is assumed to be it.
         let point = match (Self::separator(&text).or(self.known), last) {
             (Some(point), _) => point,
             (None, Some(last)) => *self.assumed.get_or_insert(last),
@@ -60,8 +63,11 @@ impl Decimals {
     fn separator(text: &str) -> Option<char> {
         let last = text.chars().rfind(|c| matches!(c, ',' | '.'))?;
         match text.matches(last).count() {
+            // `1,234` is ambiguous.
             1 if are_thousands(text, last) && !text.contains(other(last)) => None,
+            // In `1,5` and `1.234,5`, the last separator is the decimal one.
             1 => Some(last),
+            // A repeated separator, as in `1,234,567`, groups thousands.
             _ => Some(other(last)),
         }
     }
@@ -138,6 +144,7 @@ fn local_date(text: &str, first_of_month: &str) -> Result<Date, &'static str> {
 fn readings(text: &str) -> Vec<Date> {
     let date = text.split([' ', 'T']).next().unwrap_or_default();
     let numbers: Option<Vec<i16>> = date.split(['/', '.', '-']).map(|part| part.parse().ok()).collect();
+    // A date with dots has the day first. With other separators and the year last, both orders are possible.
     let orders = match numbers.as_deref() {
         Some(&[year, month, day]) if year >= 1970 => vec![(year, month, day)],
         Some(&[day, month, year]) if date.contains('.') || day == month => vec![(year, month, day)],

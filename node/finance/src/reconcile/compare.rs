@@ -2,6 +2,10 @@
 //!
 //! Fees and the charges of other keys are set aside first. For the rest, the tokens that only one side has are valued at
 //! the provider's prices. That is the difference in quantity, and what remains is one in price.
+//!
+//! The causes are the fields of [`Causes`]. *Bypass* is traffic that did not pass the gateway. A day is *open* while
+//! the provider may still add usage to it. An *estimate* is usage that the ledger has for a request whose response
+//! reported none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,6 +92,7 @@ pub(super) fn compare(
         pair.line.day = date_of(*day).to_string();
         pair.line.model = model.clone();
         pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
+        // Costs and tokens from reports of different ages would give wrong prices, so only the costs are used.
         if invoice.is_skewed && *day >= invoice.open_from {
             pair.theirs.tokens = [0; _];
             pair.theirs.requests = 0;
@@ -118,6 +123,8 @@ fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&st
     let are_all_keys = recorded.identities.iter().all(is_key);
     move |key| {
         let identity = identity(key);
+        // A key is foreign if it is none of the gateway's, and the identities are comparable: either the invoice has
+        // all of the gateway's, or both sides identify API keys.
         (are_all_found || (are_all_keys && is_key(&identity))) && !recorded.identities.contains(&identity)
     }
 }
@@ -133,7 +140,8 @@ fn label(invoice: &Invoice, key: &str) -> String {
     }
 }
 
-/// What the provider has billed beyond the ledger is bypass, unless the ledger has it on one of the days before.
+/// Assigns each excess, which is what the provider has billed beyond the ledger on one day. If the ledger had more than
+/// the invoice on one of the days before, that much was only billed late and counts as timing. The rest is bypass.
 fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
     for (key, mut excess) in excesses.into_iter().filter(|(_, excess)| *excess > 0) {
         let mut delayed = 0;
@@ -142,6 +150,7 @@ fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
         for (_, earlier) in pairs.range_mut(earliest..key.clone()) {
             let Causes { unexplained, open, timing, .. } = &mut earlier.line.amounts.difference_nano_usd;
             for missing in [unexplained, open] {
+                // `missing` is negative if the ledger had more than the invoice on the earlier day.
                 let moved = (-*missing).clamp(0, excess);
                 *missing += moved;
                 *timing -= moved;
@@ -183,7 +192,8 @@ impl Billed {
         is_counted && self.other_nano_usd == 0 && self.nano_usd != [0; _]
     }
 
-    /// What these tokens cost at the provider's prices.
+    /// What these tokens cost at the provider's prices. A token type that it has not billed is valued at the `list`
+    /// price.
     fn value(&self, tokens: PerType<u64>, list: &PerType<PerMillion>) -> i64 {
         let value = |index: usize| match self.tokens[index] {
             0 => scale(tokens[index].try_into().unwrap_or(i64::MAX), list[index], 1_000_000),
@@ -225,9 +235,11 @@ impl Pair {
         let quantity = billed.saturating_sub(worth);
         let has_all_requests = billed != 0 && theirs.requests > 0 && theirs.requests >= ours.requests;
         if quantity < 0 && is_open && !has_all_requests {
+            // The provider has not reported everything yet.
             causes.open = quantity;
         } else if line.model == SEARCH {
-            // The ledger has no count of searches.
+            // The ledger has no count of searches, so price and quantity cannot be told apart. The difference is a fee
+            // if the ledger has no cost for them, and otherwise one in price.
             line.is_approximate = ours.nano_usd != 0 && quantity != 0;
             if ours.nano_usd == 0 {
                 causes.fees += quantity;
@@ -235,9 +247,12 @@ impl Pair {
                 causes.price += quantity;
             }
         } else if quantity < 0 {
+            // The ledger has too much. Its estimates explain that, up to their own value.
             causes.estimates = quantity.max(-estimated.max(0));
             causes.unexplained = quantity - causes.estimates;
         } else if has_estimates {
+            // The ledger has too little, and its estimates may be too low. The difference is divided by count between
+            // the estimated requests (`own`) and those that only the provider has seen (`others`).
             let others = theirs.requests.saturating_sub(ours.requests);
             let own = ours.estimated_requests.max(1);
             // Without request counts, an estimate is assumed to be at least half of the truth.
@@ -249,8 +264,10 @@ impl Pair {
             line.is_approximate = quantity > 0 && !(has_all_requests && others == 0);
             return quantity - causes.estimates;
         } else if theirs.has_prices() || ours.tokens == [0; _] || theirs.requests > ours.requests {
+            // The provider's tokens or requests show usage that the ledger lacks, or the ledger has no tokens at all.
             return quantity;
         } else if is_open && theirs.requests == 0 && theirs.other_nano_usd == 0 {
+            // The provider has reported a cost, but not yet the usage that would explain it.
             causes.open = quantity;
         } else {
             causes.unexplained = quantity;

@@ -1,4 +1,6 @@
 //! Suggests a PriceList that corrects the ledger's prices to those that the provider has billed.
+//!
+//! Prices are in nano-dollars per million tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +28,7 @@ const MAX_NAMES: usize = 64;
 struct Sample {
     first_day: Option<Day>,
     ours: Metered,
+    /// The provider's price for the ledger's tokens minus the ledger's cost, in nano-dollars.
     difference: i64,
     billed_nano_usd: PerType<i64>,
     billed_tokens: PerType<u64>,
@@ -143,6 +146,7 @@ impl Sample {
 
     /// Compares the provider's prices with `price`, which is the current one.
     fn change(&self, price: Option<&Price>) -> Change {
+        // A fallback price is only a guess, so it counts as no price.
         let known = price.filter(|price| !price.is_provisional());
         let list = base_prices(known).map(|price| i64::try_from(price).unwrap_or(i64::MAX));
         let billed = self.billed_prices();
@@ -155,17 +159,22 @@ impl Sample {
         // The provider's amount divided by the ledger's, in billionths.
         let cost = self.ours.nano_usd;
         let factor = scale(cost.saturating_add(self.difference), NANO_USD, cost.unsigned_abs());
-        // Batches, long prompts and service tiers make the provider's prices averages.
+        // The usage is mixed if the base prices do not give the ledger's cost, as with batches, long prompts and
+        // service tiers. The billed prices are then averages, and only the overall factor can be used.
         let is_mixed = known.is_some() && !is_near(self.cost_at(list), cost);
+        // The change is even if several token types were billed, and all differ from the list by that same factor.
         let has_same_factor =
             |one: &BilledPrice| is_near(one.price, scale(list[one.index], factor.unsigned_abs(), NANO_USD));
         let is_even = billed.len() > 1 && billed.iter().all(has_same_factor);
 
+        // A catalog price can be corrected as a whole: by a discount, or else by scaling all its prices.
         if let Some(catalog) = known
             && catalog.origin == PriceOrigin::Catalog
         {
             let is_discount = (1..1_000_000_000).contains(&factor);
             if is_discount && (is_mixed || is_even) {
+                // One minus the factor, rounded to 0.001%. The result is in billionths of a percent, which
+                // `format_dollars` prints as a decimal number.
                 let percent = scale(1_000_000_000 - factor, 1, 10_000) * 1_000_000;
                 return Change::Entry(json!({"discountPercent": format_dollars(percent)}));
             }
@@ -179,6 +188,7 @@ impl Sample {
         }
 
         let mut prices = Map::new();
+        // List each price that differs. A model without a known price needs at least the input price.
         for BilledPrice { index, price } in differing {
             prices.insert(FIELDS[*index].to_owned(), json!(format_dollars(*price)));
         }

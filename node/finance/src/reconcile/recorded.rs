@@ -94,6 +94,7 @@ impl Recorded {
             if vendor.is_empty() {
                 vendor = known.and_then(|backend| backend.vendor()).unwrap_or_default();
             }
+            // Requests that used the client's own credential are not billed to this account.
             if !scope.covers_name(backend, vendor) || identity == Some(CLIENT_IDENTITY) {
                 continue;
             }
@@ -117,6 +118,7 @@ impl Recorded {
             of_team.nano_usd = of_team.nano_usd.saturating_add(row.cost_nano_usd);
             of_team.tokens = of_team.tokens.saturating_add(row.usage.total);
 
+            // A row without an identity is attributed to the credentials that its backend has now.
             recorded.identities.extend(match (identity, known) {
                 (None, Some(backend)) => backend.identities(),
                 _ => vec![identity.map(str::to_owned)],
@@ -146,6 +148,7 @@ fn add_tokens(sums: &mut PerType<u64>, usage: Usage) {
     }
 }
 
+/// Splits usage into token types that do not overlap. The ledger's `input` includes cache reads and writes.
 const fn by_type(Usage { input, cached_input, cache_creation_input, output, .. }: Usage) -> PerType<u64> {
     [
         input.saturating_sub(cached_input).saturating_sub(cache_creation_input),

@@ -1,5 +1,9 @@
 //! Closes segments on the leader by moving rows through the steps of [`tollgate_cluster::state::archive`]. A new leader
 //! resumes from the replicated state. The leader also expires old segments and commits replacements.
+//!
+//! The rows of the live table are first *sealed*, which sets them aside. The leader writes them to a file and *offers*
+//! it, so that other nodes fetch it. Once a quorum has the file, the leader *commits* it as a segment. A *replacement*
+//! is a new file for a committed segment, and is offered and committed in the same way.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +37,7 @@ impl Closer {
             return Ok(());
         }
         let archive = setup.archive();
+        // Expire old segments if the retention cutoff is due to move.
         if archive.retention.advanced(cluster.with_state(|state| state.quota().now())).is_some() {
             cluster.record(Record::Expire)?;
         }
@@ -53,12 +58,14 @@ impl Closer {
             return Ok(());
         }
 
+        // Nothing is offered yet, or this leader lacks an intact copy of the offered file, so it writes its own.
         let Some(consumers) = consumers() else { return Ok(()) };
         let (segment, bytes) = run_low_priority(|| segment::write(&closing.rows, number, &consumers))?;
         directory.offer(segment.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;
         step(Step::Offer(segment))
     }
 
+    /// Whether to seal the table: it is full, or it has rows from a day that has ended.
     fn is_due(&mut self, rows: &Rows, now: Timestamp) -> bool {
         let today = Timestamp(now.0.saturating_sub(GRACE_MS)).day();
         let has_past_rows =

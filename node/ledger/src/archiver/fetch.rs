@@ -1,5 +1,8 @@
 //! Runs on every node: fetches missing segments from peers, verifies the local ones and deletes the expired and
 //! replaced ones.
+//!
+//! A fetched file is first stored as *offered*. It is *committed*, which moves it to its final place, once the cluster
+//! has committed its segment.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -50,6 +53,7 @@ impl Fetcher {
         }
     }
 
+    /// Starts fetching if it was paused, and checks all segments for presence again.
     pub(super) const fn rescan(&mut self) {
         self.is_lazy = false;
         self.scanned = 0;
@@ -65,6 +69,7 @@ impl Fetcher {
 
         let segments = &archive.segments;
         let started = Instant::now();
+        // Offered files come first, because the leader waits for a quorum to have them. An error does not end the tick.
         let mut outcome = archive.offered().map_or(Ok(()), |segment| fetch(setup, &segment)).and(deleted);
         for replacement in &archive.replacing {
             if started.elapsed() < MAX_TICK_DURATION {
@@ -72,6 +77,7 @@ impl Fetcher {
             }
         }
 
+        // Periodically verify the next file in turn. Setting `scanned` to 0 starts a new check for missing files.
         if self.verified_at.elapsed() >= CHECK_INTERVAL && !segments.is_empty() {
             self.verified_index = (self.verified_index + 1) % segments.len();
             self.verified_at = started;
@@ -85,6 +91,7 @@ impl Fetcher {
             directory.prune_checksums();
         }
 
+        // A file that was found damaged must be fetched again.
         let damaged_count = directory.damaged_count();
         if damaged_count != self.damaged_count {
             self.damaged_count = damaged_count;

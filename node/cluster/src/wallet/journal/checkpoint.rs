@@ -31,7 +31,8 @@ impl Journal {
         self.checkpoint(|| {
             let mut file = lock(&self.file);
             let mut log = self.lock();
-            // Nobody settles the old session, so a record in its file would not count as written.
+            // The old session's file is never replayed for settlement, so no further record may go there. The binding
+            // delays closing the file until the log is unlocked.
             let _closed_without_the_log = file.take();
             log.state = log.state.resumed(opened, last);
             let state = log.start_checkpoint();

@@ -75,7 +75,7 @@ pub(super) struct Log {
     state: JournalState,
     /// The number of records since the journal was created.
     appended: u64,
-    /// The frames that are not written yet.
+    /// The frames that are not written yet. A frame is one encoded record.
     unwritten: Vec<u8>,
     /// While a checkpoint is being written, the frames since its state was copied.
     since_checkpoint: Option<Vec<u8>>,
@@ -166,6 +166,7 @@ impl Journal {
         let Some(file) = file.as_mut() else { return };
         let appended = {
             let mut log = self.lock();
+            // Take the frames in exchange for the file's empty buffer, so that the log is unlocked during the write.
             mem::swap(&mut log.unwritten, &mut file.buffer);
             log.appended
         };

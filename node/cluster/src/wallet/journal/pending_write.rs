@@ -41,6 +41,7 @@ impl PendingWrite {
     /// Waits until the record is written. The worker's other ready requests run first, so that they share one write.
     pub async fn grouped(mut self) -> Result<(), JournalFailed> {
         poll_fn(|cx| {
+            // Yield once, so that other requests can append their records first.
             if self.has_other_requests {
                 self.has_other_requests = false;
                 // Unlike `yield_now`, this does not make the runtime poll its sockets first.
@@ -59,6 +60,7 @@ impl PendingWrite {
                 return Poll::Ready(outcome);
             }
             let mut log = self.journal.lock();
+            // A write may block if the last flush was slow or one is running.
             let may_block = log.was_slow || log.flush_started.iter().any(Option::is_some);
             if may_block {
                 // Check again with the log locked. A write that ends later needs that lock to take the waiters, so it

@@ -88,6 +88,7 @@ pub(super) async fn read(
         for refreshed_at in [costs.refreshed_at, usage.refreshed_at].into_iter().flatten() {
             invoice.open_from = invoice.open_from.min(day_of(refreshed_at));
         }
+        // Costs and usage of different or unknown ages cannot be combined into prices.
         invoice.is_skewed |= match (costs.refreshed_at, usage.refreshed_at) {
             (Some(costs_at), Some(usage_at)) => costs_at.duration_since(usage_at).unsigned_abs() > MAX_SKEW,
             _ => true,

@@ -175,6 +175,7 @@ impl Cost {
         let detail = words(self.token_type.as_deref().unwrap_or(detail));
         let has = |words: &[String], word: &str| words.iter().any(|one| one == word);
         let unit = self.quantity_unit.as_deref().unwrap_or("tokens");
+        // If the name has a prefix that ends in ` | `, the model is the last part.
         let model = self.model.as_deref().or(named).map(|model| model.rsplit(" | ").next().unwrap_or(model));
 
         let item = match model {
