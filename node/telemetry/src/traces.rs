@@ -23,7 +23,7 @@ const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_QUEUED_SPANS: usize = 16_384;
 const BATCH_SIZE: usize = 1_024;
-/// This many fit into the 4 MiB that collectors accept by default.
+/// This many spans with prompts and responses fit into the 4 MiB that collectors accept by default.
 const BATCH_SIZE_WITH_CONTENT: usize = 8;
 
 type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -52,6 +52,7 @@ pub(super) struct TraceExporter {
     /// Whether the parent span's sampling decision overrides `ratio`.
     is_parent_based: bool,
     queue: Mutex<Vec<Span>>,
+    /// Held during an export, so that the flush at shutdown waits for a periodic export that is in progress.
     export_lock: Mutex<()>,
 }
 
@@ -96,7 +97,7 @@ impl TraceExporter {
         };
         let ratio = ratio.filter(|ratio| (0.0..=1.0).contains(ratio));
         let ratio = ratio.ok_or(SetupError::InvalidRatio)?;
-        // The calling thread runs an async runtime.
+        // A `Collector` must not be created on an async runtime's thread, which the calling thread is.
         let collector = std::thread::scope(|scope| scope.spawn(|| Collector::new(settings)).join());
         Ok(Some(Self {
             collector: collector.map_err(|_panic| SetupError::Panicked)??,
@@ -111,7 +112,9 @@ impl TraceExporter {
     /// the headers unchanged.
     pub(super) fn begin_span(&self, headers: &mut HeaderMap) -> Option<SpanIds> {
         let parent = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
+        // An ID of 0 is invalid, for traces and for spans.
         let trace = parent.map_or_else(|| rand::random::<u128>().max(1), |parent| parent.trace);
+        // A number from 0 to 1 that depends only on the trace ID, so that all nodes decide alike for one trace.
         let sample = f64::from(u32::try_from(trace % u128::from(u32::MAX)).ok()?) / f64::from(u32::MAX);
         let is_sampled = match parent {
             Some(parent) if self.is_parent_based => parent.is_sampled,
@@ -122,7 +125,7 @@ impl TraceExporter {
         }
 
         if parent.is_none() {
-            headers.remove("tracestate");
+            headers.remove("tracestate"); // It has no meaning without the `traceparent` that it came with.
         }
         let span = rand::random::<u64>().max(1);
         headers.insert(TRACEPARENT, HeaderValue::try_from(format!("00-{trace:032x}-{span:016x}-01")).ok()?);
@@ -149,6 +152,7 @@ impl TraceExporter {
         }
     }
 
+    /// Sends all queued spans in batches. After a failure, that batch and the later ones are dropped.
     fn export(&self) -> Result<(), ExportError> {
         let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let mut spans =
@@ -170,7 +174,7 @@ impl TraceExporter {
     }
 }
 
-/// Parses a W3C `traceparent` header.
+/// Parses a W3C `traceparent` header: the version, trace ID, span ID and flags, in lowercase hexadecimal.
 fn parse_traceparent(header: &str) -> Option<TraceParent> {
     let mut parts = header.split('-');
     let mut next = |digits| {
@@ -183,6 +187,7 @@ fn parse_traceparent(header: &str) -> Option<TraceParent> {
     let trace = next(32)?;
     let span = next(16)?;
     let flags = next(2)?;
+    // The specification forbids version ff and IDs of 0. Only versions after 00 may have more fields.
     let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
     is_valid.then_some(TraceParent { trace, span: u64::try_from(span).ok()?, is_sampled: flags & 1 == 1 })
 }

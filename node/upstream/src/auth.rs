@@ -1,5 +1,7 @@
 //! The credentials of all backends: API keys, access tokens and AWS keys. A new configuration reuses the credentials
 //! that it still needs, so a reload does not discard tokens.
+//!
+//! An *egress* is the way in which a connection leaves the node: directly, or through a proxy.
 
 use std::sync::Arc;
 
@@ -58,6 +60,7 @@ impl AuthCache {
         Ok(BackendAuth { signer, tokens: tokens.transpose()?, keys })
     }
 
+    /// The token source of an account: the one that another backend or `previous` has, or else a new one.
     fn tokens(
         &mut self,
         account: &(Account, Egress),

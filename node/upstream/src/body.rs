@@ -73,7 +73,7 @@ impl Body for UpstreamBody {
     }
 }
 
-/// A body of known length.
+/// A body of known length, which is sent as the slices (`Segments`) that it consists of, without copying them.
 pub struct SegmentsBody {
     remaining: VecDeque<Bytes>,
     remaining_bytes: u64,

@@ -21,15 +21,19 @@ use crate::per_model::PerModel;
 /// Consecutive failures that open the breaker.
 const FAILURES_TO_OPEN: u32 = 5;
 const INITIAL_COOLDOWN_MS: u64 = 2_000;
+/// After this many doublings, the cooldown has reached `MAX_COOLDOWN_MS`.
+const MAX_DOUBLINGS: u32 = 5;
 /// The upper limit for a cooldown after failures, and for a `Retry-After` pause.
 const MAX_COOLDOWN_MS: u64 = 60_000;
 /// Max time for which an unfinished probe blocks the next one.
 const PROBE_WINDOW_MS: u64 = 10_000;
 
+/// The values of `Breaker::affected` that stand for no caller and for more than one.
 const NOBODY: u64 = 0;
 const EVERYBODY: u64 = u64::MAX;
 
-/// Who sent a request. One caller's requests can make a server fail, so its failures alone move no other caller.
+/// Who sent a request. One caller's requests can make a server fail, so an address that has failed for only one caller
+/// still counts as healthy for the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallerId(u64);
 
@@ -161,6 +165,7 @@ impl Breaker {
 
     /// Records a server error or a timeout, which may be due to the request.
     pub fn record_failure_of(&self, caller: CallerId, now_ms: u64) {
+        // Remember the first caller that fails. A second caller shows that the failures affect everybody.
         let first = self.affected.compare_exchange(NOBODY, caller.0, Ordering::Relaxed, Ordering::Relaxed);
         if first.is_err_and(|other| other != caller.0) {
             self.affected.store(EVERYBODY, Ordering::Relaxed);
@@ -172,7 +177,7 @@ impl Breaker {
         }
         let is_suspect = self.suspect_until_ms.load(Ordering::Relaxed) > now_ms;
         if failures >= FAILURES_TO_OPEN || was_open || is_suspect {
-            let trips = self.trips.fetch_add(1, Ordering::Relaxed).min(5);
+            let trips = self.trips.fetch_add(1, Ordering::Relaxed).min(MAX_DOUBLINGS);
             let cooldown_ms = (INITIAL_COOLDOWN_MS << trips).min(MAX_COOLDOWN_MS);
             self.open_until_ms.store(now_ms + cooldown_ms, Ordering::Relaxed);
             self.failures.store(0, Ordering::Relaxed);

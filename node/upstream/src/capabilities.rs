@@ -60,7 +60,8 @@ impl Capabilities {
         }
     }
 
-    /// A rejection of signatures is not remembered, because one caller's invalid signature can cause it.
+    /// Records that the upstream has rejected these fields. A rejection of `signatures`, the signed reasoning of
+    /// earlier turns, is not remembered, because one caller's invalid signature can cause it.
     pub fn record_rejected(&self, additions: Additions) {
         let Additions { stream_options, max_completion_tokens, max_tokens, reasoning_content, signatures: _ } =
             additions;

@@ -57,6 +57,7 @@ pub fn next(candidates: impl Iterator<Item = CandidateState> + Clone, random: u3
     let is_first_attempt = candidates.clone().all(|candidate| !candidate.tried);
     let usable = |candidate: &CandidateState| !candidate.tried && candidate.readiness <= Readiness::Suspect;
     let is_selectable = |candidate: &CandidateState| candidate.weight > 0 && usable(candidate);
+    // In order: a ready candidate of the best usable priority, any usable one, a paused one, an unhealthy one.
     let tier = candidates.clone().filter(is_selectable).map(|candidate| candidate.priority).min();
     let is_preferred =
         |candidate: &CandidateState| Some(candidate.priority) == tier && is(Readiness::Ready)(candidate);
@@ -83,7 +84,8 @@ fn pick(
         (candidate.priority, candidate.distance) == tier && eligible(candidate)
     };
 
-    // Weighted rendezvous hashing: a session moves only if its own candidate becomes ineligible.
+    // For a session, use weighted rendezvous hashing: the highest `ln(draw) / weight` wins, which happens in proportion
+    // to the weight. A session moves only if its own candidate becomes ineligible.
     let scores = candidates.clone().enumerate().filter(|(_, candidate)| in_tier(candidate));
     let scores = scores.filter_map(|(index, candidate)| {
         let uniform = (f64::from(candidate.session_draw?) + 0.5) / (f64::from(u32::MAX) + 1.0);
@@ -93,6 +95,7 @@ fn pick(
         return Some(index);
     }
 
+    // Without a session, scale `random` to a point in `0..total`, and find the candidate whose weight covers it.
     let total: u64 = candidates.clone().filter(in_tier).map(|candidate| u64::from(candidate.weight)).sum();
     let mut point = (u64::from(random) * total) >> 32;
     for (index, candidate) in candidates.enumerate() {

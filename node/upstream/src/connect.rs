@@ -156,6 +156,7 @@ impl Service<Uri> for Connector {
                 io::Error::new(io::ErrorKind::TimedOut, message)
             })??;
             let is_h2 = shared.is_h2_only || stream.is_h2();
+            // An HTTP/1 connection is watched for a server that closes it just as it is reused (see `stale`).
             Ok(TokioIo::new(if is_h2 { stream } else { Box::new(StaleDetector::new(stream, started)) }))
         })
     }

@@ -95,7 +95,8 @@ pub fn is_account_parameter(name: &str) -> bool {
     name.starts_with('$') || ACCOUNT_PARAMETERS.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Whether this header carries a client's key for `backend`. It must not reach other backends.
+/// Whether this header carries a client's key for `backend`. It must not reach other backends. AWS keys take several
+/// headers, so for AWS the configured name is a prefix.
 pub fn is_override_header(backend: &Backend, name: &HeaderName) -> bool {
     backend.credential_override.as_ref().is_some_and(|policy| match backend.aws {
         Some(_) => name.as_str().starts_with(policy.header.as_str()),

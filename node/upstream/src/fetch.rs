@@ -103,6 +103,7 @@ pub(super) async fn fetch_text(
         return Ok(body);
     }
     let body = secrets.iter().fold(body, |body, secret| body.replace(secret, REDACTED));
+    // A response in an unknown format is quoted only if the request had no body that it could echo.
     let fallback = if has_no_body { Some(body.as_str()) } else { None };
     let message = format!("{server} returned {status}{}", error_detail(&body, fallback));
     Err(FetchError { is_client_error: status.is_client_error(), message })
@@ -126,6 +127,7 @@ fn secrets_of(request: &FetchRequest) -> Vec<String> {
         .get(header::AUTHORIZATION)
         .and_then(|value| value.to_str().ok()?.rsplit(' ').next());
     let all = in_body.chain(in_query.chain(login).map(str::to_owned));
+    // Shorter values would match ordinary words.
     all.filter(|secret| secret.len() >= REDACTED.len()).collect()
 }
 

@@ -110,6 +110,7 @@ impl ApiKeyPool {
                 KeyAffinity::Preferred(number) | KeyAffinity::Required(number) => key.number.abs_diff(number),
             };
             let load = (key.in_flight.load(Ordering::Relaxed), key.last_used.load(Ordering::Relaxed));
+            // The smallest tuple wins: the required key, then the shortest pause, the affinity, and the lowest load.
             (!is_required, key.model_pause_ms(model, now_ms), rank, load)
         })?;
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) + 1;

@@ -219,6 +219,8 @@ struct Retained {
     breakers: HashMap<String, Arc<Breaker>>,
 }
 
+/// Builds a backend's endpoints. It reuses the existing `transports` and `breakers`, and adds those that it uses to
+/// `retained`. The caller fills in the pool, the credentials and the capabilities.
 fn resolve(
     backend: &Backend,
     transports: &HashMap<TransportConfig, PerWorker>,
@@ -245,6 +247,7 @@ fn resolve(
     let omits_default_port = backend.load_balancing == LoadBalancing::RoundRobin && backend.tls.is_some();
     for endpoint in &backend.endpoints {
         let config = TransportConfig::for_endpoint(backend, endpoint);
+        // A backend that must see the client's host is reached over HTTP/1.1. gRPC still needs HTTP/2.
         let (clients, grpc_clients) = if backend.needs_client_host && !config.h2 && config.may_h2() {
             (transport(config.clone().http1_only())?, Some(transport(config)?))
         } else {
@@ -327,6 +330,7 @@ impl Upstream {
     pub fn sticky_endpoint(&self, address: Option<&str>, now_ms: u64) -> Option<&Endpoint> {
         let known =
             address.and_then(|address| self.endpoints.iter().find(|endpoint| endpoint.authority == address));
+        // The empty model name checks only the health of the address.
         known.or_else(|| self.healthy_endpoint("", now_ms)).or_else(|| self.any_endpoint())
     }
 

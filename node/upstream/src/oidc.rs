@@ -58,6 +58,7 @@ pub(super) async fn token(client: &OidcClient, egress: &Egress) -> Result<String
 
 const ALL_METHODS: [AuthMethod; 2] = [AuthMethod::Header, AuthMethod::Form];
 
+/// Returns the issuer's token endpoint, and the ways of sending the secret that are to be tried, in order.
 async fn discover(issuer: &str, egress: &Egress) -> Result<(String, &'static [AuthMethod]), String> {
     let url = format!("{}/{DISCOVERY_PATH}", issuer.trim_end_matches('/'));
     let request = get_request(&url, &[("accept", "application/json")])?;

@@ -15,7 +15,8 @@ use smallvec::SmallVec;
 /// What replaces a secret, padded with `*`. Secrets that are shorter are not masked, because they would match ordinary
 /// words.
 const MASK: &[u8] = b"REDACTED";
-/// The end of `"error"`, and of MCP's `"isError"`.
+/// A *marker* is the JSON key that shows an error: `"error"`, or MCP's `"isError"`. This is their common end, so one
+/// search finds both.
 const MARKER_END: &[u8] = b"rror\"";
 /// Enough of the previous chunk to find a marker that begins in it.
 const TAIL_BYTES: usize = 8;
@@ -123,6 +124,7 @@ impl Redactor {
         while !state.is_finished {
             let chunk = match ready!(poll()).map(|frame| frame.map(Frame::into_data)) {
                 Some(Ok(Ok(chunk))) => state.feed(chunk),
+                // `into_data` fails for trailers. They are passed on, unless held bytes still have to end the body.
                 Some(Ok(Err(trailers))) if state.held.is_empty() => return Poll::Ready(Some(Ok(trailers))),
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 Some(Ok(Err(_))) | None => {
@@ -169,6 +171,8 @@ impl State {
 
         let end = if chunk.len() >= TAIL_BYTES { chunk } else { joint };
         self.tail.copy_from_slice(&end[end.len() - TAIL_BYTES..]);
+        // In `joint`, check only the markers that can begin in the previous chunk: up to four bytes (`"isE`) come
+        // before `MARKER_END`.
         has_marker(chunk) || FINDER.find_iter(joint).any(|at| at < TAIL_BYTES + 4 && is_marker(joint, at))
     }
 

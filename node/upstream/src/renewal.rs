@@ -139,6 +139,7 @@ async fn refresh_loop<T, F>(
                 sender.send_replace(RenewalState::Value(value, validity));
                 let refresh_at = validity
                     .map_or(requested_at + NO_EXPIRY_REFRESH_INTERVAL, |validity| validity.refresh_at);
+                // Wait out the minimum interval first. Only then may a rejection bring the refresh forward.
                 sleep_until(refresh_at.min(requested_at + MIN_REFRESH_INTERVAL).into()).await;
                 tokio::select! {
                     () = sleep_until(refresh_at.into()) => {}

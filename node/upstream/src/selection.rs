@@ -1,6 +1,9 @@
 //! Selects the endpoints of a backend for a request. A plain backend uses the next healthy endpoint. A pool uses the
 //! choice of its endpoint picker, or this node's load-based ranking. Selection runs after the request is translated to
 //! the upstream's dialect.
+//!
+//! A *pool* is a backend of interchangeable model servers. Its *endpoint picker* is an external service that chooses
+//! among them.
 
 use std::borrow::Cow;
 
@@ -113,6 +116,7 @@ impl<'u> EndpointSelection<'u> {
             order.insert(0, due); // Probe this endpoint first. The others are fallbacks.
         }
         if order.is_empty() {
+            // No endpoint is healthy. Try them anyway, because the request would otherwise certainly fail.
             order = pool.rank(body, |index| Some(endpoints[index].distance));
         }
         if order.is_empty() {

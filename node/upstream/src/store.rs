@@ -147,6 +147,7 @@ pub fn part_of(bytes: &Bytes, index: usize) -> Bytes {
     bytes.slice(start..bytes.len().min(start + PART_BYTES))
 }
 
+/// The path of a local location, which is a plain path or a `file://` URL. `None` for any other URL.
 fn directory_of(location: &str) -> Option<&str> {
     // `s3:/bucket` is a mistyped address, not a directory.
     if location.contains("://") || location.starts_with("s3:") {

@@ -361,8 +361,8 @@ impl QuotaState {
         // Half of what nobody wants is spread evenly. The other half stays free for ordinary leases and new shares.
         let extra = left / (2 * count);
         // A holder keeps a surplus, unless the holders have too much in total or the free amount cannot serve the rest.
-        let grantable = self.grantable(slot, self.leases[any_lease].session);
-        let is_contended = already_held > pool || still_to_grant > grantable;
+        let is_contended =
+            already_held > pool || still_to_grant > self.grantable(slot, self.leases[any_lease].session);
         for (lease, share) in &mut shares {
             // Only a group has both a share and waiting requests. What was set aside for them is added to its share.
             let for_waiting = self.need_of(*lease).min(pool);

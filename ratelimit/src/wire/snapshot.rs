@@ -114,6 +114,7 @@ impl<W: Write> Writer<W> {
         }
         let length = u32::try_from(self.chunk.len() - CHUNK_HEADER_BYTES).expect("the chunk size is bounded");
         let (head, body) = self.chunk.split_at_mut(CHUNK_HEADER_BYTES);
+        // The module documentation has the layout. The checksum covers the nine bytes before it, and the body.
         head[0] = self.section;
         head[1..5].copy_from_slice(&self.items.to_le_bytes());
         head[5..9].copy_from_slice(&length.to_le_bytes());
@@ -170,6 +171,7 @@ impl<R: Read> Reader<R> {
             Self { input, cluster: [0; 16], chain: 0, totals: Totals::new(), at_byte: 0, ended: false };
         let mut header = [0; HEADER_BYTES];
         reader.fill(&mut header)?;
+        // The magic is in bytes 0..8, the version in 8..10, the cluster in 10..26, and the checksum in the rest.
         if header[..8] != MAGIC {
             return Err(reader.error(SnapshotErrorKind::Magic { got: header[..8].to_vec() }));
         }

@@ -106,6 +106,8 @@ impl Settings {
             Some(name) if name.starts_with("http/") => Protocol::HttpJson,
             Some(name) => return Err(SettingsError::Protocol { name: name.to_owned() }),
         };
+        // A gRPC endpoint may omit its scheme. For HTTP, the general variable is a base URL, while the variable for
+        // traces is the complete URL.
         if protocol == Protocol::Grpc && !url.contains("://") {
             let is_insecure = otlp("INSECURE").is_some_and(|value| value.eq_ignore_ascii_case("true"));
             url.insert_str(0, if is_insecure { "http://" } else { "https://" });
@@ -203,6 +205,7 @@ impl HttpClient for NodeClient {
     }
 }
 
+/// Parses a list such as `a=1,b=2`, whose values are percent-encoded.
 fn parse_pairs(list: Option<String>) -> Vec<(String, String)> {
     let list = list.unwrap_or_default();
     let pairs = list.split(',').filter_map(|pair| pair.split_once('='));

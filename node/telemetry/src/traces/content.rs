@@ -1,7 +1,8 @@
-//! Adds a prompt and its response to a span. The names are those of OpenTelemetry's GenAI conventions, and of the package
-//! `openinference-semantic-conventions`.
+//! Adds a prompt and its response to a span. The names are those of OpenTelemetry's GenAI conventions, and of the
+//! package `openinference-semantic-conventions`.
 //!
-//! Collectors drop the attributes beyond a limit, so content comes last, and only the newest messages that fit are kept.
+//! Collectors drop the attributes beyond a limit, so content comes last, and only the newest messages that fit are
+//! kept.
 
 use bytes::Bytes;
 use opentelemetry::KeyValue;
@@ -110,6 +111,7 @@ fn newest(mut messages: Vec<Message>) -> Vec<Message> {
             if text.len() > MAX_PART_BYTES {
                 text.replace_range(text.floor_char_boundary(MAX_PART_BYTES).., "…");
             }
+            // Once the limit is passed, all older parts are dropped without being measured.
             if bytes <= MAX_BYTES {
                 bytes += json!(part).to_string().len() + MESSAGE_OVERHEAD_BYTES;
             }

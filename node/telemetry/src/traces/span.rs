@@ -38,6 +38,7 @@ impl Span {
         let has_failed = context.end != EndReason::Complete;
         let backend_name = backend.map(|backend| backend.name.to_string());
         let route = context.rule.as_ref().map(|rule| rule.route.to_string());
+        // Only a request to a model has a GenAI operation, such as `chat`.
         let is_model = !context.operation.is_empty();
         let provider_name =
             if is_model { backend.map(|backend| provider(backend.schema).name) } else { None };
@@ -143,6 +144,7 @@ impl Span {
             dropped_attributes_count: 0,
             events,
             links: SpanLinks::default(),
+            // The description is empty, because an error message could quote a prompt.
             status: if has_failed { Status::error("") } else { Status::Unset },
             instrumentation_scope: InstrumentationScope::builder("tollgate")
                 .with_version(env!("CARGO_PKG_VERSION"))

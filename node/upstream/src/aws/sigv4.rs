@@ -54,7 +54,7 @@ pub fn date(at: Timestamp) -> String {
 /// Computes the value of the `authorization` header.
 pub fn authorization(keys: &AwsKeys, scope: &Scope<'_>, signable: &Signable<'_>) -> String {
     let date = date(scope.at);
-    let day = &date[..8];
+    let day = &date[.."YYYYMMDD".len()];
     let credential_scope = format!("{day}/{}/{}/aws4_request", scope.region, scope.service);
     let (canonical, signed) = canonical(signable);
     let hash = hex::encode(digest(&SHA256, canonical.as_bytes()));

@@ -81,6 +81,7 @@ impl NoProxyRule {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         match (address.trim_matches(['[', ']']).parse::<IpAddr>(), bits.map(str::parse)) {
+            // A single address. `matches` caps the prefix length at the length of the address.
             (Ok(address), None) => Self::Network(address, u32::MAX),
             (Ok(address), Some(Ok(bits))) => Self::Network(address, bits),
             (Ok(_), Some(Err(_))) | (Err(_), _) => {

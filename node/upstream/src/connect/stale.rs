@@ -80,6 +80,7 @@ impl AsyncRead for StaleDetector {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
+            // After the wait, a pending reset makes the close an error. Without one, it is a normal end of the stream.
             if let State::Closed(timer) = &mut this.state {
                 ready!(timer.as_mut().poll(context));
                 return Poll::Ready(

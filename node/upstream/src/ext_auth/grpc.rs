@@ -142,13 +142,14 @@ pub(super) async fn check(
     };
     let message = CheckRequest { attributes: Some(attributes) }.encode_to_vec();
 
-    let mut body = vec![0];
+    let mut body = vec![0]; // The compression flag: not compressed.
     body.put_u32(u32::try_from(message.len()).map_err(|_| "the request is too large")?);
     body.extend(message);
     let headers = [(header::CONTENT_TYPE, "application/grpc"), (header::TE, "trailers")];
     let headers = headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect();
     let (head, body) = super::send(endpoint, &Method::POST, CHECK, headers, body.into()).await?.into_parts();
 
+    // A response without a message has its gRPC status in the headers. Status 0 is OK.
     let trailers = body.trailers().unwrap_or(&head.headers);
     let trailer = |name: &str| trailers.get(name).and_then(|value| value.to_str().ok());
     let status = trailer("grpc-status");
@@ -203,6 +204,7 @@ fn decision(
     let is_allowed = status.map_or(ok_response.is_some(), |status| status.code == 0);
     if is_allowed {
         let OkResponse { headers, headers_to_remove } = ok_response.unwrap_or_default();
+        // A header replaces the request's header of that name, unless it is marked to be appended.
         let replaced =
             headers.iter().filter(|one| one.append != Some(true)).filter_map(|one| one.header.as_ref());
         let remove =

@@ -55,9 +55,10 @@ pub async fn check(
     settings: &ExtAuth,
     request: CheckedRequest<'_>,
 ) -> Result<Decision, String> {
+    // Selecting endpoints takes a request, but any endpoint will do here, so an empty request stands in.
     let mut headers = HeaderMap::new();
     let mut body = Segments::default();
-    let any = UpstreamRequest {
+    let placeholder = UpstreamRequest {
         model: "",
         method: request.method,
         path: "/",
@@ -65,7 +66,9 @@ pub async fn check(
         body: &mut body,
     };
     let mut error = "it has no ready endpoint".to_owned();
-    let Ok(endpoints) = EndpointSelection::select(upstream, now_ms, any).await else { return Err(error) };
+    let Ok(endpoints) = EndpointSelection::select(upstream, now_ms, placeholder).await else {
+        return Err(error);
+    };
     for endpoint in endpoints {
         let result = match &settings.protocol {
             ExtAuthProtocol::Grpc { context } => grpc::check(&endpoint, settings, context, request).await,
@@ -113,7 +116,7 @@ async fn check_http(
     Ok(Decision::Deny(Response::from_parts(head, body.to_bytes())))
 }
 
-/// A denial goes to the client, and may quote the service's path.
+/// Masks secrets in a denial, which goes to the client and may quote a key in the service's path.
 fn redact(decision: Decision, mut redactor: Redactor) -> Decision {
     let Decision::Deny(mut response) = decision else { return decision };
     redactor.begin(&mut response);

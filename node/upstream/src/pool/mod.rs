@@ -7,6 +7,8 @@
 //! ```
 //!
 //! Pool state is keyed by backend name and endpoint address, and survives configuration changes.
+//!
+//! An *endpoint picker* is a service of the Gateway API Inference Extension that chooses an endpoint for each request.
 
 pub(crate) mod picker;
 mod prefix;
@@ -160,6 +162,8 @@ impl EndpointLoad {
             Scrape { metrics, in_flight, at: Some(Instant::now()) };
     }
 
+    /// The inputs to the endpoint's cost. `cached_share` is the fraction of the prompt that it has probably cached. The
+    /// caller sets the distance.
     fn score_inputs(&self, cached_share: f64) -> ScoreInputs {
         let Scrape { metrics, in_flight, .. } =
             *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);

@@ -84,6 +84,7 @@ impl PrefixIndex {
         }
         for hash in hashes {
             let servers = self.young.entry(*hash).or_default();
+            // Keep the most recent endpoint first, and drop the least recent one if the list is full.
             if let Some(index) = servers.iter().position(|existing| *existing == server) {
                 servers[..=index].rotate_right(1);
             } else {

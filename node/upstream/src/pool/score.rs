@@ -58,6 +58,7 @@ pub(super) fn order(endpoints: &[(usize, ScoreInputs)], random: u32) -> SmallVec
     costs.sort_by(|(_, item), (_, other)| item.total_cmp(other));
     let Some((_, best)) = costs.first().copied() else { return SmallVec::new() };
     let tied = costs.iter().take_while(|(_, cost)| cost - best < TIE_MARGIN).count();
+    // Scale `random` to an index among the tied endpoints, and move that endpoint to the front.
     let chosen = usize::try_from((u64::from(random) * tied as u64) >> 32).unwrap_or(0);
     costs[..=chosen].rotate_right(1);
     costs.iter().take(MAX_ATTEMPTS).map(|(index, _)| *index).collect()

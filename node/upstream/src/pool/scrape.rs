@@ -54,6 +54,7 @@ impl Scraper {
             tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let mut last_count = pool.requests.load(Ordering::Relaxed);
             let mut last_request_at = None::<Instant>;
+            // Each node starts counting at a random number, so that the nodes' turns are spread out.
             for turn in u64::from(rand::random::<u16>()).. {
                 tick.tick().await;
                 let count = pool.requests.load(Ordering::Relaxed);
@@ -79,6 +80,7 @@ impl Drop for Scraper {
     }
 }
 
+/// Whether this node scrapes in this interval. On average, at most `MAX_SCRAPING_NODES` nodes do.
 fn is_turn(turn: u64, node_count: u64) -> bool {
     turn.is_multiple_of(node_count.div_ceil(MAX_SCRAPING_NODES).max(1))
 }

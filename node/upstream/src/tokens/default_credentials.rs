@@ -123,6 +123,7 @@ pub(super) async fn token(egress: &Egress) -> Result<TokenResponse, String> {
     TokenResponse::fetch(request, &Egress::Direct).await
 }
 
+/// Obtains a token with the credentials in a file's `text`. `depth` is how many more impersonations may be nested.
 async fn token_from_file(text: &str, depth: u32, egress: &Egress) -> Result<TokenResponse, String> {
     let file: CredentialsFile = serde_json::from_str(text).map_err(|error| {
         // The error omits the file's contents, which may be secret.

@@ -171,7 +171,7 @@ impl LocalBucketState {
     /// lease.
     fn distant_floor(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
-        // The wallet has the cluster time only if it may use shares, which it does if the cluster spans regions.
+        // The wallet is given the cluster time only if the cluster has several regions or a regional group.
         let is_distant = handle.shared.cluster_time(now).is_some();
         if is_distant { handle.balance.typical().max(1) } else { 0 }
     }

@@ -1,7 +1,7 @@
 //! Applies the leader's responses and notifications. Grants carry totals, so handling a response twice has no effect.
 //!
 //! An *item* is the entry for one lease in a batch to the leader. A *row* is a usage total for the ledger.
-//! `fault::planted` marks deliberate bugs for the simulator, and is always false in a release.
+//! `fault::planted` guards deliberate bugs that test the simulator.
 
 use std::sync::Arc;
 

@@ -123,6 +123,7 @@ impl Picker {
 
     async fn exchange(&self, request: &PickRequest<'_>) -> Result<PickResult, PickError> {
         let unavailable = |status: tonic::Status| PickError::Unavailable(status.to_string());
+        // The stream starts with the request, and stays open for the message that `report_served` sends later.
         let (sender, receiver) = mpsc::channel(1);
         let later = stream::unfold(receiver, |mut receiver: mpsc::Receiver<ProcessingRequest>| async {
             receiver.recv().await.map(|message| (message, receiver))
@@ -153,9 +154,11 @@ impl Picker {
 }
 
 impl PickRequest<'_> {
+    /// The request as protocol messages: the headers, the body in chunks, and an empty last chunk.
     fn messages(&self) -> Vec<ProcessingRequest> {
         let pseudo = [(":method", self.method.as_str()), (":path", self.path)];
         let headers = headers(&pseudo, self.headers);
+        // The mode 0 is `NONE`: the picker does not get the response's body.
         let mode = ProtocolConfiguration { request_body_mode: FULL_DUPLEX_STREAMED, response_body_mode: 0 };
         let subset = self.subset.as_ref().map(|all| {
             let values = all.iter().map(|address| address.as_str().into()).collect();
