@@ -1,12 +1,13 @@
 //! Correctness tests for Tollgate.
 //!
 //! - `model` checks the quota core (`tollgate_ratelimit`) in every reachable state of small clusters.
-//! - `sim` simulates larger clusters from a seed and checks the `properties`.
-//! - `region_sim` does the same for three regions with regional groups.
+//! - `world` simulates larger clusters from a seed and checks the `properties`. It has four scenarios:
+//!   - `sim` injects random faults, in one region or combined with regional groups and a Capacity.
+//!   - `region_sim` checks how well three regions serve steady traffic.
+//!   - `efficiency` measures the overhead of leases.
+//!   - `capacity_sim` measures how nodes share a provider's capacity.
 //! - `raft_sim` runs the real Raft code on simulated time, disks and networks.
 //! - `real` injects faults into real processes.
-//! - `efficiency` measures the overhead of leases.
-//! - `capacity_sim` simulates how nodes share a provider's capacity.
 //! - `tests/tidy.rs` enforces the source layout rules.
 
 pub mod capacity_sim;
@@ -20,3 +21,4 @@ pub mod real;
 pub mod region_sim;
 pub mod seeds;
 pub mod sim;
+pub mod world;

@@ -1,7 +1,7 @@
 //! The goals for provider capacity, for each vendor's rule and under faults.
 
 use tollgate_jepsen::capacity_sim::table::with_two_backlogs;
-use tollgate_jepsen::capacity_sim::{Fault, Limits, Scenario};
+use tollgate_jepsen::capacity_sim::{Limits, Outage, Scenario};
 use tollgate_mock_provider::rate_limit::Vendor;
 
 const VENDORS: [Vendor; 5] =
@@ -11,7 +11,7 @@ const VENDORS: [Vendor; 5] =
 fn assert_goals(scenario: &Scenario) {
     let outcome = scenario.run();
     let share = with_two_backlogs(scenario).run().share(0);
-    let Scenario { seed, provider, limits, fault, .. } = scenario;
+    let Scenario { seed, provider, limits, outage, .. } = scenario;
     let team = &outcome.teams[1];
     let used = outcome.used;
     let throttled = outcome.throttled;
@@ -19,7 +19,7 @@ fn assert_goals(scenario: &Scenario) {
     let wait_ms = team.p95_wait_ms();
     assert!(
         refused == 0 && wait_ms < 200 && used >= 0.95 && throttled < 0.01 && (0.725..=0.775).contains(&share),
-        "seed {seed}, {provider:?}, {limits:?}, {fault:?}: {refused} refused, {wait_ms} ms, {used} used, \
+        "seed {seed}, {provider:?}, {limits:?}, {outage:?}: {refused} refused, {wait_ms} ms, {used} used, \
          {throttled} throttled, share {share}"
     );
 }
@@ -47,10 +47,10 @@ fn limits_are_learned_from_headers() {
 
 #[test]
 fn regions_and_a_lost_leader_change_nothing() {
-    for fault in [None, Some(Fault::LostLeader(0))] {
+    for outage in [None, Some(Outage::LostLeader(0))] {
         assert_goals(&Scenario {
             round_trip_ms: 150,
-            fault,
+            outage,
             ..Scenario::batch_and_interactive(Vendor::OpenAi, 7)
         });
     }
@@ -61,20 +61,22 @@ fn each_side_of_a_partition_leaves_the_other_its_share() {
     for (vendor, node) in
         [(Vendor::OpenAi, 1), (Vendor::Bedrock, 2), (Vendor::Gemini, 1), (Vendor::Gemini, 2)]
     {
-        let fault = Some(Fault::Partition(node));
-        assert_goals(&Scenario { round_trip_ms: 150, fault, ..Scenario::batch_and_interactive(vendor, 9) });
+        let outage = Some(Outage::Partition(node));
+        assert_goals(&Scenario { round_trip_ms: 150, outage, ..Scenario::batch_and_interactive(vendor, 9) });
     }
 }
 
 #[test]
 fn the_share_of_a_dead_node_follows_its_clients() {
     let base = Scenario::batch_and_interactive(Vendor::Azure, 10);
-    assert_goals(&Scenario { fault: Some(Fault::LostLeader(2)), ..base });
+    assert_goals(&Scenario { outage: Some(Outage::LostLeader(2)), ..base });
 }
 
 #[test]
 fn a_seed_gives_the_same_result_again() {
-    let scenario =
-        Scenario { fault: Some(Fault::Partition(2)), ..Scenario::batch_and_interactive(Vendor::Bedrock, 8) };
+    let scenario = Scenario {
+        outage: Some(Outage::Partition(2)),
+        ..Scenario::batch_and_interactive(Vendor::Bedrock, 8)
+    };
     assert_eq!(format!("{:?}", scenario.run()), format!("{:?}", scenario.run()));
 }

@@ -1,8 +1,12 @@
 //! Runs the region simulator: seeded plans, rate limits over a distance, and the faults of data format 3.
 
 use tollgate_jepsen::region_sim::campaign::Campaign;
-use tollgate_jepsen::region_sim::plan::{Fault, Kind, Plan, Traffic};
-use tollgate_jepsen::region_sim::{Version, run};
+use tollgate_jepsen::region_sim::plan::{BUDGET, Kind, Plan, Traffic};
+use tollgate_jepsen::region_sim::run;
+use tollgate_jepsen::world::config::Version;
+use tollgate_jepsen::world::fault::BudgetChange::{Reapply, Remove, Reserve, SetLimit};
+use tollgate_jepsen::world::fault::Fault;
+use tollgate_jepsen::world::fault::RegionFault::{BootAhead, Crash, Heal, Join, LoseTwo, Partition, Stop};
 
 const DAY_MS: u64 = 86_400_000;
 const WARM_UP_MS: u64 = 26_000;
@@ -43,42 +47,46 @@ fn plan(kind: Kind, limit: u64, faults: &[(u64, Fault)]) -> Plan {
 
 #[test]
 fn a_group_leader_that_boots_a_day_ahead_does_not_spend_a_later_window() {
-    let faults = [(20_000, Fault::BootAhead(1, DAY_MS)), (30_000, Fault::FixClocks)];
+    let faults = [(20_000, Fault::Region(1, BootAhead(DAY_MS))), (30_000, Fault::FixClocks)];
     assert_fixed("current window", &plan(Kind::EveryMinute, 100, &faults));
 }
 
 #[test]
 fn a_budget_that_is_removed_and_reapplied_in_a_partition_is_not_overspent() {
     let faults = [
-        (5_900, Fault::Partition(1)),
-        (5_950, Fault::RemoveBudget),
-        (50_000, Fault::ReapplyBudget),
-        (120_000, Fault::Heal(1)),
+        (5_900, Fault::Region(1, Partition)),
+        (5_950, Fault::Budget(BUDGET, Remove)),
+        (50_000, Fault::Budget(BUDGET, Reapply)),
+        (120_000, Fault::Region(1, Heal)),
     ];
     assert_fixed("never overspent", &plan(Kind::Lifetime, 24, &faults));
 }
 
 #[test]
 fn a_region_that_stops_cleanly_holds_nothing_of_a_lowered_limit() {
-    let faults = [(20_000, Fault::Stop(1)), (40_000, Fault::LowerLimit)];
+    let faults = [(20_000, Fault::Region(1, Stop)), (40_000, Fault::Budget(BUDGET, SetLimit(20)))];
     assert_fixed("a clean stop holds nothing", &plan(Kind::Lifetime, 1_000_000, &faults));
 }
 
 #[test]
 fn a_lost_group_strands_an_amount_that_follows_its_demand() {
-    let faults = [(20_000, Fault::LoseTwo(1))];
+    let faults = [(20_000, Fault::Region(1, LoseTwo))];
     assert_fixed("little is stranded", &plan(Kind::Lifetime, 1_000_000, &faults));
 }
 
 #[test]
 fn the_rows_of_a_lost_group_reach_the_quota_state() {
-    let faults = [(20_000, Fault::Partition(1)), (40_000, Fault::LoseTwo(1)), (41_000, Fault::Heal(1))];
+    let faults = [
+        (20_000, Fault::Region(1, Partition)),
+        (40_000, Fault::Region(1, LoseTwo)),
+        (41_000, Fault::Region(1, Heal)),
+    ];
     assert_fixed("rows are complete", &plan(Kind::EverySecond, 100, &faults));
 }
 
 #[test]
 fn a_group_with_a_dead_node_finishes_closing() {
-    let faults = [(20_000, Fault::Crash(1)), (30_000, Fault::ToggleGroups)];
+    let faults = [(20_000, Fault::Region(1, Crash)), (30_000, Fault::ToggleGroups)];
     let plan = Plan { nodes: [3, 4, 3], ..plan(Kind::Lifetime, 200, &faults) };
     assert_fixed("groups finish closing", &plan);
 }
@@ -86,10 +94,10 @@ fn a_group_with_a_dead_node_finishes_closing() {
 #[test]
 fn a_new_region_holds_its_reserve_before_its_first_request() {
     let faults = [
-        (1_000, Fault::Reserve(2)),
-        (30_000, Fault::Join(2)),
-        (50_000, Fault::Partition(2)),
-        (60_000, Fault::Heal(2)),
+        (1_000, Fault::Budget(BUDGET, Reserve(2))),
+        (30_000, Fault::Region(2, Join)),
+        (50_000, Fault::Region(2, Partition)),
+        (60_000, Fault::Region(2, Heal)),
     ];
     let mut plan = Plan { nodes: [3, 3, 2], ..plan(Kind::Lifetime, 60, &faults) };
     plan.traffic.regions = vec![0];
@@ -110,8 +118,8 @@ fn assert_rate_is_served(kind: Kind, limit: u64, period_ms: u64) {
 fn assert_is_served(plan: &Plan) {
     let outcome = run(plan, Version::Current).expect("no property is violated");
     assert_eq!(outcome.refused, [], "{plan:?}");
-    let warm = outcome.admitted.iter().filter(|(at_ms, _)| *at_ms > WARM_UP_MS);
-    let mut waits: Vec<u64> = warm.map(|(_, wait_ms)| *wait_ms).collect(); // In virtual time.
+    let warm = outcome.admitted.iter().filter(|admission| admission.arrived_ms > WARM_UP_MS);
+    let mut waits: Vec<u64> = warm.map(|admission| admission.wait_ms).collect(); // In virtual time.
     waits.sort_unstable();
     assert_eq!(waits[waits.len() / 2], 0, "{plan:?}");
 }
@@ -174,7 +182,7 @@ fn a_small_rolling_limit_bypasses_the_groups_only_while_it_is_busy() {
 
     plan.traffic.interval_us = 5_000_000;
     let outcome = run(&plan, Version::Current).expect("no property is violated");
-    let longest_ms = outcome.admitted.iter().map(|(_, wait_ms)| *wait_ms).max();
+    let longest_ms = outcome.admitted.iter().map(|admission| admission.wait_ms).max();
     assert!(longest_ms < Some(2 * plan.latency_ms) && outcome.refused.is_empty(), "{outcome:?}");
 }
 

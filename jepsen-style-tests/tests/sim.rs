@@ -1,24 +1,76 @@
 //! Runs the quota simulator in CI. Many seeds and the regression seeds must satisfy every property, and each planted
 //! fault must be detected within a few seeds.
 
+use std::ops::Range;
+
 use tollgate_jepsen::sim::campaign::{Campaign, minimised_trace};
-use tollgate_jepsen::sim::world::RunStats;
+use tollgate_jepsen::sim::plan::{Cluster, Plan};
+use tollgate_jepsen::sim::{Tracing, run};
+use tollgate_jepsen::world::observation::RunStats;
 use tollgate_ratelimit::fault::{ALL, PlantedFault};
 
 /// The number of events per run.
 const EVENTS: u64 = 10_000;
 const THREADS: u64 = 2;
+/// The seeds that run with regional groups, a Capacity and all kinds of faults. Seed 0 has a test of its own.
+const COMBINED_SEEDS: Range<u64> = 1..21;
 
 #[test]
 fn five_hundred_seeds_satisfy_every_property() {
-    let result = Campaign { seeds: 0..500, events: EVENTS, fault: None, threads: THREADS }.run(1);
+    let campaign = Campaign {
+        cluster: Cluster::OneRegion,
+        seeds: 0..500,
+        events: EVENTS,
+        fault: None,
+        threads: THREADS,
+    };
+    let result = campaign.run(1);
     if let Some(first) = result.failed.first() {
-        panic!("seed {}: {}\n{}", first.seed, first.violation, minimised_trace(first.seed, EVENTS, None));
+        panic!(
+            "seed {}: {}\n{}",
+            first.seed,
+            first.violation,
+            minimised_trace(&campaign.plan(first.seed), None)
+        );
     }
     assert_eq!(result.seeds, 500);
     let RunStats { admitted, refused, waited, deaths, leaders, extensions, truncated, .. } = result.stats;
     let counts = [admitted, refused, waited, deaths, leaders, extensions, truncated];
     assert!(counts.iter().all(|count| *count > 500), "too few events: {:?}", result.stats);
+}
+
+#[test]
+fn combined_faults_satisfy_every_property() {
+    let mut runs_with_every_fault = 0;
+    for seed in COMBINED_SEEDS {
+        let report = run(&Plan::new(Cluster::Combined, seed, EVENTS), None, Tracing::Off);
+        assert_eq!(report.violation, None, "sim --combined --seed {seed}");
+
+        // Each of these counts a fault that met another fault or another feature.
+        let stats = report.stats;
+        let coincidences = [
+            stats.admitted_in_partitions,
+            stats.power_losses_in_groups,
+            stats.replays_in_groups,
+            stats.wrong_clocks_in_groups,
+            stats.draws_from_groups,
+            stats.deaths_with_queue,
+        ];
+        if stats.leaders > 0 && coincidences.iter().all(|count| *count > 0) {
+            runs_with_every_fault += 1;
+        }
+    }
+    assert!(runs_with_every_fault >= 3, "only {runs_with_every_fault} runs had every kind of fault");
+}
+
+/// A known bug. A batch is reserved in a window, whose bucket closes and is then reopened by a partitioned group's late
+/// claim. The batch's refund goes to the reopened bucket, which has no spend, so the past window's total stays too high.
+/// Once that is fixed, add this seed to `COMBINED_SEEDS`.
+#[test]
+fn a_refund_to_a_reopened_bucket_is_lost() {
+    let report = run(&Plan::new(Cluster::Combined, 0, EVENTS), None, Tracing::Off);
+    let violation = report.violation.expect("the bug is not fixed yet");
+    assert_eq!(violation.property, "quota state matches spend", "{violation}");
 }
 
 #[test]
@@ -30,7 +82,14 @@ fn regression_seeds_pass() {
         (817, "a node left after it had requested a session to replace a lost one"),
     ];
     for (seed, bug) in seeds {
-        let result = Campaign { seeds: seed..seed + 1, events: EVENTS, fault: None, threads: 1 }.run(1);
+        let result = Campaign {
+            cluster: Cluster::OneRegion,
+            seeds: seed..seed + 1,
+            events: EVENTS,
+            fault: None,
+            threads: 1,
+        }
+        .run(1);
         assert!(result.failed.is_empty(), "{bug}: {:?}", result.failed);
     }
 }
@@ -64,8 +123,14 @@ fn every_planted_fault_is_detected() {
     for fault in ALL {
         let (_, max_seeds) =
             DETECTED_WITHIN.iter().find(|(listed, _)| *listed == fault).expect("each fault has its row");
-        let result =
-            Campaign { seeds: 0..*max_seeds, events: EVENTS, fault: Some(fault), threads: THREADS }.run(1);
+        let result = Campaign {
+            cluster: Cluster::OneRegion,
+            seeds: 0..*max_seeds,
+            events: EVENTS,
+            fault: Some(fault),
+            threads: THREADS,
+        }
+        .run(1);
         assert!(!result.failed.is_empty(), "{fault:?} was not detected within {max_seeds} seeds");
     }
 }

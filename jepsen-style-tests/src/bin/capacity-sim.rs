@@ -1,4 +1,5 @@
-//! Prints how provider capacity is shared: `cargo run -p tollgate-jepsen --release --bin capacity-sim [BATCH.csv CHAT.csv]`.
+//! Prints how provider capacity is shared: `cargo run -p tollgate-jepsen --release --bin capacity-sim [BATCH.csv
+//! CHAT.csv]`.
 
 use std::process::ExitCode;
 

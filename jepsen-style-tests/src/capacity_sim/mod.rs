@@ -1,16 +1,11 @@
-//! Simulates three nodes that share a provider's capacity, from a seed and in virtual time. The queues, the wallets and
-//! the quota state are the real ones, and the provider enforces its vendor's rule.
+//! The scenario in which three nodes share a provider's capacity. The provider enforces its vendor's rule.
 //!
 //! ```text
-//!  Team ─▶ Node: Queue ⇄ Wallet ──network──▶ Quota state
-//!            │     ⇅ reports to and from the other nodes
-//!            ▼
-//!         provider ─▶ Outcome
+//!  Team ── requests ──▶ World: capacity queues, wallets, provider ── observations ──▶ Outcome ─▶ table
 //! ```
 
-mod node;
+mod run;
 pub mod table;
-mod world;
 
 use tollgate_mock_provider::rate_limit::{Demand, RateLimit, RateLimiter, Vendor};
 
@@ -18,7 +13,7 @@ pub(crate) const NODES: usize = 3;
 /// The first burst, and learning a limit from 429s, take this long. The rest is measured.
 pub(crate) const WARM_UP_MS: u64 = 180_000;
 pub(crate) const MEASURED_MS: u64 = 240_000;
-/// A fault begins at this time.
+/// An outage begins at this time.
 pub(crate) const FAULT_AT_MS: u64 = WARM_UP_MS + 45_000;
 pub(crate) const PARTITION_MS: u64 = 60_000;
 const MAX_TOKENS: u64 = 1_024;
@@ -37,7 +32,7 @@ pub struct Scenario {
     /// The round-trip time between two nodes.
     pub round_trip_ms: u64,
     /// What goes wrong.
-    pub fault: Option<Fault>,
+    pub outage: Option<Outage>,
     /// The percentage of the provider's limit that is offered without the gateway.
     pub bypass_percent: u64,
 }
@@ -62,19 +57,28 @@ pub struct Team {
     pub nodes: Vec<usize>,
     /// Its load, as a percentage of the capacity.
     pub percent: u64,
-    /// Of its class.
+    /// The priority of its class.
     pub priority: i32,
-    /// Of its class.
+    /// The weight of its class.
     pub weight: u32,
-    /// Of its class.
+    /// The min share of its class.
     pub min_share: f64,
-    /// The input and output tokens of its requests, which are drawn at random.
-    pub sizes: Vec<(u64, u64)>,
+    /// The sizes of its requests, which are drawn at random.
+    pub sizes: Vec<RequestSize>,
 }
 
-/// A fault.
+/// The size of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestSize {
+    /// The input tokens.
+    pub input: u64,
+    /// The output tokens.
+    pub output: u64,
+}
+
+/// What goes wrong in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum Outage {
     /// This node is the leader, and dies. Its clients move to the next node.
     LostLeader(usize),
     /// This node reaches only the provider.
@@ -112,37 +116,39 @@ impl Scenario {
             limits: Limits::Declared,
             teams: vec![Team::batch(2), Team::interactive()],
             round_trip_ms: 2,
-            fault: None,
+            outage: None,
             bypass_percent: 0,
         }
     }
 
     /// Runs the scenario.
     pub fn run(&self) -> Outcome {
-        world::World::new(self).run()
+        run::run(self)
     }
 
     /// The requests per hour of each team, and of the traffic that bypasses the gateway.
     pub(crate) fn rates(&self) -> Vec<u64> {
-        let Scenario { teams, provider, limits, bypass_percent, .. } = self;
-        let loads =
-            teams.iter().map(|team| (&team.sizes, team.percent)).chain([(&teams[0].sizes, *bypass_percent)]);
-        let rate = |(sizes, percent): (&Vec<(u64, u64)>, u64)| {
-            let mut unlimited = self.unlimited();
-            let demands = || sizes.iter().map(|size| demand(*size));
-            demands().for_each(|demand| _ = unlimited.arrive(demand, 0));
-            let count = sizes.len() as u64;
-            let full =
-                |index: usize| Some(provider.per_minute[index]? * 60 * count / unlimited.counted[index]);
-            let per_hour = match limits {
-                Limits::Concurrency(slots) => {
-                    Some(slots * 3_600_000 * count / demands().map(|one| one.duration_ms).sum::<u64>())
-                }
-                Limits::None | Limits::Declared | Limits::Learned => (0..3).filter_map(full).min(),
-            };
-            per_hour.unwrap_or(0) * percent / 100
-        };
-        loads.map(rate).collect()
+        let mut rates: Vec<u64> =
+            self.teams.iter().map(|team| self.full_rate(&team.sizes) * team.percent / 100).collect();
+        rates.push(self.full_rate(&self.teams[0].sizes) * self.bypass_percent / 100);
+        rates
+    }
+
+    /// The requests per hour that use all of the capacity, if their sizes are drawn from `sizes`.
+    fn full_rate(&self, sizes: &[RequestSize]) -> u64 {
+        let count = sizes.len() as u64;
+        if let Limits::Concurrency(slots) = self.limits {
+            let total_ms: u64 = sizes.iter().map(|size| size.demand().duration_ms).sum();
+            return slots * 3_600_000 * count / total_ms;
+        }
+
+        let mut provider = self.unlimited();
+        for size in sizes {
+            let _never_refused = provider.arrive(size.demand(), 0);
+        }
+        let limits = self.provider.per_minute.into_iter().zip(provider.counted);
+        let rates = limits.filter_map(|(per_minute, counted)| Some(per_minute? * 60 * count / counted));
+        rates.min().unwrap_or(0)
     }
 
     /// The fraction of its tightest limit that the provider has counted in the measured time.
@@ -162,13 +168,17 @@ impl Scenario {
 impl Team {
     /// Long prompts and short responses, at three times the capacity.
     pub fn batch(node: usize) -> Self {
-        let sizes = (1..=20).map(|step| (15 * step * step, 5 + 2 * (step * 7 % 20))).collect();
+        let sizes = (1..=20)
+            .map(|step| RequestSize { input: 15 * step * step, output: 5 + 2 * (step * 7 % 20) })
+            .collect();
         Self { nodes: vec![node], percent: 300, priority: 0, weight: 1, min_share: 0.0, sizes }
     }
 
     /// Conversations, at a fifth of the capacity.
     pub fn interactive() -> Self {
-        let sizes = (1..=20).map(|step| (100 + step * step * step / 2, 20 * (1 + step * 7 % 20))).collect();
+        let sizes = (1..=20)
+            .map(|step| RequestSize { input: 100 + step * step * step / 2, output: 20 * (1 + step * 7 % 20) })
+            .collect();
         Self { nodes: vec![0, 1], percent: 20, priority: 10, weight: 1, min_share: 0.0, sizes }
     }
 }
@@ -194,11 +204,22 @@ impl TeamOutcome {
     }
 }
 
-/// A token has a little less than four characters, and a model writes 100 in a second.
-pub(crate) const fn demand((input, output): (u64, u64)) -> Demand {
-    let output = if output < MAX_TOKENS { output } else { MAX_TOKENS };
-    let duration_ms = 200 + input / 20 + 10 * output;
-    Demand { characters: input * 15 / 4, input, cached: 0, max_tokens: Some(MAX_TOKENS), output, duration_ms }
+impl RequestSize {
+    /// What a request of this size asks of the provider. A token has a little less than four characters, and a model
+    /// writes 100 tokens in a second.
+    pub(crate) fn demand(self) -> Demand {
+        let input = self.input;
+        let output = self.output.min(MAX_TOKENS);
+        let duration_ms = 200 + input / 20 + 10 * output;
+        Demand {
+            characters: input * 15 / 4,
+            input,
+            cached: 0,
+            max_tokens: Some(MAX_TOKENS),
+            output,
+            duration_ms,
+        }
+    }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the result is approximate")]

@@ -2,20 +2,21 @@
 
 use tollgate_mock_provider::rate_limit::Vendor;
 
-use super::{Fault, Limits, Outcome, Scenario, Team};
+use super::{Limits, Outage, Outcome, RequestSize, Scenario, Team};
 
 const VENDORS: [Vendor; 5] =
     [Vendor::OpenAi, Vendor::Azure, Vendor::Anthropic, Vendor::Bedrock, Vendor::Gemini];
 
-/// The input and output tokens of requests.
-pub type Trace = Vec<(u64, u64)>;
+/// The sizes of recorded requests.
+pub type Trace = Vec<RequestSize>;
 
 /// Reads a CSV file whose last two columns are input and output tokens. Other lines are skipped.
 fn parse_trace(text: &str) -> Trace {
     let size = |line: &str| {
-        let mut columns = line.trim().rsplit(',').map(|column| column.parse().ok());
-        let output = columns.next()??;
-        Some((columns.next()??, output))
+        let mut columns = line.trim().rsplit(',');
+        let output = columns.next()?.parse().ok()?;
+        let input = columns.next()?.parse().ok()?;
+        Some(RequestSize { input, output })
     };
     text.lines().filter_map(size).collect()
 }
@@ -24,8 +25,11 @@ fn parse_trace(text: &str) -> Trace {
 pub fn read_traces(paths: &[String]) -> Result<Option<[Trace; 2]>, String> {
     let read = |path: &String| {
         let text = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
-        let trace = Some(parse_trace(&text)).filter(|trace| !trace.is_empty());
-        trace.ok_or_else(|| format!("{path}: expected lines that end with input and output tokens"))
+        let trace = parse_trace(&text);
+        if trace.is_empty() {
+            return Err(format!("{path}: expected lines that end with input and output tokens"));
+        }
+        Ok(trace)
     };
     match paths {
         [] => Ok(None),
@@ -54,9 +58,9 @@ pub fn variations(base: &Scenario) -> Vec<(&'static str, Scenario)> {
         ("learned, others use 30 %", Scenario { bypass_percent: 30, ..learned }),
         ("regions, no Capacity", Scenario { limits: Limits::None, ..regions.clone() }),
         ("three regions", regions.clone()),
-        ("regions, lost leader", Scenario { fault: Some(Fault::LostLeader(0)), ..regions.clone() }),
-        ("regions, batch cut off", Scenario { fault: Some(Fault::Partition(2)), ..regions.clone() }),
-        ("regions, chat cut off", Scenario { fault: Some(Fault::Partition(1)), ..regions }),
+        ("regions, lost leader", Scenario { outage: Some(Outage::LostLeader(0)), ..regions.clone() }),
+        ("regions, batch cut off", Scenario { outage: Some(Outage::Partition(2)), ..regions.clone() }),
+        ("regions, chat cut off", Scenario { outage: Some(Outage::Partition(1)), ..regions }),
     ]
 }
 
@@ -80,35 +84,47 @@ pub fn print(traces: Option<&[Trace; 2]>) {
         for (name, scenario) in variations(&base) {
             print_row(&format!("{vendor:?}"), name, &scenario);
         }
-        let pools = [(4, 2, None), (64, 2, None), (64, 150, None), (64, 2, Some(Fault::LostLeader(2)))];
-        for (slots, round_trip_ms, fault) in pools.into_iter().filter(|_| vendor == Vendor::Gemini) {
-            let mut pool =
-                Scenario { limits: Limits::Concurrency(slots), round_trip_ms, fault, ..base.clone() };
-            let lost = if fault.is_some() { ", lost leader" } else { "" };
-            pool.provider.per_minute = [None; 3];
-            print_row("Model server", &format!("{slots} slots, {round_trip_ms} ms{lost}"), &pool);
+        if vendor == Vendor::Gemini {
+            print_model_servers(&base);
         }
+    }
+}
+
+/// Prints the rows of a model server, which has slots and no rate limits.
+fn print_model_servers(base: &Scenario) {
+    let pools = [(4, 2, None), (64, 2, None), (64, 150, None), (64, 2, Some(Outage::LostLeader(2)))];
+    for (slots, round_trip_ms, outage) in pools {
+        let mut pool = Scenario { limits: Limits::Concurrency(slots), round_trip_ms, outage, ..base.clone() };
+        pool.provider.per_minute = [None; 3];
+        let lost = if outage.is_some() { ", lost leader" } else { "" };
+        print_row("Model server", &format!("{slots} slots, {round_trip_ms} ms{lost}"), &pool);
     }
 }
 
 fn print_row(provider: &str, name: &str, scenario: &Scenario) {
     let share = with_two_backlogs(scenario).run().share(0);
-    println!("{}", row((provider, name), Some(&scenario.run()), Some(share)));
+    println!("{}", row(provider, name, Some(&scenario.run()), Some(share)));
 }
 
 /// A row with the outcome of a scenario, and the first team's share in that with two backlogs.
-pub(crate) fn row((provider, name): (&str, &str), outcome: Option<&Outcome>, share: Option<f64>) -> String {
-    let cells = outcome.map_or_else(
-        || " | | |".to_owned(),
-        |Outcome { teams, used, throttled }| {
-            let refused = teams[1].refused;
-            let wait_ms = teams[1].p95_wait_ms();
-            let count = refused + teams[1].served() as u64;
-            let used = 100.0 * used;
-            let throttled = 100.0 * throttled;
-            format!("{refused} of {count} | {wait_ms} ms | {used:.1} % | {throttled:.2} %")
-        },
-    );
-    let shares = share.map(|share| format!("{:.1} : {:.1}", 100.0 * share, 100.0 * (1.0 - share)));
-    format!("| {provider} | {name} | {cells} | {} |", shares.unwrap_or_default())
+pub(crate) fn row(provider: &str, name: &str, outcome: Option<&Outcome>, share: Option<f64>) -> String {
+    let cells = match outcome {
+        Some(outcome) => outcome_cells(outcome),
+        None => " | | |".to_owned(),
+    };
+    let shares = match share {
+        Some(share) => format!("{:.1} : {:.1}", 100.0 * share, 100.0 * (1.0 - share)),
+        None => String::new(),
+    };
+    format!("| {provider} | {name} | {cells} | {shares} |")
+}
+
+fn outcome_cells(outcome: &Outcome) -> String {
+    let interactive = &outcome.teams[1];
+    let refused = interactive.refused;
+    let count = refused + interactive.served() as u64;
+    let wait_ms = interactive.p95_wait_ms();
+    let used = 100.0 * outcome.used;
+    let throttled = 100.0 * outcome.throttled;
+    format!("{refused} of {count} | {wait_ms} ms | {used:.1} % | {throttled:.2} %")
 }

@@ -1,13 +1,15 @@
 //! Generates the request load. Nodes are chosen uniformly and users by Zipf's law. Token counts follow the shape of a
 //! public conversation trace: long prompts and mostly short responses.
 
-use super::Scenario;
-use crate::sim::rng::Rng;
+use super::{Design, REGIONS, Scenario};
+use crate::world::action::{Behavior, Request};
+use crate::world::rng::Rng;
 
 /// Zipf's exponent.
 const EXPONENT: f64 = 1.1;
 /// The range of prompt sizes in tokens, sampled uniformly.
-const PROMPT: (u64, u64) = (200, 2_000);
+const MIN_PROMPT: u64 = 200;
+const MAX_PROMPT: u64 = 2_000;
 /// The output limit that clients send. Each request reserves this many output tokens.
 const MAX_OUTPUT: u64 = 1_000;
 /// Output lengths at quantiles of 1/40: lognormal with a median of 129 tokens and a sigma of 0.94, capped at the limit.
@@ -16,26 +18,14 @@ const OUTPUT: [u64; 41] = [
     164, 174, 185, 198, 211, 226, 243, 262, 285, 311, 342, 380, 430, 499, 605, 814, MAX_OUTPUT,
 ];
 /// The mean cost of a request in tokens: the mean prompt size plus the mean output length.
-pub(super) const MEAN_TOKENS: u64 = PROMPT.0.midpoint(PROMPT.1) + 193;
+pub(super) const MEAN_TOKENS: u64 = MIN_PROMPT.midpoint(MAX_PROMPT) + 193;
 /// The time to the first token, and the time per token.
 const FIRST_TOKEN_MS: u64 = 300;
 const TOKEN_MS: u64 = 20;
 
-/// A generated request.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Request {
-    pub(super) node: usize,
-    pub(super) user: u32,
-    /// The maximum cost in tokens, which the request reserves.
-    pub(super) bound: u64,
-    /// The actual cost in tokens.
-    pub(super) actual: u64,
-    pub(super) duration_ms: u64,
-}
-
 /// All requests of a run.
 pub(super) struct Load {
-    nodes: usize,
+    scenario: Scenario,
     /// The cumulative request weight of the users, by rank.
     cumulative: Vec<f64>,
     /// The remaining arrival times, latest first.
@@ -54,7 +44,7 @@ impl Load {
             sum += f64::from(rank).powf(-EXPONENT);
             sum
         });
-        Self { nodes: scenario.nodes, cumulative: cumulative.collect(), arrivals_ms, rng }
+        Self { scenario: *scenario, cumulative: cumulative.collect(), arrivals_ms, rng }
     }
 
     /// Returns the next arrival time.
@@ -63,23 +53,33 @@ impl Load {
     }
 
     pub(super) fn request(&mut self) -> Request {
-        let prompt = self.rng.between(PROMPT.0, PROMPT.1);
+        let prompt = self.rng.between(MIN_PROMPT, MAX_PROMPT);
         let output = self.output();
+        let mut node = self.rng.index(self.scenario.nodes);
+        let user = self.user();
+        if self.scenario.design() == Design::HomeNode {
+            let home = user % (self.scenario.nodes / REGIONS);
+            node = home * REGIONS + node % REGIONS;
+        }
+
         Request {
-            node: self.rng.index(self.nodes),
-            user: self.user(),
-            bound: prompt + MAX_OUTPUT,
+            node,
+            user: user as u64,
+            max_tokens: prompt + MAX_OUTPUT,
             actual: prompt + output,
             duration_ms: FIRST_TOKEN_MS + TOKEN_MS * output,
+            timeout_ms: self.scenario.timeout_ms(),
+            retry_for_ms: 0,
+            behavior: Behavior::Settles,
         }
     }
 
-    fn user(&mut self) -> u32 {
+    /// Draws the rank of a user.
+    fn user(&mut self) -> usize {
         let random = u32::try_from(self.rng.below(1 << 32)).expect("below 2^32");
         let total = self.cumulative.last().copied().unwrap_or_default();
         let sample = f64::from(random) / f64::from(u32::MAX) * total;
-        let rank = self.cumulative.partition_point(|upto| *upto < sample).min(self.cumulative.len() - 1);
-        u32::try_from(rank).expect("the user count is a u32")
+        self.cumulative.partition_point(|upto| *upto < sample).min(self.cumulative.len() - 1)
     }
 
     fn output(&mut self) -> u64 {

@@ -1,13 +1,15 @@
 //! The metrics of an efficiency run.
 
+use tollgate_ratelimit::quota_state::command::{Item, Keep};
+
 /// Metrics of the measured window.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     /// The phase in which more than a tenth of the organisation's limit is left.
     pub steady: Phase,
-    /// The unused part of the organisation's bucket.
+    /// The rest of the window.
     pub tail: Phase,
-    /// The organisation's bucket.
+    /// The unused part of the organisation's bucket.
     pub organisation: Unused,
     /// The unused part of each user bucket that refused at least one request.
     pub users: Vec<Unused>,
@@ -75,6 +77,23 @@ impl ItemCounts {
     /// The number of items of all kinds.
     pub const fn total(&self) -> u64 {
         self.needs + self.wants + self.reports + self.closes
+    }
+
+    pub(super) const fn count(&mut self, item: &Item) {
+        match item {
+            Item { keep: Keep::Close, .. } => self.closes += 1,
+            Item { need: 1.., .. } => self.needs += 1,
+            Item { want: 1.., .. } => self.wants += 1,
+            Item { .. } => self.reports += 1,
+        }
+    }
+
+    pub(super) const fn add(&mut self, other: Self) {
+        self.needs += other.needs;
+        self.wants += other.wants;
+        self.reports += other.reports;
+        self.closes += other.closes;
+        self.organisation += other.organisation;
     }
 }
 

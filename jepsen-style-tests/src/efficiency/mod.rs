@@ -1,27 +1,32 @@
-//! Measures lease overhead and unused budget. Runs real wallets and the real quota state without faults, on one thread and
-//! in virtual time. The offered load is three times the organisation's budget.
+//! The scenario that measures lease overhead and unused budget. The offered load is three times the organisation's
+//! budget.
 //!
 //! ```text
-//!  Load ─▶ Node (wallet) ──network──▶ Leader: batches for 2 ms ──quorum──▶ Quota state::apply ──network──▶ Node
-//!            │ admitted, refused, waited                      │ entries, items
-//!            ▼                                                ▼
-//!          ground truth: actually spent and reserved ─────▶ Metrics ─▶ table
+//!  Load ── requests ──▶ World ── observations ──▶ Measurement ─▶ Metrics ─▶ table
 //! ```
 //!
 //! Each request reserves from two strict per-minute token budgets: its user's and the organisation's. The first minute
 //! is a warm-up. The second is measured in full, including the burst at its start and the last tenth of the budget.
 
-mod cluster;
-mod ground_truth;
+mod bucket_usage;
 mod load;
+mod measurement;
 mod metrics;
-mod node;
-mod quota_states;
 pub mod table;
-mod world;
 
-pub use metrics::{Metrics, Phase, Unused};
-use world::World;
+use tollgate_ratelimit::budget::Budget;
+use tollgate_ratelimit::overrides::{Definition, Overrides};
+use tollgate_ratelimit::selector::Dimension;
+use tollgate_ratelimit::window::Period;
+
+use self::load::Load;
+use self::measurement::Measurement;
+pub use self::metrics::{Metrics, Phase, Unused};
+use crate::fixtures::{short_window, strict_budget};
+use crate::world::World;
+use crate::world::action::Action;
+use crate::world::config::{Commit, Config, Groups, Jitter, Network};
+use crate::world::fault::{Fault, RegionFault};
 
 /// The cluster size and load to measure.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +66,21 @@ pub enum Design {
 }
 
 const REGIONS: usize = 3;
+/// The name of the organisation's budget.
+const ORGANISATION: &str = "organisation";
+
+/// The one-way latency within a data center. Jitter adds 0 or 1 ms, so the mean round trip is 3 ms.
+const LOCAL_LATENCY_MS: u64 = 1;
+/// The additional one-way latency to another region.
+const REGION_LATENCY_MS: u64 = 100;
+/// The time to reach a quorum within a data center: one round trip.
+const QUORUM_MS: u64 = 3;
+/// The maximum time that a request waits for a lease in a single region.
+const ADMISSION_TIMEOUT_MS: u64 = 250;
+/// The extra time in which the last requests end and are reported.
+const DRAIN_MS: u64 = 30_000;
+/// The time that is added to that for each window before the measured one, because a partitioned group has a backlog.
+const DRAIN_PER_WINDOW_MS: u64 = 2_000;
 
 /// The window length of both budgets.
 const WINDOW_MS: u64 = 60_000;
@@ -95,8 +115,81 @@ impl Scenario {
     /// Runs at least two windows and measures the last one.
     ///
     /// # Panics
-    /// If a limit is exceeded, because the metrics would be meaningless.
+    /// If a property is violated, because the metrics would be meaningless.
     pub fn measure(self) -> Metrics {
-        World::new(self).run()
+        let mut world = World::new(self.config());
+        self.schedule_partition(&mut world);
+        let mut measurement = Measurement::new(self, &world);
+
+        let length_ms = (self.measured_window() + 1) * WINDOW_MS;
+        let mut load = Load::new(&self, length_ms);
+        while let Some(at_ms) = load.next_arrival_ms() {
+            advance(&mut world, &mut measurement, at_ms);
+            measurement.count_request(at_ms);
+            world.schedule(at_ms, Action::Request(load.request()));
+        }
+
+        let end_ms = length_ms + DRAIN_MS + self.measured_window() * DRAIN_PER_WINDOW_MS;
+        advance(&mut world, &mut measurement, end_ms);
+        measurement.finish(&world)
     }
+
+    fn config(&self) -> Config {
+        let regions = if self.regions.is_some() { REGIONS } else { 1 };
+        let node_regions = (0..self.nodes).map(|node| node % regions).collect();
+        let groups = Groups { relay_interval_ms: 10, has_standby: false };
+        let has_groups = self.design() == Design::Groups;
+        Config {
+            budgets: vec![
+                budget("user", vec![Dimension::User], self.user_limit()),
+                budget(ORGANISATION, Vec::new(), self.limit()),
+            ],
+            groups: has_groups.then_some(groups),
+            network: Network::reliable(
+                LOCAL_LATENCY_MS,
+                LOCAL_LATENCY_MS + REGION_LATENCY_MS,
+                Jitter::Slight,
+            ),
+            commit: Commit {
+                batch_interval_ms: 2,
+                global_ms: QUORUM_MS + self.round_trip_between_regions_ms(),
+                group_ms: QUORUM_MS,
+                ..Commit::INSTANT
+            },
+            uses_shares: has_groups,
+            first_lease_factor: if self.design() == Design::LongLeases { 10 } else { 1 },
+            ..Config::new(self.seed, node_regions)
+        }
+    }
+
+    /// Cuts the last region off after the first window, if the scenario asks for that.
+    fn schedule_partition(&self, world: &mut World) {
+        let Some(Regions { cut_windows: cut_windows @ 1.., .. }) = self.regions else { return };
+        let in_last_region = |fault| Action::Fault(Fault::Region(REGIONS - 1, fault));
+        world.schedule(WINDOW_MS, in_last_region(RegionFault::Partition));
+        world.schedule((1 + cut_windows) * WINDOW_MS, in_last_region(RegionFault::Heal));
+    }
+
+    const fn round_trip_between_regions_ms(&self) -> u64 {
+        if self.regions.is_some() { 2 * REGION_LATENCY_MS } else { 0 }
+    }
+
+    /// The admission timeout. As in the gateway, it is ten round trips longer when the voters are in different regions.
+    const fn timeout_ms(&self) -> u64 {
+        ADMISSION_TIMEOUT_MS + 10 * self.round_trip_between_regions_ms()
+    }
+}
+
+/// Runs the world until `end_ms`, and measures what happens.
+fn advance(world: &mut World, measurement: &mut Measurement, end_ms: u64) {
+    let result = world.run_until(end_ms, |world, observation| {
+        measurement.observe(world.now_ms, &observation);
+        Ok(())
+    });
+    result.expect("no property is violated");
+}
+
+fn budget(name: &str, per: Vec<Dimension>, limit: u64) -> Definition {
+    let budget = Budget { per, ..strict_budget(name, limit, short_window(Period::Minute)) };
+    Definition { budget, overrides: Overrides::new() }
 }

@@ -12,15 +12,15 @@ const RATE: u64 = 1_000;
 /// Measures and prints the single-region tables. Each row is printed as soon as it is measured.
 pub fn print() {
     println!("{}", header(&USAGE_COLUMNS));
-    let scenarios = [3, 10, 100].map(|nodes| [1_000, 100_000].map(|users| (nodes, users)));
-    for (nodes, users) in scenarios.into_iter().flatten() {
-        let scenario = Scenario { nodes, users, rate: RATE, seed: SEED, regions: None };
-        println!("{}", usage_rows(scenario, &scenario.measure()));
+    for nodes in [3, 10, 100] {
+        for users in [1_000, 100_000] {
+            let scenario = Scenario { nodes, users, rate: RATE, seed: SEED, regions: None };
+            println!("{}", usage_rows(scenario, &scenario.measure()));
+        }
     }
+
     println!("\n{}", header(&SCALING_COLUMNS));
-    let by_rate = [100, 1_000, 10_000].map(|rate| (10, rate));
-    let by_nodes = [3, 30, 100].map(|nodes| (nodes, RATE));
-    for (nodes, rate) in by_rate.into_iter().chain(by_nodes) {
+    for (nodes, rate) in [(10, 100), (10, RATE), (10, 10_000), (3, RATE), (30, RATE), (100, RATE)] {
         let scenario = Scenario { nodes, users: 1_000, rate, seed: SEED, regions: None };
         println!("{}", scaling_row(scenario, &scenario.measure()));
     }
@@ -29,10 +29,17 @@ pub fn print() {
 /// Compares each three-region design with a single data center.
 pub fn print_regions() {
     println!("{}", header(&DESIGN_COLUMNS));
-    let all = [Design::Direct, Design::LongLeases, Design::HomeNode, Design::Groups];
-    let sizes = [9, 300].map(|nodes| [Design::Direct, Design::Groups].map(|design| (nodes, Some(design))));
-    let scenarios =
-        [(99, None)].into_iter().chain(all.map(|design| (99, Some(design)))).chain(sizes.concat());
+    let scenarios = [
+        (99, None),
+        (99, Some(Design::Direct)),
+        (99, Some(Design::LongLeases)),
+        (99, Some(Design::HomeNode)),
+        (99, Some(Design::Groups)),
+        (9, Some(Design::Direct)),
+        (9, Some(Design::Groups)),
+        (300, Some(Design::Direct)),
+        (300, Some(Design::Groups)),
+    ];
     for (nodes, design) in scenarios {
         let regions = design.map(|design| Regions { design, cut_windows: 0 });
         let scenario = Scenario { nodes, users: 100_000, rate: RATE, seed: SEED, regions };
@@ -49,7 +56,8 @@ pub fn print_cut_off() {
     let regions = Some(Regions { design: Design::Groups, cut_windows: 60 });
     let scenario = Scenario { nodes: 99, users: 100_000, rate: RATE, seed: SEED, regions };
     let Metrics { spent: [first, second, isolated], unrecorded, .. } = scenario.measure();
-    let [in_region, elsewhere] = [isolated, first + second].map(|spent| percent(spent, scenario.limit()));
+    let in_region = percent(isolated, scenario.limit());
+    let elsewhere = percent(first + second, scenario.limit());
     println!("{}", row(&["Groups".to_owned(), in_region, elsewhere, unrecorded.to_string()]));
 }
 

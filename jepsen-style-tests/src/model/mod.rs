@@ -1,5 +1,5 @@
-//! A model check of the quota core: an exhaustive search of small clusters against the real quota state. Nodes spend and
-//! crash, and the network drops, duplicates and reorders messages.
+//! A model check of the quota core: an exhaustive search of small clusters against the real quota state. Nodes spend
+//! and crash, and the network drops, duplicates and reorders messages.
 //!
 //! ```text
 //!  node ── batch ──▶ network ── any time, any order, any number of times ──▶ Quota state::apply
@@ -7,9 +7,9 @@
 //! ```
 //!
 //! The network may deliver a batch at any time and repeatedly; a batch that is never delivered is lost. Recalls (the
-//! quota state asks a node to return part of a lease) are not modelled separately, because a node may return part of a lease
-//! at any time. Batches are never merged, because one log entry with many batches is equivalent to many entries with
-//! the same timestamp.
+//! quota state asks a node to return part of a lease) are not modelled separately, because a node may return part of a
+//! lease at any time. Batches are never merged, because one log entry with many batches is equivalent to many entries
+//! with the same timestamp.
 //!
 //! [`groups`] is a second model, of a cluster with a regional group.
 

@@ -1,5 +1,5 @@
-//! The properties that are checked in every reachable state. They compare the quota state with the actual spend, which only
-//! the model knows.
+//! The properties that are checked in every reachable state. They compare the quota state with the actual spend, which
+//! only the model knows.
 
 use stateright::Property;
 use tollgate_ratelimit::QuotaState;
@@ -18,11 +18,11 @@ pub const LIMITS_HOLD: &str = "no window is spent beyond its limit";
 pub(super) fn all() -> Vec<Property<QuotaModel>> {
     vec![
         Property::always(LIMITS_HOLD, |_, state: &State| within_limits(&state.world)),
-        Property::always("the ledger's invariants hold", |_, state: &State| {
+        Property::always("the quota state's invariants hold", |_, state: &State| {
             state.world.violation != Some(TransitionError::Stopped) && state.world.quota_state.is_valid
         }),
         Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
-        Property::always("the ledger records only what happened", |_, state: &State| {
+        Property::always("the quota state records only what happened", |_, state: &State| {
             records_only_actual(&state.world)
         }),
         Property::always("a batch counts once", |_, state: &State| {
@@ -37,7 +37,7 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
         Property::always("cluster time never runs backwards", |_, state: &State| {
             state.world.violation != Some(TransitionError::Backwards)
         }),
-        Property::always("at rest, the ledger matches the actual spend", |_, state: &State| {
+        Property::always("at rest, the quota state matches the actual spend", |_, state: &State| {
             !is_quiescent(&state.world) || matches_ground_truth(&state.world)
         }),
         Property::always("at rest, every lease has a live holder", |_, state: &State| {
@@ -99,7 +99,8 @@ fn local_lease<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a LocalLease
     run.leases.iter().find(|local| local.id == lease.record.lease)
 }
 
-/// The quota state records only amounts that were actually spent or returned, and no node holds more than it was granted.
+/// The quota state records only amounts that were actually spent or returned, and no node holds more than it was
+/// granted.
 fn records_only_actual(world: &World) -> bool {
     let buckets = world.quota_state.buckets().all(|bucket| {
         let window = usize::try_from(bucket.window.start.0 / WINDOW_MS).unwrap_or(usize::MAX);
@@ -126,8 +127,8 @@ fn recorded_total(world: &World) -> Tally {
     sum
 }
 
-/// Whether the cluster is at rest: every node is running, the quota state has confirmed all usage, and no earlier run is
-/// left to settle.
+/// Whether the cluster is at rest: every node is running, the quota state has confirmed all usage, and no earlier run
+/// is left to settle.
 pub(super) fn is_quiescent(world: &World) -> bool {
     let is_idle = |node: &Node| node.journal.is_none() && node.run.as_ref().is_some_and(Run::is_quiescent);
     world.nodes.iter().all(is_idle)

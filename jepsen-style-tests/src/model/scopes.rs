@@ -96,7 +96,8 @@ pub const LARGER_LEASES: Scope = Scope {
     ..BASE
 };
 
-/// One node returns part of its lease, whether or not the quota state asked for it, and another node leases that amount.
+/// One node returns part of its lease, whether or not the quota state asked for it, and another node leases that
+/// amount.
 pub const RECALL: Scope = Scope {
     duplicates: Duplicates::Late,
     batches: 3,

@@ -1,5 +1,5 @@
-//! A quota state that many model states share. Most states differ only in their nodes and network, so each distinct quota state
-//! is serialized, checked and given each command only once.
+//! A quota state that many model states share. Most states differ only in their nodes and network, so each distinct
+//! quota state is serialized, checked and given each command only once.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -7,7 +7,7 @@ use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::window::Window;
 
 use super::Violation;
-use crate::sim::ground_truth::GroundTruth;
+use crate::world::ground_truth::GroundTruth;
 
 pub(super) fn check(
     command: &Command,
@@ -26,8 +26,8 @@ pub(super) fn check(
         let was_missing = truth.missing.contains(&other) && !truth.recreated.contains(&other);
         other != *id && was_missing && truth.budgets.get(&other).is_some_and(|one| one.name == budget.name)
     };
-    let spent = truth.spent.iter().find(|((bucket, start), spent)| {
-        *start == window.start && spent.leased > 0 && is_forgotten(bucket.budget)
+    let spent = truth.spent.iter().find(|(bucket, spent)| {
+        bucket.start == window.start && spent.leased > 0 && is_forgotten(bucket.name.budget)
     });
     match spent {
         None => Ok(()),

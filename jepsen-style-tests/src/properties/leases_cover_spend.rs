@@ -1,39 +1,50 @@
-//! Everything spent from leases was already counted by the quota state as spent or outstanding.
+//! Everything spent from the global quota state's leases was already counted there as spent or outstanding. A regional
+//! group spends its advance before it reports that, so its leases are covered by "never overspent" alone.
 
 use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::quota_state::command::{Command, Target};
+use tollgate_ratelimit::time::Timestamp;
 
-use super::Violation;
-use crate::sim::ground_truth::{Bucket, GroundTruth};
+use super::{Violation, closed_before_reopening};
+use crate::world::ground_truth::GroundTruth;
+use crate::world::log::GLOBAL;
+use crate::world::spend::{Bucket, Lease};
 
-/// Checks the buckets that a command refers to.
+/// Checks the buckets that a command of the global log refers to.
 pub(super) fn check_command(
     command: &Command,
     truth: &GroundTruth,
-    quota_state: &QuotaState,
+    global: &QuotaState,
 ) -> Result<(), Violation> {
     let Command::Batches(batches) = command else { return Ok(()) };
     for item in batches.iter().flat_map(|batch| &batch.items) {
-        let Target::Lease(lease) = item.target else { continue };
-        let Some(origin) = truth.leases.get(&lease) else { continue };
-        check(&(origin.bucket.clone(), origin.window.start), truth, quota_state)?;
+        let Target::Lease(id) = item.target else { continue };
+        let Some(origin) = truth.leases.get(&Lease { log: GLOBAL, id }) else { continue };
+        check(&origin.bucket(), truth, global)?;
     }
     Ok(())
 }
 
-pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, quota_state: &QuotaState) -> Result<(), Violation> {
-    let Some(spent) = truth.spent.get(bucket) else { return Ok(()) };
-    // Closed buckets are checked at the end of the run. Rolling buckets are skipped because they close and reopen.
-    let Some(view) = quota_state.bucket(&bucket.0, bucket.1).filter(|_| bucket.1.0 > 0) else {
-        return Ok(());
-    };
-    let expiry = truth.expiries.get(bucket);
-    let forgotten = expiry
-        .map_or(0, |expiry| if quota_state.now() >= expiry.at { spent.leased } else { expiry.forgotten });
-    let counted = view.spent + view.outstanding + forgotten;
-    if spent.leased <= counted {
+pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, global: &QuotaState) -> Result<(), Violation> {
+    // Rolling buckets close and reopen, and so forget their spend. They start at 0, as lifetime buckets do.
+    if bucket.start == Timestamp(0) {
         return Ok(());
     }
-    let detail = format!("{} spent from {bucket:?}, but the ledger counts {counted}", spent.leased);
+    let Some(spent) = truth.spent.get(bucket) else { return Ok(()) };
+    // Closed buckets are checked at the end of the run.
+    let Some(view) = global.bucket(&bucket.name, bucket.start) else { return Ok(()) };
+
+    let expired = match truth.expiries.get(bucket) {
+        Some(expiry) if global.now() >= expiry.at => spent.leased,
+        Some(expiry) => expiry.forgotten,
+        None => 0,
+    };
+    let reopened = closed_before_reopening(bucket, truth, global).map_or(0, |closed| closed.spent);
+    let counted = view.spent + view.outstanding + expired + reopened;
+    let leased = spent.leased - truth.leased_in_groups.get(bucket).copied().unwrap_or_default();
+    if leased <= counted {
+        return Ok(());
+    }
+    let detail = format!("{leased} spent from {bucket:?}, but the quota state counts {counted}");
     Err(Violation::new("leases cover spend", detail))
 }

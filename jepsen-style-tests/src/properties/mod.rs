@@ -1,28 +1,32 @@
-//! The properties that the quota simulator checks, one per file. Each compares the quota state with the ground truth.
+//! The properties of the simulated world, one per file. Each compares the quota states with the ground truth.
 
 mod buckets_balance;
 mod budget_is_restored;
 mod current_window;
+mod groups_finish_closing;
 mod leases_cover_spend;
 mod never_overspent;
 mod no_needless_forfeits;
 mod quota_state_matches_spend;
 mod replicas_agree;
 mod rows_are_complete;
-pub(crate) mod spend_survives_limit_change;
+mod spend_survives_limit_change;
 mod streams_are_charged;
 mod time_is_monotonic;
 mod totals_are_valid;
 
 use std::any::Any;
 
-use tollgate_ratelimit::quota_state::QuotaState;
 use tollgate_ratelimit::quota_state::command::Command;
-use tollgate_ratelimit::quota_state::outcome::Applied;
+use tollgate_ratelimit::quota_state::outcome::Outcome;
+use tollgate_ratelimit::quota_state::{BucketView, ClosedWindow, QuotaState};
 use tollgate_ratelimit::time::Timestamp;
 
-use crate::sim::ground_truth::GroundTruth;
-use crate::sim::world::World;
+use crate::world::World;
+use crate::world::config::Detail;
+use crate::world::ground_truth::GroundTruth;
+use crate::world::log::{GLOBAL, LogId};
+use crate::world::spend::Bucket;
 
 /// A violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +45,11 @@ impl Violation {
 
     /// Reports a caught panic, with its message.
     pub(crate) fn from_panic(payload: &(dyn Any + Send)) -> Self {
-        let text = payload.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-        Self::new("no panic", text.unwrap_or_default().to_owned())
+        let message = match payload.downcast_ref::<String>() {
+            Some(formatted) => formatted.as_str(),
+            None => payload.downcast_ref::<&str>().copied().unwrap_or_default(),
+        };
+        Self::new("no panic", message.to_owned())
     }
 }
 
@@ -53,36 +59,87 @@ impl std::fmt::Display for Violation {
     }
 }
 
-/// Checks the properties that must hold after each command. `before` is cluster time before the command.
-pub fn after_command(
-    before: Timestamp,
-    command: &Command,
-    applied: &Applied,
+/// What the properties need to know of a quota state before it applies a command.
+pub(crate) struct Before {
+    now: Timestamp,
+    /// The rolling buckets whose limit the command sets.
+    resized: Vec<BucketView>,
+}
+
+pub(crate) fn before_command(quota_state: &QuotaState, command: &Command, timestamp: Timestamp) -> Before {
+    Before {
+        now: quota_state.now(),
+        resized: spend_survives_limit_change::affected(command, timestamp, quota_state),
+    }
+}
+
+/// Checks the properties that must hold after the quota state of `log` has applied a command.
+pub(crate) fn after_command(
     world: &World,
+    log: LogId,
+    before: &Before,
+    command: &Command,
+    outcome: &Outcome,
 ) -> Result<(), Violation> {
-    let quota_state = &world.cluster.quota_state;
-    time_is_monotonic::check(before, quota_state)?;
-    current_window::check(command, &applied.outcome)?;
-    totals_are_valid::check(command, &applied.outcome)?;
-    budget_is_restored::check(command, &applied.outcome, &world.truth, quota_state)?;
-    leases_cover_spend::check_command(command, &world.truth, quota_state)?;
-    buckets_balance::check(world.cluster.applied, &world.truth, quota_state)
+    let quota_state = &world.logs[&log].quota_state;
+    time_is_monotonic::check(before.now, quota_state)?;
+    current_window::check(command, outcome)?;
+    totals_are_valid::check(command, outcome)?;
+    if world.config.detail == Detail::Light {
+        return Ok(());
+    }
+
+    buckets_balance::check(world, log)?;
+    if log == GLOBAL {
+        budget_is_restored::check(command, outcome, &world.truth, quota_state)?;
+        leases_cover_spend::check_command(command, &world.truth, quota_state)?;
+        spend_survives_limit_change::check(&before.resized, &world.truth, quota_state)?;
+    }
+    Ok(())
 }
 
 /// Checks the properties that must hold after each event.
-pub fn after_event(truth: &mut GroundTruth, quota_state: &QuotaState) -> Result<(), Violation> {
-    for bucket in std::mem::take(&mut truth.touched) {
-        truth.record_use(&bucket, quota_state.now());
-        never_overspent::check(&bucket, truth, quota_state.now())?;
-        leases_cover_spend::check(&bucket, truth, quota_state)?;
+pub(crate) fn after_event(world: &mut World) -> Result<(), Violation> {
+    while let Some(bucket) = world.truth.touched.pop() {
+        let now = world.global().now();
+        world.truth.record_use(&bucket, now);
+        never_overspent::check(&bucket, &world.truth, now)?;
+        if world.config.detail == Detail::Full {
+            leases_cover_spend::check(&bucket, &world.truth, world.global())?;
+        }
     }
-    truth.finished_stream.take().map_or(Ok(()), streams_are_charged::check)
+    match world.truth.finished_stream.take() {
+        Some(stream) => streams_are_charged::check(stream),
+        None => Ok(()),
+    }
 }
 
-/// Checks the properties that must hold once the cluster has recovered from all faults.
-pub fn at_end(world: &mut World) -> Result<(), Violation> {
+/// Checks the properties that must hold some time after the last fault and the last request, while nodes still run.
+pub fn when_idle(world: &mut World) -> Result<(), Violation> {
+    buckets_balance::check_invariants(world.global())?;
+    groups_finish_closing::check(world)?;
+    rows_are_complete::check_accepted(world)?;
+    replicas_agree::check(world)
+}
+
+/// Checks the properties that must hold once a cluster with journals has recovered from all faults and shut down.
+pub fn after_shutdown(world: &mut World) -> Result<(), Violation> {
     quota_state_matches_spend::check(world)?;
     no_needless_forfeits::check(world)?;
-    rows_are_complete::check(world)?;
-    replicas_agree::check(world)
+    rows_are_complete::check_sent(world)?;
+    when_idle(world)
+}
+
+/// The closed totals of an open bucket's window, if a group's late claim may have reopened the bucket. A reopened
+/// bucket starts anew, and its earlier spend stays in these totals.
+fn closed_before_reopening(
+    bucket: &Bucket,
+    truth: &GroundTruth,
+    global: &QuotaState,
+) -> Option<ClosedWindow> {
+    if !truth.had_groups {
+        return None;
+    }
+    let (_oldest, recent) = global.closed(bucket.name.budget);
+    recent.into_iter().find(|closed| closed.window.start == bucket.start && closed.window.end <= global.now())
 }

@@ -1,126 +1,147 @@
-//! At the end of a run no lease is outstanding, and the quota state matches the actual spend in each window. If a journal
-//! was lost, the quota state may count more than was spent. For a strict budget, it never counts less than was spent from
-//! leases.
+//! At the end of a run no lease is outstanding, and the global quota state matches the actual spend in each window. If
+//! a journal was lost, the quota state may count more than was spent. For a strict budget, it never counts less than
+//! was spent from leases. The budgets of a Capacity are exempt, because nodes do not journal what they draw from them.
 
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::budget::{BudgetId, Enforcement};
+use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::time::Timestamp;
 
 use super::Violation;
-use crate::sim::ground_truth::Spent;
-use crate::sim::world::World;
+use crate::world::World;
+use crate::world::ground_truth::GroundTruth;
+use crate::world::spend::Spent;
 
-/// The quota state's totals for one window of a budget, over all its buckets.
+/// One window of a budget, with all its buckets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BudgetWindow {
+    pub(super) budget: BudgetId,
+    pub(super) start: Timestamp,
+}
+
+/// What the quota state has recorded for a window.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct QuotaStateTotals {
+pub(super) struct Recorded {
     spent: u64,
     pub(super) forfeited: u64,
 }
 
+/// What was recorded for a window, and what was actually spent in it.
+#[derive(Debug, Default)]
+struct Comparison {
+    recorded: Recorded,
+    /// Spend that belongs to a lease, and thus to that lease's window.
+    attributed: Spent,
+    /// Spend without a lease. The quota state decides which window it belongs to.
+    unattributed: Spent,
+    /// Whether a session that spent in this window lost its journal or could not report all of it.
+    has_losses: bool,
+}
+
 pub(super) fn check(world: &World) -> Result<(), Violation> {
-    let quota_state = &world.cluster.quota_state;
-    let failed = |detail| Err(Violation::new("ledger matches spend", detail));
+    let global = world.global();
+    let failed = |detail| Err(Violation::new("quota state matches spend", detail));
     if !world.is_settled() {
-        let sessions: Vec<_> = quota_state.sessions().collect();
-        return failed(format!("sessions are still open long after all faults ended: {sessions:?}"));
+        let sessions: Vec<_> = global.sessions().collect();
+        return failed(format!("nodes or sessions are still open long after all faults ended: {sessions:?}"));
     }
-    quota_state.check().or_else(|violation| failed(violation.0))?;
-    if let Some(bucket) = quota_state.buckets().find(|bucket| bucket.outstanding > 0) {
+    global.check().or_else(|violation| failed(violation.0))?;
+    if let Some(bucket) = global.buckets().find(|bucket| bucket.outstanding > 0) {
         return failed(format!("all sessions are closed, but leases are outstanding: {bucket:?}"));
     }
-    for (budget, recorded, actual) in window_totals(world) {
-        // For a deleted budget, only leased spend reaches the quota state.
-        let exists = !world.truth.deleted.contains(&budget);
-        let [attributed, unattributed] =
-            [actual.attributed, actual.unattributed].map(|spent| spent.provable() + spent.unknown);
-        let budget = &world.truth.budgets[&budget];
-        let min = match budget.enforcement {
-            _ if actual.is_complete && exists => attributed + unattributed,
-            _ if actual.is_complete => attributed,
-            Enforcement::Strict => actual.attributed.leased,
-            Enforcement::Bounded { .. } | Enforcement::Shadow => 0,
-        };
-        let max = attributed
-            + unattributed
-            + actual.attributed.uncertain()
-            + actual.unattributed.uncertain()
+
+    for (window, comparison) in comparisons(world) {
+        let min = min_recorded(window.budget, &comparison, &world.truth);
+        let Comparison { recorded, attributed, unattributed, .. } = comparison;
+        let max = certain(attributed)
+            + certain(unattributed)
+            + attributed.uncertain()
+            + unattributed.uncertain()
             + recorded.forfeited;
         if !(min..=max).contains(&recorded.spent) {
-            let detail = format!(
-                "{} {:?}: {recorded:?}, expected {min} to {max}: {actual:?}",
-                budget.name, actual.from
-            );
-            return failed(detail);
+            return failed(format!("{window:?}: expected {min} to {max}: {comparison:?}"));
         }
     }
     Ok(())
 }
 
-pub(super) fn quota_state_totals(world: &World) -> BTreeMap<(BudgetId, Timestamp), QuotaStateTotals> {
-    let quota_state = &world.cluster.quota_state;
-    let mut totals: BTreeMap<(BudgetId, Timestamp), QuotaStateTotals> = BTreeMap::new();
-    for bucket in quota_state.buckets() {
-        let total = totals.entry((bucket.name.budget, bucket.window.start)).or_default();
-        total.spent += bucket.spent;
-        total.forfeited += bucket.forfeited;
+/// The amount that the quota state counts if it gets every report.
+const fn certain(spent: Spent) -> u64 {
+    spent.provable() + spent.unknown
+}
+
+/// The least that the quota state has to record for a window of `budget`.
+fn min_recorded(budget: BudgetId, comparison: &Comparison, truth: &GroundTruth) -> u64 {
+    if comparison.has_losses {
+        return match truth.budgets[&budget].enforcement {
+            Enforcement::Strict => comparison.attributed.leased,
+            Enforcement::Bounded { .. } | Enforcement::Shadow => 0,
+        };
     }
-    for id in world.truth.budgets.keys() {
-        for closed in quota_state.closed(*id).1 {
-            let total = totals.entry((*id, closed.window.start)).or_default();
-            total.spent += closed.spent;
-            total.forfeited += closed.forfeited;
+    // For a deleted budget, only leased spend reaches the quota state.
+    if truth.deleted.contains(&budget) {
+        return certain(comparison.attributed);
+    }
+    certain(comparison.attributed) + certain(comparison.unattributed)
+}
+
+/// The global quota state's totals for the open and closed windows of all journaled budgets.
+pub(super) fn recorded_totals(world: &World) -> BTreeMap<BudgetWindow, Recorded> {
+    let mut totals: BTreeMap<BudgetWindow, Recorded> = BTreeMap::new();
+    let mut add = |budget, start, spent, forfeited| {
+        if is_journaled(budget, &world.truth) {
+            let total = totals.entry(BudgetWindow { budget, start }).or_default();
+            total.spent += spent;
+            total.forfeited += forfeited;
+        }
+    };
+
+    for bucket in world.global().buckets() {
+        add(bucket.name.budget, bucket.window.start, bucket.spent, bucket.forfeited);
+    }
+    for &budget in world.truth.budgets.keys() {
+        let (_oldest, recent) = world.global().closed(budget);
+        for closed in recent {
+            add(budget, closed.window.start, closed.spent, closed.forfeited);
         }
     }
     totals
 }
 
-/// The actual spend in one window of a budget, over all its buckets.
-#[derive(Debug)]
-struct ActualSpend {
-    /// The start of the window, or `None` for all windows combined.
-    from: Option<Timestamp>,
-    /// Spend that belongs to a lease, and thus to that lease's window.
-    attributed: Spent,
-    /// Spend without a lease. The quota state decides which window it belongs to.
-    unattributed: Spent,
-    /// Whether every session that spent in this window kept its journal and could report all of it.
-    is_complete: bool,
+fn is_journaled(budget: BudgetId, truth: &GroundTruth) -> bool {
+    !truth.budgets[&budget].per.contains(&Dimension::Capacity)
 }
 
-/// Pairs the quota state's totals with the actual spend, per budget and window. A budget's windows are combined if some of
-/// its spend belongs to no window.
-fn window_totals(world: &World) -> Vec<(BudgetId, QuotaStateTotals, ActualSpend)> {
-    let mut windows: BTreeMap<(BudgetId, Timestamp), (QuotaStateTotals, ActualSpend)> = BTreeMap::new();
+/// Pairs the recorded totals with the actual spend. If some of a budget's spend belongs to no window, all its windows
+/// are combined into one that starts at 0.
+fn comparisons(world: &World) -> BTreeMap<BudgetWindow, Comparison> {
     let truth = &world.truth;
-    let window_key = |budget: BudgetId, start| {
-        if truth.unattributed.contains_key(&budget) { (budget, Timestamp(0)) } else { (budget, start) }
+    let key = |budget: BudgetId, start: Timestamp| {
+        let is_combined = truth.unattributed.contains_key(&budget);
+        BudgetWindow { budget, start: if is_combined { Timestamp(0) } else { start } }
     };
-    let empty = |(budget, start): (BudgetId, Timestamp)| {
-        let unattributed = truth.unattributed.get(&budget).copied();
-        let from = unattributed.is_none().then_some(start);
-        let unattributed = unattributed.unwrap_or_default();
-        (
-            QuotaStateTotals::default(),
-            ActualSpend { from, attributed: Spent::default(), unattributed, is_complete: true },
-        )
-    };
-    for budget in truth.unattributed.keys() {
-        let key = window_key(*budget, Timestamp(0));
-        let (_, actual) = windows.entry(key).or_insert_with(|| empty(key));
-        actual.is_complete &= truth.lost.is_empty();
+
+    let mut windows: BTreeMap<BudgetWindow, Comparison> = BTreeMap::new();
+    for (&budget, &unattributed) in &truth.unattributed {
+        let comparison = windows.entry(key(budget, Timestamp(0))).or_default();
+        comparison.unattributed = unattributed;
+        comparison.has_losses = !truth.lost.is_empty();
     }
-    for ((budget, start), total) in quota_state_totals(world) {
-        let key = window_key(budget, start);
-        let (recorded, _) = windows.entry(key).or_insert_with(|| empty(key));
+    for (window, total) in recorded_totals(world) {
+        let recorded = &mut windows.entry(key(window.budget, window.start)).or_default().recorded;
         recorded.spent += total.spent;
         recorded.forfeited += total.forfeited;
     }
     for (bucket, spent) in &truth.spent {
-        let key = window_key(bucket.0.budget, bucket.1);
-        let (_, actual) = windows.entry(key).or_insert_with(|| empty(key));
-        actual.attributed.add(*spent);
-        actual.is_complete &= truth.spenders.get(bucket).is_none_or(|all| all.is_disjoint(&truth.lost));
+        let comparison = windows.entry(key(bucket.name.budget, bucket.start)).or_default();
+        comparison.attributed.add(*spent);
+        if let Some(spenders) = truth.spenders.get(bucket) {
+            let was_fenced =
+                truth.may_forfeit_when_fenced(bucket.name.budget) && !spenders.is_disjoint(&truth.fenced);
+            comparison.has_losses |= was_fenced || !spenders.is_disjoint(&truth.lost);
+        }
     }
-    windows.into_iter().map(|((budget, _), (recorded, actual))| (budget, recorded, actual)).collect()
+    windows.retain(|window, _| is_journaled(window.budget, truth));
+    windows
 }

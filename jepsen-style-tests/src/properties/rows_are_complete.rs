@@ -1,51 +1,81 @@
-//! Every request sent to a provider appears in the quota state's rows exactly once: with its cost, or with its maximum cost
-//! if the outcome is unknown. Each operator correction is recorded separately, also exactly once.
+//! Every request sent to a provider appears in the global quota state's rows exactly once: with its cost, or with its
+//! maximum cost if the outcome is unknown. Each operator correction is recorded separately, also exactly once.
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::quota_state::rows::{Change, GroupBy, Query};
+use tollgate_ratelimit::quota_state::rows::{Change, Cursor, GroupBy, Query};
 use tollgate_ratelimit::{Row, RowKey};
 
 use super::Violation;
-use crate::sim::ground_truth::ExpectedRecord;
-use crate::sim::world::World;
+use crate::world::World;
+use crate::world::cost::row_key;
+use crate::world::sent::ExpectedRecord;
 
-/// Four sums of a row: requests and tokens with a known outcome, then requests and tokens with an unknown outcome.
-type Sums = [i64; 4];
+const PROPERTY: &str = "rows are complete";
 
-pub(super) fn check(world: &World) -> Result<(), Violation> {
-    let mut recorded: BTreeMap<RowKey, Sums> = BTreeMap::new();
-    for (key, row) in world.cluster.quota_state.rows().rows() {
-        add(recorded.entry(RowKey { hour: 0, ..key }).or_default(), sums(row));
+/// The sums of the rows with one key, over all hours.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sums {
+    known_requests: i64,
+    known_tokens: i64,
+    unknown_requests: i64,
+    unknown_tokens: i64,
+}
+
+/// What the quota state has recorded for one key, and the range that it should be in.
+#[derive(Debug, Default)]
+struct Comparison {
+    recorded: Sums,
+    min: Sums,
+    max: Sums,
+}
+
+/// Checks that the global quota state has each request once that any quota state accepted. This holds while nodes run.
+pub(super) fn check_accepted(world: &World) -> Result<(), Violation> {
+    let rows = world.global().rows().entries(&mut Cursor::default(), usize::MAX);
+    let recorded: u64 = rows.iter().map(|entry| entry.row.requests).sum();
+    let accepted = world.truth.reported_requests + world.truth.jobs_settled(world.global());
+    let all_can_report = world.logs.keys().all(|id| world.leader_time(*id).is_some());
+    if recorded > accepted || (recorded < accepted && all_can_report) {
+        return Err(Violation::new(PROPERTY, format!("{recorded} of {accepted} requests are recorded")));
     }
-    let mut min = BTreeMap::new();
-    let mut max = BTreeMap::new();
+    Ok(())
+}
+
+/// Compares the rows with the requests that were sent. This holds once all nodes have stopped.
+pub(super) fn check_sent(world: &World) -> Result<(), Violation> {
+    let mut by_key: BTreeMap<RowKey, Comparison> = BTreeMap::new();
+    for (key, row) in world.global().rows().rows() {
+        by_key.entry(RowKey { hour: 0, ..key }).or_default().recorded.add(Sums::of(row));
+    }
     for request in &world.truth.requests {
-        let sums: Sums = match request.expected {
-            ExpectedRecord::Cost(tokens) => [1, signed(tokens), 0, 0],
-            ExpectedRecord::Unknown(tokens) => [0, 0, 1, signed(tokens)],
+        let sums = match request.expected {
+            ExpectedRecord::Cost(tokens) => {
+                Sums { known_requests: 1, known_tokens: tokens.cast_signed(), ..Sums::default() }
+            }
+            ExpectedRecord::Unknown(tokens) => {
+                Sums { unknown_requests: 1, unknown_tokens: tokens.cast_signed(), ..Sums::default() }
+            }
             ExpectedRecord::Open | ExpectedRecord::Nothing => continue,
         };
-        add(max.entry(request.key.clone()).or_default(), sums);
+        let comparison = by_key.entry(row_key(request.user)).or_default();
+        comparison.max.add(sums);
         if !world.truth.forgotten.contains(&request.session) {
-            add(min.entry(request.key.clone()).or_default(), sums);
+            comparison.min.add(sums);
         }
     }
     for (key, row) in &world.truth.unreported_rows {
-        let key = RowKey { hour: 0, ..key.clone() };
-        for bound in [&mut min, &mut max] {
-            add(bound.entry(key.clone()).or_default(), sums(row).map(|sum| -sum));
-        }
+        let comparison = by_key.entry(RowKey { hour: 0, ..key.clone() }).or_default();
+        comparison.min.subtract(Sums::of(row));
+        comparison.max.subtract(Sums::of(row));
     }
-    let zero = Sums::default();
-    for key in recorded.keys().chain(max.keys()) {
-        let of = |from: &BTreeMap<RowKey, Sums>| from.get(key).copied().unwrap_or(zero);
-        let recorded = of(&recorded);
-        let min = of(&min);
-        let max = of(&max);
-        if (0..4).any(|index| recorded[index] < min[index] || recorded[index] > max[index]) {
-            let detail = format!("{key:?}: {recorded:?}, expected {min:?} to {max:?}");
-            return Err(Violation::new("rows are complete", detail));
+
+    for (key, Comparison { recorded, min, max }) in by_key {
+        if !(min.is_at_most(recorded) && recorded.is_at_most(max)) {
+            return Err(Violation::new(
+                PROPERTY,
+                format!("{key:?}: {recorded:?}, expected {min:?} to {max:?}"),
+            ));
         }
     }
     check_corrections(world)
@@ -53,30 +83,52 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
 
 fn check_corrections(world: &World) -> Result<(), Violation> {
     let group_by = vec![GroupBy::Consumer, GroupBy::Model, GroupBy::Backend];
-    let lines = world.cluster.quota_state.rows().query(&Query { group_by, ..Query::default() });
-    let named = lines.into_iter().filter_map(|line| {
-        let key = RowKey { consumer: line.consumer?, model: line.model?, backend: line.backend?, hour: 0 };
-        (line.change != Change::default()).then_some((key, line.change))
-    });
-    let recorded: BTreeMap<RowKey, Change> = named.collect();
+    let mut recorded: BTreeMap<RowKey, Change> = BTreeMap::new();
+    for line in world.global().rows().query(&Query { group_by, ..Query::default() }) {
+        if let (Some(consumer), Some(model), Some(backend)) = (line.consumer, line.model, line.backend)
+            && line.change != Change::default()
+        {
+            recorded.insert(RowKey { consumer, model, backend, hour: 0 }, line.change);
+        }
+    }
+
     let expected = world.truth.corrections.iter().filter(|(_, change)| **change != Change::default());
     if recorded.iter().eq(expected) {
         return Ok(());
     }
-    let detail = format!("the ledger has corrections {recorded:?}, expected {:?}", world.truth.corrections);
-    Err(Violation::new("rows are complete", detail))
+    let detail = format!("the rows have corrections {recorded:?}, expected {:?}", world.truth.corrections);
+    Err(Violation::new(PROPERTY, detail))
 }
 
-fn add(sums: &mut Sums, more: Sums) {
-    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
-}
+impl Sums {
+    const fn of(row: &Row) -> Self {
+        Self {
+            known_requests: (row.requests - row.unknown_requests).cast_signed(),
+            known_tokens: (row.usage.total - row.unknown_usage.total).cast_signed(),
+            unknown_requests: row.unknown_requests.cast_signed(),
+            unknown_tokens: row.unknown_usage.total.cast_signed(),
+        }
+    }
 
-fn sums(row: &Row) -> Sums {
-    let Row { requests, usage, unknown_requests, unknown_usage, .. } = row;
-    [requests - unknown_requests, usage.total - unknown_usage.total, *unknown_requests, unknown_usage.total]
-        .map(signed)
-}
+    const fn add(&mut self, other: Self) {
+        self.known_requests += other.known_requests;
+        self.known_tokens += other.known_tokens;
+        self.unknown_requests += other.unknown_requests;
+        self.unknown_tokens += other.unknown_tokens;
+    }
 
-fn signed(sum: u64) -> i64 {
-    i64::try_from(sum).expect("a run's token count fits in i64")
+    const fn subtract(&mut self, other: Self) {
+        self.known_requests -= other.known_requests;
+        self.known_tokens -= other.known_tokens;
+        self.unknown_requests -= other.unknown_requests;
+        self.unknown_tokens -= other.unknown_tokens;
+    }
+
+    /// Whether each of the four sums is at most that of `other`.
+    const fn is_at_most(self, other: Self) -> bool {
+        self.known_requests <= other.known_requests
+            && self.known_tokens <= other.known_tokens
+            && self.unknown_requests <= other.unknown_requests
+            && self.unknown_tokens <= other.unknown_tokens
+    }
 }

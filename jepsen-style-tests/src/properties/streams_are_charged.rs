@@ -2,7 +2,7 @@
 //! A reservation covered the charge, except for tokens that arrived during the wait for up to two extensions.
 
 use super::Violation;
-use crate::sim::ground_truth::FinishedStream;
+use crate::world::sent::FinishedStream;
 
 /// The time that two extension requests can take, on nodes that poll their wallets at least every 200 ms.
 const EXTENSION_WAIT_MS: u64 = 1_000;

@@ -40,7 +40,7 @@ async fn close(world: &World, number: u8) -> Option<()> {
         sleep(100).await;
     };
     let Some(closing) = closing else {
-        world.fail(Violation::new("volumes are kept", format!("volume {number} is not sealed")));
+        world.fail(Violation::new("segments are kept", format!("segment {number} is not sealed")));
         return None;
     };
     let end_hour = now.hour().saturating_sub(24 * random_days(world, 0));
@@ -95,7 +95,7 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
         return Ok(());
     }
     Err(Violation::new(
-        "volumes are kept",
+        "segments are kept",
         format!("expected {kept:?} and the expired {expired:?}, got {archive:?}"),
     ))
 }

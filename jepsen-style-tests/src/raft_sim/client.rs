@@ -55,7 +55,11 @@ pub(super) async fn propose(
 
 fn random_node(world: &World) -> Option<u64> {
     let up = world.all_running();
-    (!up.is_empty()).then(|| up[world.with_rng(|rng| rng.index(up.len()))].0)
+    if up.is_empty() {
+        return None;
+    }
+    let (node, _) = up[world.with_rng(|rng| rng.index(up.len()))];
+    Some(node)
 }
 
 async fn submit(world: &World, node: u64, proposal: Proposal) -> Attempt {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tollgate_cluster::snapshots::directory::{Directory, File};
 
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// A directory whose contents survive restarts of its machine.
 #[derive(Clone, Default)]

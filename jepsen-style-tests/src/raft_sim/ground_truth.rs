@@ -66,7 +66,7 @@ impl GroundTruth {
     pub(super) fn compare(&self, quota_state: &QuotaState) -> Result<(), Violation> {
         quota_state
             .check()
-            .map_err(|violation| Violation::new("the ledger's invariants hold", violation.0))?;
+            .map_err(|violation| Violation::new("the quota state's invariants hold", violation.0))?;
         let mut rows: BTreeMap<String, Row> = BTreeMap::new();
         for (key, row) in quota_state.rows().rows().chain(self.archived.rows()) {
             rows.entry(key.consumer).or_default().merge(row);
@@ -74,7 +74,7 @@ impl GroundTruth {
         for (client, reported) in &self.reported {
             let recorded = rows.get(client).copied().unwrap_or_default();
             if (recorded.requests, recorded.usage) != (reported.requests, reported.usage) {
-                let detail = format!("{client} reported {reported:?}, the ledger has {recorded:?}");
+                let detail = format!("{client} reported {reported:?}, the quota state has {recorded:?}");
                 return Err(Violation::new("each batch counts once", detail));
             }
         }
@@ -83,8 +83,8 @@ impl GroundTruth {
             let actual: Amount = actual.map(|(_, amount)| amount).sum();
             let counted = quota_state.total_spent(*budget);
             if actual != counted {
-                let detail = format!("clients spent {actual} from {budget:?}, the ledger has {counted}");
-                return Err(Violation::new("ledger matches spend", detail));
+                let detail = format!("clients spent {actual} from {budget:?}, the quota state has {counted}");
+                return Err(Violation::new("quota state matches spend", detail));
             }
         }
         Ok(())

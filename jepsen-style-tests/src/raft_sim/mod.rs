@@ -1,6 +1,7 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires quota state segments.
+//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires quota state
+//! segments.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions

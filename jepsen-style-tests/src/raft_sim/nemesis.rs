@@ -39,7 +39,7 @@ pub(super) async fn run(world: &World, length_ms: u64) -> Option<Replacement> {
 async fn inject_fault(world: &World) -> Option<Replacement> {
     let up = world.all_running();
     let (node, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
-    let other = up[world.with_rng(|rng| rng.index(up.len()))].0;
+    let (other, _) = up[world.with_rng(|rng| rng.index(up.len()))];
     match world.with_rng(|rng| rng.below(21)) {
         0..6 => restart_later(world, node),
         6 => up.iter().for_each(|(node, _)| restart_later(world, *node)),

@@ -178,8 +178,8 @@ impl Spender {
 }
 
 impl LocalLease {
-    /// Builds the lease's batch item. The item gives back half of the unspent amount if the quota state has recalled the
-    /// lease, and all of it when the lease closes.
+    /// Builds the lease's batch item. The item gives back half of the unspent amount if the quota state has recalled
+    /// the lease, and all of it when the lease closes.
     fn next_item(&mut self, want: u64, keep: Keep) -> Item {
         let remaining = self.lease.granted - self.settled - self.returned;
         match keep {

@@ -20,7 +20,7 @@ use super::types::SimRaft;
 use super::{RaftFault, RunStats};
 use crate::properties::Violation;
 use crate::real::history::History;
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// Cluster time at the start of a run.
 const EPOCH_MS: u64 = 1_800_000_000_000;

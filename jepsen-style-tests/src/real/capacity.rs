@@ -1,4 +1,5 @@
-//! `real capacity`: runs a scenario of `capacity_sim` on three real nodes, and prints what the clients and the provider saw.
+//! `real capacity`: runs a scenario of `capacity_sim` on three real nodes, and prints what the clients and the provider
+//! saw.
 
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use super::hosts::{Testbed, client_address, provider_address};
 use super::network::{Endpoints, Network};
 use super::{machine, manifest, single, startup};
 use crate::capacity_sim::{
-    FAULT_AT_MS, Fault, Limits, MEASURED_MS, NODES, Outcome, PARTITION_MS, Scenario, TeamOutcome, WARM_UP_MS,
-    demand, ratio, table,
+    FAULT_AT_MS, Limits, MEASURED_MS, NODES, Outage, Outcome, PARTITION_MS, Scenario, TeamOutcome,
+    WARM_UP_MS, ratio, table,
 };
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// The first argument.
 pub(super) const COMMAND: &str = "capacity";
@@ -29,8 +30,9 @@ struct Ended {
     team: usize,
     demand: Demand,
     status: Option<u16>,
-    /// When it arrived, and when the provider would have had to begin with it.
-    times_ms: (u64, u64),
+    arrived_ms: u64,
+    /// When the provider would have had to begin with it.
+    began_ms: u64,
 }
 
 /// `args` starts with [`COMMAND`].
@@ -53,8 +55,13 @@ pub(super) async fn main(args: &[String]) -> Result<u8, String> {
         directory: machine::output_dir(None, &pid)?,
     };
     let outcome = run(&scenario, &testbed).await?;
-    let share = Some(outcome.share(0)).filter(|_| scenario.teams[0].weight > 1);
-    println!("{}", table::row((&args[1], &name), share.is_none().then_some(&outcome), share));
+    let has_two_backlogs = scenario.teams[0].weight > 1;
+    let row = if has_two_backlogs {
+        table::row(&args[1], &name, None, Some(outcome.share(0)))
+    } else {
+        table::row(&args[1], &name, Some(&outcome), None)
+    };
+    println!("{row}");
     println!("logs in {}", testbed.directory.display());
     Ok(0)
 }
@@ -94,19 +101,19 @@ async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> 
             ["requests", "tokens", "output_tokens", "refused"].map(|name| totals[name].as_u64().unwrap_or(0)),
         )
     };
-    let (ended, before, after, fault) = tokio::join!(
+    let (ended, before, after, outage) = tokio::join!(
         send_all(scenario, start),
         totals_at(WARM_UP_MS),
         totals_at(WARM_UP_MS + MEASURED_MS),
-        inject(scenario.fault, &fleet, start),
+        inject(scenario.outage, &fleet, start),
     );
     let before = before?;
     let after = after?;
-    let () = fault?;
+    let () = outage?;
     let [requests, tokens, output, refused] = std::array::from_fn(|index| after[index] - before[index]);
     let mut teams = vec![TeamOutcome::default(); scenario.teams.len()];
     let is_measured = |ms| (WARM_UP_MS..WARM_UP_MS + MEASURED_MS).contains(&ms);
-    for Ended { team, demand, status, times_ms: (arrived_ms, began_ms) } in ended {
+    for Ended { team, demand, status, arrived_ms, began_ms } in ended {
         let Some(team) = teams.get_mut(team).filter(|_| is_measured(began_ms)) else { continue };
         if status == Some(200) {
             team.tokens += scenario.unlimited().arrive(demand, 0).unwrap_or(0);
@@ -114,7 +121,7 @@ async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> 
         } else {
             // Requests on a killed node are lost, whatever the capacity.
             team.refused +=
-                u64::from(status.is_some() || !matches!(scenario.fault, Some(Fault::LostLeader(_))));
+                u64::from(status.is_some() || !matches!(scenario.outage, Some(Outage::LostLeader(_))));
         }
     }
     Ok(Outcome {
@@ -124,15 +131,15 @@ async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> 
     })
 }
 
-async fn inject(fault: Option<Fault>, fleet: &Fleet, start: Instant) -> Result<(), String> {
+async fn inject(outage: Option<Outage>, fleet: &Fleet, start: Instant) -> Result<(), String> {
     sleep_until(start + Duration::from_millis(FAULT_AT_MS)).await;
-    match fault {
+    match outage {
         None => Ok(()),
-        Some(Fault::LostLeader(node)) if fleet.testbed.leader().await != node => {
+        Some(Outage::LostLeader(node)) if fleet.testbed.leader().await != node => {
             Err(format!("node-{node} is not the leader"))
         }
-        Some(Fault::LostLeader(node)) => fleet.node(node).await.kill().await,
-        Some(Fault::Partition(node)) => {
+        Some(Outage::LostLeader(node)) => fleet.node(node).await.kill().await,
+        Some(Outage::Partition(node)) => {
             let links =
                 || (0..NODES).filter(|other| *other != node).flat_map(|other| [(node, other), (other, node)]);
             links().try_for_each(|(from, to)| fleet.testbed.network.block(from, to))?;
@@ -154,9 +161,9 @@ async fn send_all(scenario: &Scenario, start: Instant) -> Vec<Ended> {
                 continue;
             }
             let team = scenario.teams.get(index);
-            let demand = demand(rng.pick(&team.unwrap_or(&scenario.teams[0]).sizes));
+            let demand = rng.pick(&team.unwrap_or(&scenario.teams[0]).sizes).demand();
             let to = team.map(|team| rng.pick(&team.nodes)).map_or_else(provider_address, |node| {
-                let is_dead = scenario.fault == Some(Fault::LostLeader(node)) && now_ms >= FAULT_AT_MS;
+                let is_dead = scenario.outage == Some(Outage::LostLeader(node)) && now_ms >= FAULT_AT_MS;
                 client_address((node + usize::from(is_dead)) % NODES)
             });
             let body = body(scenario.provider.vendor, demand, requests.len());
@@ -173,7 +180,7 @@ async fn send_all(scenario: &Scenario, start: Instant) -> Vec<Ended> {
                 let status = client::send(to, &spec, TIMEOUT).await.map(|response| response.status);
                 let ended_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
                 let began_ms = ended_ms.saturating_sub(demand.duration_ms).max(now_ms);
-                Ended { team: index, demand, status, times_ms: (now_ms, began_ms) }
+                Ended { team: index, demand, status, arrived_ms: now_ms, began_ms }
             });
         }
     }

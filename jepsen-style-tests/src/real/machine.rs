@@ -91,7 +91,8 @@ fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str>
 /// Finds libfaketime. `deploy/test` sets the variable if it has installed the library.
 pub(super) fn find_faketime() -> Option<PathBuf> {
     if let Some(library) = std::env::var_os("TOLLGATE_TEST_FAKETIME") {
-        return Some(PathBuf::from(library)).filter(|library| library.exists());
+        let library = PathBuf::from(library);
+        return library.exists().then_some(library);
     }
     let mut candidates =
         fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path().join(FAKETIME_LIBRARY));

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::schedule::{FINAL_QUIET_MS, FaultKind, KINDS, Plan};
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// The usage text.
 pub(super) const USAGE: &str =

@@ -16,7 +16,7 @@ use tokio_tun::Tun;
 
 use super::network::{Endpoints, is_within_a_region};
 use super::schedule::LinkQuality;
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// Large enough for an Ethernet frame with its header.
 const MAX_FRAME_BYTES: usize = 1_600;

@@ -4,8 +4,9 @@ use std::ops::Range;
 use std::process::ExitCode;
 
 use super::plan::Plan;
-use super::{Version, run};
+use super::run;
 use crate::seeds::{FailedSeed, parse_number, parse_range, parse_seed, run_all};
+use crate::world::config::Version;
 
 /// The usage text.
 pub const USAGE: &str = "region-sim [--seeds A..B | --seed S] [--threads N]";

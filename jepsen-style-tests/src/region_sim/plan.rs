@@ -1,17 +1,29 @@
 //! What happens in a run: the cluster, its budget, the traffic and the faults.
 
 use tollgate_ratelimit::budget::{Budget, Key};
-use tollgate_ratelimit::overrides::{BucketLimit, Definition};
+use tollgate_ratelimit::overrides::{BucketLimit, Definition, Overrides};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::window::{Period, Rolling, Window};
+use tollgate_ratelimit::window::{Period, Refill, Rolling, Window};
 
 use crate::fixtures::{short_window, strict_budget};
-use crate::sim::rng::Rng;
+use crate::world::action::{Behavior, Request};
+use crate::world::config::{Commit, Config, Groups, Jitter, Network, Version};
+use crate::world::fault::{BudgetChange, Fault, RegionFault};
+use crate::world::rng::Rng;
 
 /// The number of regions. Region 0 has the global leader, and is never partitioned or stopped.
 pub const REGIONS: usize = 3;
-/// Faults begin in this period, which leaves time to recover before the run ends.
-const FAULTS_MS: (u64, u64) = (8_000, 70_000);
+/// The index of the only budget.
+pub const BUDGET: usize = 0;
+pub(super) const BUDGET_NAME: &str = "budget";
+/// No fault begins before the groups are open.
+const FIRST_FAULT_MS: u64 = 8_000;
+/// No fault begins later, which leaves time to recover before the run ends.
+const LAST_FAULT_MS: u64 = 70_000;
+/// How long a request retries while others hold the bucket.
+const RETRY_MS: u64 = 5_000;
+/// The max time that a node takes to stop.
+const STOP_MS: u64 = 10_000;
 
 /// A run.
 #[derive(Clone, Debug)]
@@ -24,7 +36,7 @@ pub struct Plan {
     pub has_groups: bool,
     /// The one-way latency between regions.
     pub latency_ms: u64,
-    /// The length of a step, which is also the latency within a region.
+    /// The interval at which clients and nodes act, which is also the latency within a region.
     pub step_ms: u64,
     /// The time at which requests end.
     pub length_ms: u64,
@@ -66,41 +78,6 @@ pub struct Traffic {
     pub is_random: bool,
     /// The time that a response takes.
     pub duration_ms: u64,
-}
-
-/// A fault or an operator's change. A number is the index of a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The region is cut off from the others.
-    Partition(usize),
-    /// The region is connected again.
-    Heal(usize),
-    /// The region's last running node dies.
-    Crash(usize),
-    /// The region's first two nodes die, and the operator forgets them.
-    LoseTwo(usize),
-    /// All of the region's nodes stop cleanly.
-    Stop(usize),
-    /// The region's stopped and dead nodes start.
-    Start(usize),
-    /// One of the region's nodes leaves the cluster.
-    Leave(usize),
-    /// A node joins the region.
-    Join(usize),
-    /// The node that leads the region's group restarts with its clock this many milliseconds ahead.
-    BootAhead(usize, u64),
-    /// All clocks are set right.
-    FixClocks,
-    /// Groups are turned off, or on again.
-    ToggleGroups,
-    /// The limit is divided by five.
-    LowerLimit,
-    /// The budget is removed from the configuration.
-    RemoveBudget,
-    /// The budget is configured again.
-    ReapplyBudget,
-    /// A third of the limit is reserved for the region.
-    Reserve(usize),
 }
 
 impl Plan {
@@ -149,12 +126,59 @@ impl Plan {
         }
     }
 
-    pub(super) fn definition(&self, limit: Amount) -> Definition {
-        let own = self.default_limit.map(|_| (Key::default(), BucketLimit { limit, capacity: limit }));
-        Definition {
-            budget: self.budget(self.default_limit.unwrap_or(limit)),
-            overrides: own.into_iter().collect(),
+    /// The cluster of the plan. The global log commits after a round trip between regions, and a group's at once.
+    pub(super) fn config(&self, version: Version) -> Config {
+        let node_regions = (0..REGIONS).flat_map(|region| vec![region; self.nodes[region]]).collect();
+        let groups = Groups { relay_interval_ms: self.step_ms, has_standby: true };
+        Config {
+            budgets: vec![self.definition()],
+            groups: self.has_groups.then_some(groups),
+            network: Network::reliable(self.step_ms, self.latency_ms, Jitter::None),
+            commit: Commit { global_ms: 2 * self.latency_ms, ticks_at_once: true, ..Commit::INSTANT },
+            poll_interval_ms: self.step_ms,
+            uses_shares: version == Version::Current,
+            stop_timeout_ms: Some(STOP_MS),
+            version,
+            ..Config::new(self.seed, node_regions)
         }
+    }
+
+    /// One of the plan's requests. As in the gateway, it waits ten round trips longer than it would in one region.
+    pub(super) fn request(&self, node: usize, version: Version) -> Request {
+        let behavior = if self.kind == Kind::Slots {
+            Behavior::HoldsSlot
+        } else if version == Version::Current && Refill::of(&self.budget(self.limit)).is_fast_rolling() {
+            Behavior::Prepays
+        } else {
+            Behavior::Settles
+        };
+        Request {
+            node,
+            user: 0,
+            max_tokens: 1,
+            actual: 1,
+            duration_ms: self.traffic.duration_ms,
+            timeout_ms: 250 + 20 * self.latency_ms,
+            retry_for_ms: RETRY_MS,
+            behavior,
+        }
+    }
+
+    /// Whether the configuration would accept a change. Only long windows can have reserves, and not beside a lower
+    /// override, which any override may become here.
+    pub(super) const fn allows(&self, fault: Fault) -> bool {
+        let is_reserve = matches!(fault, Fault::Budget(_, BudgetChange::Reserve(_)));
+        let can_have_reserves =
+            matches!(self.kind, Kind::Lifetime | Kind::EveryMinute) && self.default_limit.is_none();
+        !is_reserve || can_have_reserves
+    }
+
+    fn definition(&self) -> Definition {
+        let Some(default_limit) = self.default_limit else {
+            return Definition { budget: self.budget(self.limit), overrides: Overrides::new() };
+        };
+        let own = BucketLimit { limit: self.limit, capacity: self.limit };
+        Definition { budget: self.budget(default_limit), overrides: Overrides::from([(Key::default(), own)]) }
     }
 
     pub(super) fn budget(&self, limit: Amount) -> Budget {
@@ -165,31 +189,39 @@ impl Plan {
             Kind::Rolling(period_ms) => Window::Rolling(Rolling { period_ms, burst: limit }),
             Kind::Slots => Window::Rolling(Rolling { period_ms: 60_000, burst: limit }),
         };
-        Budget { unit: Unit::Requests, ..strict_budget("budget", limit, window) }
+        Budget { unit: Unit::Requests, ..strict_budget(BUDGET_NAME, limit, window) }
     }
 }
 
 fn draw_faults(rng: &mut Rng) -> Vec<(u64, Fault)> {
     let mut faults = Vec::new();
     for _ in 0..rng.between(1, 5) {
-        let at_ms = rng.between(FAULTS_MS.0, FAULTS_MS.1);
+        let at_ms = rng.between(FIRST_FAULT_MS, LAST_FAULT_MS);
         let region = 1 + rng.index(REGIONS - 1);
+        let in_region = |fault| Fault::Region(region, fault);
+        let in_budget = |change| Fault::Budget(BUDGET, change);
         let (fault, repair) = match rng.below(16) {
-            0..4 => (Fault::Partition(region), Some(Fault::Heal(region))),
-            4 => (Fault::Crash(region), Some(Fault::Start(region))),
-            5 => (Fault::Crash(region), None),
-            6 => (Fault::LoseTwo(region), None),
-            7 => (Fault::Stop(region), rng.chance(1, 2).then_some(Fault::Start(region))),
-            8 => (Fault::Leave(region), None),
-            9 => (Fault::Join(region), None),
-            10 => (Fault::BootAhead(region, rng.pick(&[90_000, 86_400_000])), Some(Fault::FixClocks)),
+            0..4 => (in_region(RegionFault::Partition), Some(in_region(RegionFault::Heal))),
+            4 => (in_region(RegionFault::Crash), Some(in_region(RegionFault::Start))),
+            5 => (in_region(RegionFault::Crash), None),
+            6 => (in_region(RegionFault::LoseTwo), None),
+            7 if rng.chance(1, 2) => (in_region(RegionFault::Stop), Some(in_region(RegionFault::Start))),
+            7 => (in_region(RegionFault::Stop), None),
+            8 => (in_region(RegionFault::Leave), None),
+            9 => (in_region(RegionFault::Join), None),
+            10 => {
+                (in_region(RegionFault::BootAhead(rng.pick(&[90_000, 86_400_000]))), Some(Fault::FixClocks))
+            }
             11 => (Fault::ToggleGroups, Some(Fault::ToggleGroups)),
-            12 => (Fault::LowerLimit, None),
-            13 | 14 => (Fault::RemoveBudget, Some(Fault::ReapplyBudget)),
-            _ => (Fault::Reserve(region), None),
+            12 => (in_budget(BudgetChange::SetLimit(20)), None),
+            13 | 14 => (in_budget(BudgetChange::Remove), Some(in_budget(BudgetChange::Reapply))),
+            _ => (in_budget(BudgetChange::Reserve(region)), None),
         };
+
         faults.push((at_ms, fault));
-        faults.extend(repair.map(|repair| (at_ms + rng.pick(&[1_000, 6_000, 20_000, 40_000]), repair)));
+        if let Some(repair) = repair {
+            faults.push((at_ms + rng.pick(&[1_000, 6_000, 20_000, 40_000]), repair));
+        }
     }
     faults.sort_by_key(|(at_ms, _)| *at_ms);
     faults

@@ -1,7 +1,8 @@
 //! Measures how well nine nodes in three regions share a small rate limit.
 
 use super::plan::{Kind, Plan};
-use super::{Outcome, Version, run};
+use super::{Outcome, run};
+use crate::world::config::Version;
 
 const LIMITS_PER_S: [u64; 6] = [1, 2, 4, 10, 20, 100];
 /// Whether arrivals are random, and their rate as a percentage of the limit.
@@ -24,7 +25,7 @@ pub fn print() {
                 plan.traffic.interval_us = 100_000_000 / (percent * limit);
                 let Outcome { admitted, refused, .. } =
                     run(&plan, Version::Current).expect("no property is violated");
-                let mut waits: Vec<u64> = admitted.iter().map(|(_, wait_ms)| *wait_ms).collect();
+                let mut waits: Vec<u64> = admitted.iter().map(|admission| admission.wait_ms).collect();
                 waits.sort_unstable();
                 refused_per_mille =
                     refused_per_mille.max((1000 * refused.len()).div_ceil(refused.len() + waits.len()));
@@ -38,7 +39,13 @@ pub fn print() {
     }
 }
 
-fn plans(limit: u64) -> impl Iterator<Item = Plan> {
-    let both = move |kind| [true, false].map(|has_groups| Plan { has_groups, ..Plan::healthy(kind, limit) });
-    [Kind::EverySecond, Kind::Rolling(1_000)].into_iter().flat_map(both)
+/// A fixed and a rolling window, each with and without regional groups.
+fn plans(limit: u64) -> Vec<Plan> {
+    let mut plans = Vec::new();
+    for kind in [Kind::EverySecond, Kind::Rolling(1_000)] {
+        for has_groups in [true, false] {
+            plans.push(Plan { has_groups, ..Plan::healthy(kind, limit) });
+        }
+    }
+    plans
 }

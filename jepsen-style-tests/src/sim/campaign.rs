@@ -8,14 +8,14 @@ use std::sync::{Mutex, PoisonError};
 use tollgate_ratelimit::fault::{self, PlantedFault};
 
 use super::minimise::minimise;
-use super::plan::Plan;
-use super::world::RunStats;
+use super::plan::{Cluster, Plan};
 use super::{Tracing, run};
 use crate::seeds::{FailedSeed, parse_fault, parse_number, parse_range, parse_seed, run_all};
+use crate::world::observation::RunStats;
 
 /// The usage text.
-pub const USAGE: &str = "sim [--seeds A..B] [--events N] [--fault NAME] [--threads N]\n\
-                         sim --seed S [--trace] [--events N] [--fault NAME]      (or SEED=S)";
+pub const USAGE: &str = "sim [--seeds A..B] [--events N] [--fault NAME] [--threads N] [--combined]\n\
+                         sim --seed S [--trace] [--events N] [--fault NAME] [--combined]      (or SEED=S)";
 
 /// The number of final trace lines to print. Earlier lines rarely show the cause.
 const TRACE_LINES: usize = 400;
@@ -32,7 +32,8 @@ pub struct Options {
 impl Options {
     /// Parses the command-line arguments. `seed` is the value of the `SEED` environment variable.
     pub fn parse(args: &[String], seed: Option<&str>) -> Result<Self, String> {
-        let mut campaign = Campaign { seeds: 0..500, events: 10_000, fault: None, threads: 2 };
+        let mut campaign =
+            Campaign { cluster: Cluster::OneRegion, seeds: 0..500, events: 10_000, fault: None, threads: 2 };
         let mut tracing = Tracing::Off;
         if let Some(seed) = seed {
             campaign.seeds = parse_seed(seed)?;
@@ -46,6 +47,7 @@ impl Options {
                 "--events" => campaign.events = parse_number(value()?)?,
                 "--threads" => campaign.threads = parse_number(value()?)?.max(1),
                 "--fault" => campaign.fault = Some(parse_fault(value()?, &fault::ALL)?),
+                "--combined" => campaign.cluster = Cluster::Combined,
                 "--trace" => tracing = Tracing::On,
                 other => return Err(format!("unknown option `{other}`")),
             }
@@ -57,6 +59,8 @@ impl Options {
 /// A set of simulator runs.
 #[derive(Clone, Debug)]
 pub struct Campaign {
+    /// The kind of cluster.
+    pub cluster: Cluster,
     /// The seeds to run.
     pub seeds: Range<u64>,
     /// The number of events per run before the faults end.
@@ -81,11 +85,16 @@ pub struct CampaignResult {
 }
 
 impl Campaign {
+    /// The plan for a seed.
+    pub fn plan(&self, seed: u64) -> Plan {
+        Plan::new(self.cluster, seed, self.events)
+    }
+
     /// Runs all seeds, stopping early after `max_failures` failures.
     pub fn run(&self, max_failures: usize) -> CampaignResult {
         let totals = Mutex::new(CampaignResult::default());
         let failed = run_all(&self.seeds, self.threads, max_failures, |seed| {
-            let report = run(&Plan::new(seed, self.events), self.fault, Tracing::Off);
+            let report = run(&self.plan(seed), self.fault, Tracing::Off);
             let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
             totals.seeds += 1;
             totals.events += report.events;
@@ -98,31 +107,32 @@ impl Campaign {
 
 /// Runs the campaign that `options` describes and prints the results.
 pub fn run_and_print(options: &Options) -> ExitCode {
-    let Campaign { seeds, events, fault, .. } = options.campaign.clone();
-    let result = options.campaign.run(10);
+    let campaign = &options.campaign;
+    let result = campaign.run(10);
     println!("{} seeds, {} events: {:?}", result.seeds, result.events, result.stats);
     for FailedSeed { seed, violation } in &result.failed {
         println!("seed {seed} failed: {violation}");
     }
     let Some(first) = result.failed.first() else {
         if options.tracing == Tracing::On {
-            for line in run(&Plan::new(seeds.start, events), fault, Tracing::On).trace {
+            for line in run(&campaign.plan(campaign.seeds.start), campaign.fault, Tracing::On).trace {
                 println!("{line}");
             }
         }
         return ExitCode::SUCCESS;
     };
-    print!("{}", minimised_trace(first.seed, events, fault));
+    print!("{}", minimised_trace(&campaign.plan(first.seed), campaign.fault));
     ExitCode::FAILURE
 }
 
-/// Minimises a failing seed's plan, and formats the remaining actions and their trace.
-pub fn minimised_trace(seed: u64, events: u64, fault: Option<PlantedFault>) -> String {
-    let shortest = minimise(&Plan::new(seed, events), fault, MINIMISE_RUNS);
+/// Minimises a failing plan, and formats the remaining actions and their trace.
+pub fn minimised_trace(plan: &Plan, fault: Option<PlantedFault>) -> String {
+    let shortest = minimise(plan, fault, MINIMISE_RUNS);
+    let seed = plan.config.seed;
     let report = run(&shortest, fault, Tracing::On);
     let mut text = format!("\nSEED={seed}, minimised to {} actions:\n", shortest.actions.len());
-    for action in &shortest.actions {
-        _ = writeln!(text, "{:>8} {:?}", action.at_ms, action.kind);
+    for planned in &shortest.actions {
+        _ = writeln!(text, "{:>8} {:?}", planned.at_ms, planned.action);
     }
     text.push_str("\ntrace:\n");
     let skipped = report.trace.len().saturating_sub(TRACE_LINES);

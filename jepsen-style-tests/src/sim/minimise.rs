@@ -2,7 +2,7 @@
 
 use tollgate_ratelimit::fault::PlantedFault;
 
-use super::plan::{Action, Plan};
+use super::plan::Plan;
 use super::{Tracing, run};
 
 /// Returns a shorter plan that violates the same property, using at most `max_runs` runs.
@@ -31,8 +31,10 @@ pub fn minimise(plan: &Plan, planted: Option<PlantedFault>, max_runs: usize) -> 
     shortest
 }
 
-fn without(plan: &Plan, start: usize, chunk: usize) -> Plan {
-    let kept = |(index, _): &(usize, &Action)| !(start..start + chunk).contains(index);
-    let actions = plan.actions.iter().enumerate().filter(kept).map(|(_, action)| action.clone()).collect();
-    Plan { actions, ..plan.clone() }
+/// A copy of `plan` without up to `count` actions from `start` on.
+fn without(plan: &Plan, start: usize, count: usize) -> Plan {
+    let mut shorter = plan.clone();
+    let end = plan.actions.len().min(start + count);
+    shorter.actions.drain(start..end);
+    shorter
 }

@@ -1,5 +1,6 @@
-//! A deterministic, single-threaded simulation of the quota core. Real wallets, journals and quota state run on a simulated
-//! network, machines and Raft, with faults drawn from a seed.
+//! The scenario with random faults. A seed determines a plan of budgets, requests and faults, which runs in the
+//! simulated world with full detail. The cluster then recovers and shuts down, and its records must match what
+//! happened.
 //!
 //! ```text
 //!  Plan ─▶ World ─▶ step … step ─▶ heal ─▶ step … ─▶ settled?
@@ -8,42 +9,28 @@
 //!          Violation ────────────▶ minimise ─▶ the shortest plan that still fails
 //! ```
 
-mod adjustments;
 pub mod campaign;
-mod chaos;
-pub mod cluster;
-pub mod config;
-mod cost;
-pub mod ground_truth;
-mod jobs;
-mod journal;
-mod leader;
-mod lifecycle;
+mod combined;
+mod faults;
 pub mod minimise;
-pub mod node;
-mod observe;
+mod parameters;
 pub mod plan;
-mod polling;
-pub(crate) mod queue;
-pub mod requests;
-pub mod rng;
-pub mod settlement;
-pub mod streams;
-mod trace;
-pub mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tollgate_ratelimit::fault::PlantedFault;
 
 use self::plan::Plan;
-use self::world::{RunStats, World};
 use crate::properties::{self, Violation};
+use crate::world::World;
+use crate::world::observation::RunStats;
 
 /// After the faults end, everything must be settled within this time.
 const MAX_RECOVERY_MS: u64 = 400_000;
-/// The time after the faults end during which in-flight requests finish. The nodes then drain.
+/// The time after the faults end during which in-flight requests finish. The nodes then stop.
 const QUIET_MS: u64 = 45_000;
+/// The interval at which a run checks whether its current phase is over.
+const PHASE_CHECK_MS: u64 = 100;
 
 /// The result of one run.
 #[derive(Debug)]
@@ -70,35 +57,42 @@ pub enum Tracing {
 /// Runs a plan to completion or to the first violation. A panic counts as a violation.
 pub fn run(plan: &Plan, planted: Option<PlantedFault>, tracing: Tracing) -> Report {
     crate::planted::plant(None);
-    let mut world = World::new(plan);
+    let mut world = World::new(plan.config.clone());
+    for planned in &plan.actions {
+        world.schedule(planned.at_ms, planned.action.clone());
+    }
     if tracing == Tracing::On {
         world.trace = Some(Vec::new());
     }
     crate::planted::plant(planted);
-    let mut events = 0;
-    let outcome = catch_unwind(AssertUnwindSafe(|| drive(&mut world, &mut events)));
+
+    let outcome = catch_unwind(AssertUnwindSafe(|| drive(&mut world, plan)));
     let violation = match outcome {
         Ok(result) => result.err(),
         Err(panic) => Some(Violation::from_panic(&*panic)),
     };
     crate::planted::plant(None);
-    Report { events, violation, stats: world.stats, trace: world.trace.take().unwrap_or_default() }
+    Report {
+        events: world.events_handled,
+        violation,
+        stats: world.stats,
+        trace: world.trace.take().unwrap_or_default(),
+    }
 }
 
-fn drive(world: &mut World, events: &mut u64) -> Result<(), Violation> {
-    let max_events = world.plan.events;
-    while *events < max_events && world.now_ms < world.plan.config.length_ms {
-        *events += 1;
-        if !world.step()? {
-            break;
-        }
+fn drive(world: &mut World, plan: &Plan) -> Result<(), Violation> {
+    let advance = |world: &mut World, by_ms: u64| world.run_until(world.now_ms + by_ms, |_, _| Ok(()));
+    while world.events_handled < plan.max_events && world.now_ms < plan.length_ms {
+        advance(world, PHASE_CHECK_MS)?;
     }
+
     world.heal();
-    let healed_at = world.now_ms;
-    while world.now_ms < healed_at + MAX_RECOVERY_MS && !(world.is_draining && world.is_settled()) {
-        *events += 1;
-        world.step()?;
-        world.is_draining |= world.now_ms > healed_at + QUIET_MS;
+    let deadline_ms = world.now_ms + MAX_RECOVERY_MS;
+    advance(world, QUIET_MS)?;
+
+    world.shut_down();
+    while world.now_ms < deadline_ms && !world.is_settled() {
+        advance(world, PHASE_CHECK_MS)?;
     }
-    properties::at_end(world)
+    properties::after_shutdown(world)
 }

@@ -68,7 +68,8 @@ struct Node {
     level: Level,
     session: SessionId,
     sequence: u64,
-    /// The lease of its last request, until it is settled. If that request was denied, the quota state sees it as waiting.
+    /// The lease of its last request, until it is settled. If that request was denied, the quota state sees it as
+    /// waiting.
     lease: Option<LeaseState>,
     spent: Amount,
 }

@@ -120,10 +120,10 @@ impl Model for GroupModel {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(LIMITS_HOLD, |_, state: &GroupState| state.world.cluster.cannot_overspend()),
-            Property::always("both ledgers' invariants hold", |_, state: &GroupState| {
+            Property::always("both quota states' invariants hold", |_, state: &GroupState| {
                 state.world.stage != Stage::Panicked && state.world.cluster.invariants_hold()
             }),
-            Property::always("at rest, the global ledger has all spend", |_, state: &GroupState| {
+            Property::always("at rest, the global quota state has all spend", |_, state: &GroupState| {
                 state.world.stage != Stage::Healed || state.world.cluster.has_all_spend()
             }),
             Property::always("at rest, a request that has room is granted", |_, state: &GroupState| {

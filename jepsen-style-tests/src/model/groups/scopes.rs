@@ -1,8 +1,8 @@
 //! The scopes of the model with a regional group. Each names the steps of both nodes and the events, and the search
 //! interleaves them with the group's messages in every possible order.
 //!
-//! States rarely merge, because the quota states number their messages. One more message doubles the number of states, and
-//! one more request or event multiplies it by three to five. In every scope, both nodes must be able to spend.
+//! States rarely merge, because the quota states number their messages. One more message doubles the number of states,
+//! and one more request or event multiplies it by three to five. In every scope, both nodes must be able to spend.
 
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS, Timestamp};
 use tollgate_ratelimit::unit::Amount;

@@ -10,7 +10,7 @@ use super::Run;
 use crate::real::client::{self, RequestSpec, Speed};
 use crate::real::history::{Budget, Request, RequestOutcome};
 use crate::real::hosts::client_address;
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// The default prompt.
 pub(in crate::real) const PROMPT: &str = "How are you today?";

@@ -1,5 +1,5 @@
-//! The ledger has each accepted batch once, with the provider's token count, and batches do not exceed their strict budget.
-//! A batch whose node died while creating it may be missing or count as `unknown`.
+//! The ledger has each accepted batch once, with the provider's token count, and batches do not exceed their strict
+//! budget. A batch whose node died while creating it may be missing or count as `unknown`.
 
 use crate::real::history::History;
 use crate::real::load::batches::{MODEL, REQUESTS_PER_BATCH, limit};

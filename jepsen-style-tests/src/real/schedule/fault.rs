@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::Plan;
 use crate::real::regions;
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// A kind of fault that `--faults` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

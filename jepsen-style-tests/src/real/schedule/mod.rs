@@ -5,7 +5,7 @@ mod fault;
 
 pub use fault::{DataFile, FaultKind, FaultTarget, InjectedFault, KINDS, LinkQuality, PartitionKind};
 
-use crate::sim::rng::Rng;
+use crate::world::rng::Rng;
 
 /// The time before the first fault.
 const FIRST_FAULT_MS: u64 = 4_000;

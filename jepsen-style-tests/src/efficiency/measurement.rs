@@ -1,0 +1,194 @@
+//! Computes the metrics of a run from what the world reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tollgate_ratelimit::budget::BudgetId;
+use tollgate_ratelimit::quota_state::command::{Command, Item, Target};
+use tollgate_ratelimit::quota_state::outcome::{ItemResponse, Outcome};
+use tollgate_ratelimit::quota_state::rows::Cursor;
+use tollgate_ratelimit::wallet::{RefusalReason, Refused};
+use tollgate_ratelimit::wire::encode_command;
+
+use super::bucket_usage::{BucketKey, BucketUsage, Refusal};
+use super::metrics::{ItemCounts, Metrics, Phase};
+use super::{ORGANISATION, REGIONS, Scenario, WINDOW_MS};
+use crate::world::World;
+use crate::world::action::Request;
+use crate::world::log::{GLOBAL, LogId};
+use crate::world::observation::{Arrival, Observation};
+use crate::world::spend::Lease;
+
+/// The metrics so far, and what is needed to compute the rest.
+pub(super) struct Measurement {
+    scenario: Scenario,
+    metrics: Metrics,
+    buckets: BTreeMap<BucketKey, BucketUsage>,
+    /// The time at which only a tenth of the measured window's limit was left.
+    tail_since_ms: Option<u64>,
+    organisation: BudgetId,
+    organisation_leases: BTreeSet<Lease>,
+}
+
+impl Measurement {
+    pub(super) fn new(scenario: Scenario, world: &World) -> Self {
+        let (organisation, _) =
+            world.global().budget(ORGANISATION).expect("the world has the scenario's budgets");
+        Self {
+            scenario,
+            metrics: Metrics::default(),
+            buckets: BTreeMap::new(),
+            tail_since_ms: None,
+            organisation,
+            organisation_leases: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn count_request(&mut self, now_ms: u64) {
+        if let Some(phase) = self.phase(now_ms) {
+            phase.requests += 1;
+        }
+    }
+
+    pub(super) fn observe(&mut self, now_ms: u64, observation: &Observation) {
+        match observation {
+            Observation::Queued { lacks_last_budget } => {
+                if let Some(phase) = self.phase(now_ms) {
+                    phase.waited_for_organisation += u64::from(*lacks_last_budget);
+                }
+            }
+            Observation::Admitted { arrival, .. } => self.count_admission(now_ms, arrival),
+            Observation::Refused(arrival, refused) => self.count_refusal(now_ms, arrival, *refused),
+            Observation::Ended { request, admitted_ms } => self.count_end(request, *admitted_ms),
+            Observation::Applied { log, command, outcome } => {
+                self.count_entry(now_ms, *log, command, outcome);
+            }
+            Observation::ReachedProvider { .. }
+            | Observation::NoCapacity(_)
+            | Observation::Stopped { .. } => {}
+        }
+    }
+
+    /// An admitted request is charged to the current window.
+    fn count_admission(&mut self, now_ms: u64, arrival: &Arrival) {
+        if let Some(phase) = self.phase(arrival.arrived_ms) {
+            phase.admitted += 1;
+            if arrival.has_waited {
+                phase.waits_ms.push(now_ms - arrival.arrived_ms);
+            }
+        }
+
+        let window = now_ms / WINDOW_MS;
+        for key in BucketKey::of_request(window, arrival.request.user) {
+            self.bucket(key).reserve(arrival.request.max_tokens);
+        }
+        let organisation = self.bucket(BucketKey { window, user: None });
+        let is_tail = organisation.free() <= organisation.limit() / 10;
+        if is_tail && window == self.scenario.measured_window() {
+            self.tail_since_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// A refusal counts for the window in which the request arrived.
+    fn count_refusal(&mut self, now_ms: u64, arrival: &Arrival, Refused { part, reason }: Refused) {
+        let waited_ms = now_ms - arrival.arrived_ms;
+        if let Some(phase) = self.phase(arrival.arrived_ms) {
+            phase.refused += 1;
+            if arrival.has_waited {
+                phase.waits_ms.push(waited_ms);
+                phase.refused_after_waiting += 1;
+            }
+        }
+
+        let refusal =
+            if let RefusalReason::Exhausted { .. } = reason { Refusal::Final } else { Refusal::Temporary };
+        // A timeout reports only the first part that lacked a lease. The next part may have lacked one too.
+        let has_timed_out = refusal == Refusal::Temporary && waited_ms >= arrival.request.timeout_ms;
+        let keys = BucketKey::of_request(arrival.arrived_ms / WINDOW_MS, arrival.request.user);
+        let suspects = if has_timed_out { &keys[part..] } else { &keys[part..=part] };
+        let free = |key: &&BucketKey| self.buckets.get(key).map_or(u64::MAX, BucketUsage::free);
+        let emptiest = *suspects.iter().min_by_key(free).expect("the reported part is a suspect");
+        self.bucket(emptiest).refuse(arrival.request.max_tokens, refusal);
+    }
+
+    fn count_end(&mut self, request: &Request, admitted_ms: u64) {
+        let window = admitted_ms / WINDOW_MS;
+        for key in BucketKey::of_request(window, request.user) {
+            self.bucket(key).settle(request.max_tokens, request.actual);
+        }
+        self.metrics.unrecorded += i128::from(request.actual);
+        if window == self.scenario.measured_window() {
+            self.metrics.spent[request.node % REGIONS] += request.actual;
+        }
+    }
+
+    fn count_entry(&mut self, now_ms: u64, log: LogId, command: &Command, outcome: &Outcome) {
+        let mut items = ItemCounts::default();
+        if let (Command::Batches(batches), Outcome::Answers(responses)) = (command, outcome) {
+            for (batch, response) in batches.iter().zip(responses) {
+                for (item, item_response) in batch.items.iter().zip(&response.items) {
+                    items.count(item);
+                    items.organisation += u64::from(self.track_organisation(log, item, item_response));
+                }
+            }
+        }
+
+        let Some(phase) = self.phase(now_ms) else { return };
+        phase.items.add(items);
+        if log == GLOBAL && *command != Command::Tick {
+            phase.entries += 1;
+            phase.bytes += encode_command(command).map_or(0, |bytes| bytes.len() as u64);
+        }
+    }
+
+    /// Remembers new leases of the organisation's bucket. Returns whether the item is for that bucket.
+    fn track_organisation(&mut self, log: LogId, item: &Item, item_response: &ItemResponse) -> bool {
+        match &item.target {
+            Target::Lease(id) | Target::Share { lease: id, .. } => {
+                self.organisation_leases.contains(&Lease { log, id: *id })
+            }
+            Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. } => {
+                let is_organisation = name.budget == self.organisation;
+                if is_organisation && let ItemResponse::Lease(state) = item_response {
+                    self.organisation_leases.insert(Lease { log, id: state.lease });
+                }
+                is_organisation
+            }
+        }
+    }
+
+    /// Completes the metrics once all requests have ended and been reported.
+    pub(super) fn finish(mut self, world: &World) -> Metrics {
+        let window = self.scenario.measured_window();
+        let start_ms = window * WINDOW_MS;
+        let end_ms = start_ms + WINDOW_MS;
+        let tail_since_ms = self.tail_since_ms.unwrap_or(end_ms);
+        self.metrics.steady.length_ms = tail_since_ms - start_ms;
+        self.metrics.tail.length_ms = end_ms - tail_since_ms;
+
+        self.metrics.organisation = self.bucket(BucketKey { window, user: None }).unused();
+        for (key, bucket) in &self.buckets {
+            if key.window == window && key.user.is_some() && bucket.was_refused() {
+                self.metrics.users.push(bucket.unused());
+            }
+        }
+
+        for entry in world.global().rows().entries(&mut Cursor::default(), usize::MAX) {
+            self.metrics.unrecorded -= i128::from(entry.row.usage.total);
+        }
+        self.metrics
+    }
+
+    fn bucket(&mut self, key: BucketKey) -> &mut BucketUsage {
+        let limit = if key.user.is_some() { self.scenario.user_limit() } else { self.scenario.limit() };
+        self.buckets.entry(key).or_insert_with(|| BucketUsage::new(limit))
+    }
+
+    /// The phase that contains `at_ms`, or `None` outside the measured window.
+    fn phase(&mut self, at_ms: u64) -> Option<&mut Phase> {
+        if at_ms / WINDOW_MS != self.scenario.measured_window() {
+            return None;
+        }
+        let is_tail = self.tail_since_ms.is_some_and(|since_ms| since_ms <= at_ms);
+        Some(if is_tail { &mut self.metrics.tail } else { &mut self.metrics.steady })
+    }
+}

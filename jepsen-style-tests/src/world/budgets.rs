@@ -1,0 +1,175 @@
+//! The budgets as an operator configures them, and the terms that nodes derive from the global quota state.
+
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
+use tollgate_ratelimit::overrides::Definition;
+use tollgate_ratelimit::quota_state::command::Command;
+use tollgate_ratelimit::quota_state::regions::RegionCommand;
+use tollgate_ratelimit::selector::Dimension;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::Terms;
+use tollgate_ratelimit::window::Window;
+
+use super::World;
+use super::config::Version;
+use super::event::{Event, LogEvent};
+use super::fault::BudgetChange;
+use super::log::GLOBAL;
+
+/// The number of users in a team.
+pub(crate) const TEAM_USERS: u64 = 5;
+
+/// A budget in the operator's configuration.
+#[derive(Clone, Debug)]
+pub(super) struct ConfiguredBudget {
+    definition: Definition,
+    /// Whether the budget is currently missing from the configuration.
+    is_removed: bool,
+}
+
+/// What a node needs to reserve from a budget.
+#[derive(Clone, Debug)]
+pub(super) struct BudgetTerms {
+    /// The budget's index in `Config::budgets`.
+    pub(super) index: usize,
+    pub(super) id: BudgetId,
+    pub(super) terms: Terms,
+}
+
+impl ConfiguredBudget {
+    pub(super) const fn new(definition: Definition) -> Self {
+        Self { definition, is_removed: false }
+    }
+
+    /// The command that creates or updates the budget.
+    pub(super) fn command(&self) -> Command {
+        if self.definition.overrides.is_empty() {
+            Command::SetBudget(Box::new(self.definition.budget.clone()))
+        } else {
+            Command::Define(Box::new(self.definition.clone()))
+        }
+    }
+}
+
+impl World {
+    /// The configured limit of the budget at `index`. An override takes the place of the budget's own limit.
+    pub fn configured_limit(&self, index: usize) -> Amount {
+        let Definition { budget, overrides } = &self.budgets[index].definition;
+        overrides.get(&Key::default()).map_or(budget.limit, |own| own.limit)
+    }
+
+    /// Whether the budget at `index` is in the configuration.
+    pub fn is_configured(&self, index: usize) -> bool {
+        !self.budgets[index].is_removed
+    }
+
+    /// The terms of each budget that the global quota state enforces, in the order of `Config::budgets`.
+    pub(super) fn budget_terms(&self) -> Vec<BudgetTerms> {
+        let mut all = Vec::new();
+        for (index, definition) in self.config.budgets.iter().enumerate() {
+            let Some((id, budget)) = self.global().budget(&definition.budget.name) else { continue };
+            if budget.is_retired() {
+                continue;
+            }
+            let mut terms = Terms::of(&self.with_override(id, budget));
+            terms.limit *= self.config.first_lease_factor;
+            all.push(BudgetTerms { index, id, terms });
+        }
+        all
+    }
+
+    /// A budget with the limit that applies to its bucket without a key.
+    pub(super) fn with_override(&self, id: BudgetId, budget: &Budget) -> Budget {
+        let mut budget = budget.clone();
+        if let Some(limit) = self.global().bucket_limit(&BucketName { budget: id, key: Key::default() }) {
+            limit.apply_to(&mut budget);
+        }
+        budget
+    }
+
+    /// The bucket that pays for `user` in the budget at `index`.
+    pub(super) fn bucket_of(&self, index: usize, id: BudgetId, user: u64) -> BucketName {
+        let key = match self.config.budgets[index].budget.per.first() {
+            Some(Dimension::User | Dimension::Session { .. }) => Key(format!("u{user}").into()),
+            Some(_) => Key(format!("t{}", user / TEAM_USERS).into()),
+            None => Key::default(),
+        };
+        BucketName { budget: id, key }
+    }
+
+    /// Carries out an operator's change. Without a leader, its command fails and is not retried.
+    pub(super) fn change_budget(&mut self, index: usize, change: BudgetChange) {
+        let name = self.config.budgets[index].budget.name.clone();
+        match change {
+            BudgetChange::SetLimit(percent) => {
+                self.budgets[index].definition = scaled(&self.config.budgets[index], percent);
+                if self.is_configured(index) {
+                    self.propose(GLOBAL, self.budgets[index].command());
+                }
+            }
+            BudgetChange::Recreate(gap_ms) => {
+                if let Some((id, _)) = self.global().budget(&name) {
+                    self.truth.recreated.insert(id);
+                }
+                self.propose(GLOBAL, Command::DeleteBudget { name });
+                self.submit_later(gap_ms, self.budgets[index].command());
+            }
+            BudgetChange::Remove => {
+                self.budgets[index].is_removed = true;
+                self.retire_removed_budgets();
+            }
+            BudgetChange::Reapply => {
+                self.budgets[index].is_removed = false;
+                self.propose(GLOBAL, self.budgets[index].command());
+            }
+            BudgetChange::Reserve(region) => {
+                let reserved = [(region.to_string(), self.configured_limit(index) / 3)].into();
+                self.propose(GLOBAL, RegionCommand::Reserve { name, reserved }.into());
+            }
+            BudgetChange::Credit { user, percent, window } => self.credit(index, user, percent, window),
+        }
+    }
+
+    /// Submits a command to the global leader after a delay.
+    pub(super) fn submit_later(&mut self, delay_ms: u64, command: Command) {
+        let received = LogEvent::Received { command, sender: None };
+        self.events.push(self.now_ms + delay_ms, Event::Log(GLOBAL, received));
+    }
+
+    /// Proposes the next step in removing each budget that is missing from the configuration.
+    pub(super) fn retire_removed_budgets(&mut self) {
+        let removed = self.budgets.iter().filter(|configured| configured.is_removed);
+        let commands: Vec<Command> =
+            removed.filter_map(|configured| self.removal_step(&configured.definition.budget.name)).collect();
+        for command in commands {
+            self.propose(GLOBAL, command);
+        }
+    }
+
+    fn removal_step(&self, name: &str) -> Option<Command> {
+        let global = self.global();
+        let (_, budget) = global.budget(name)?;
+        // Data format 3 deleted a budget without open buckets even if groups held advances of it.
+        if self.config.version == Version::Format3 && budget.is_retired() && global.buckets().next().is_none()
+        {
+            return Some(Command::DeleteBudget { name: name.to_owned() });
+        }
+        global.reconcile_obsolete(name, &mut 0)
+    }
+}
+
+/// A definition whose limit is a percentage of the initial one. If it has an override, only that changes.
+fn scaled(initial: &Definition, percent: u64) -> Definition {
+    let scale = |amount: &mut Amount| *amount = (*amount * percent / 100).max(1);
+    let mut definition = initial.clone();
+    if let Some(own) = definition.overrides.get_mut(&Key::default()) {
+        scale(&mut own.limit);
+        scale(&mut own.capacity);
+        return definition;
+    }
+
+    scale(&mut definition.budget.limit);
+    if let Window::Rolling(rolling) = &mut definition.budget.window {
+        scale(&mut rolling.burst);
+    }
+    definition
+}

@@ -1,0 +1,278 @@
+//! A node's real capacity queue, and what the gateway does to connect it to the wallet and to the other nodes. As in
+//! the gateway, what the queue draws from a wallet is not journaled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tollgate_ratelimit::budget::{BucketName, Key};
+use tollgate_ratelimit::capacity::{
+    Admission, Draw, DrawResult, Event as QueueEvent, Flow, Queue, Report, Request, Size, Source, Supply,
+    Ticket,
+};
+use tollgate_ratelimit::time::NodeTime;
+use tollgate_ratelimit::wallet::{
+    Enqueued, LocalBucket, Part, RefusalReason, Refused, Terms, WalletReservation,
+};
+
+use super::World;
+use super::account::Waiter;
+use super::action::ProviderRequest;
+use super::event::{Event, ProcessEvent};
+use super::log::GLOBAL;
+use super::network::Endpoint;
+use super::observation::Observation;
+use super::provider::{CAPACITY, CapacityConfig};
+use super::spend::{Lease, SpendSource, Spent};
+
+/// The interval at which a queue reports to the other nodes.
+const REPORT_MS: u64 = 100;
+/// A request that has waited this long is refused.
+const MAX_WAIT_MS: u64 = 30_000;
+
+/// A request on its way through a capacity queue to the provider.
+#[derive(Clone, Copy, Debug)]
+pub struct ProviderCall {
+    /// The request.
+    pub request: ProviderRequest,
+    /// When it reached its node.
+    pub arrived_ms: u64,
+    /// How often it was queued again after a 429.
+    pub(super) retries: u32,
+}
+
+/// A process's capacity queue, and the requests in it.
+pub(super) struct CapacityQueue {
+    pub(super) queue: Queue,
+    waiting: BTreeMap<Ticket, ProviderCall>,
+    /// Slots that the wallet has granted since the queue was last polled.
+    slots: Vec<WalletReservation>,
+    is_drawing_slot: bool,
+    next_report_ms: u64,
+}
+
+/// What a request holds while it runs.
+pub(super) struct Turn {
+    pub(super) admission: Admission,
+    _slot: Option<WalletReservation>,
+}
+
+/// What a capacity queue asks a wallet to supply.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Supplied {
+    /// Requests or tokens.
+    Metered(Draw),
+    /// One slot of a concurrency limit.
+    Slot,
+}
+
+impl CapacityQueue {
+    /// An empty queue, or `None` if the gateway has no Capacity.
+    pub(super) fn new(config: &CapacityConfig, now: NodeTime) -> Option<Self> {
+        Some(Self {
+            queue: Queue::new(Arc::clone(config.settings.as_ref()?), now),
+            waiting: BTreeMap::new(),
+            slots: Vec::new(),
+            is_drawing_slot: false,
+            next_report_ms: 0,
+        })
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Removes the requests that have waited for too long.
+    fn take_expired(&mut self, now_ms: u64) -> Vec<ProviderCall> {
+        let mut expired = Vec::new();
+        while let Some(first) = self.waiting.first_entry()
+            && now_ms - first.get().arrived_ms > MAX_WAIT_MS
+        {
+            self.queue.cancel(*first.key());
+            expired.push(first.remove());
+        }
+        expired
+    }
+}
+
+impl World {
+    pub(super) fn receive_provider_request(&mut self, request: ProviderRequest) {
+        if !self.nodes[request.node].is_up() {
+            self.stats.unserved += 1;
+            return;
+        }
+        self.enqueue_call(ProviderCall { request, arrived_ms: self.now_ms, retries: 0 });
+    }
+
+    /// Puts a request into its node's capacity queue, or sends it at once if there is no Capacity.
+    pub(super) fn enqueue_call(&mut self, call: ProviderCall) {
+        let ProviderRequest { node, class, demand } = call.request;
+        let now = self.clock(node);
+        let Some(config) = &self.config.capacity else { return };
+        let (Some(settings), Some(capacity)) = (&config.settings, &mut self.nodes[node].capacity) else {
+            return self.call_provider(call, None);
+        };
+
+        let request = Request {
+            flow: Flow { class, owner: "team".into() },
+            priority: settings.classes[class].priority,
+            counting: config.counting,
+            size: Size { input: demand.characters / 4, max_output: demand.max_tokens },
+            bytes: 1,
+        };
+        let ticket = capacity.queue.enqueue(request, now);
+        capacity.waiting.insert(ticket, call);
+        self.poll_capacity(node);
+    }
+
+    /// Lets a node's capacity queue admit requests and draw from the wallet that pays.
+    pub(super) fn poll_capacity(&mut self, node: usize) {
+        if self.nodes[node].capacity.is_none() {
+            return;
+        }
+        let Some(account) = self.paying_account(node) else { return };
+        let now = self.clock(node);
+        let latency_ms = self.lease_latency_ms(account);
+        let Some(capacity) = &mut self.nodes[node].capacity else { return };
+
+        let mut admitted = Vec::new();
+        let mut refused = Vec::new();
+        let mut draws = Vec::new();
+        let supply = Supply { slots: capacity.slots.len() as u64, headroom: None, latency_ms };
+        for event in capacity.queue.poll(supply, now) {
+            match event {
+                QueueEvent::Admit(ticket, admission) => {
+                    let turn = Turn { admission, _slot: capacity.slots.pop() };
+                    if let Some(call) = capacity.waiting.remove(&ticket) {
+                        admitted.push((call, turn));
+                    }
+                }
+                QueueEvent::Evict(ticket) => refused.extend(capacity.waiting.remove(&ticket)),
+                QueueEvent::Draw(draw) => draws.push(Supplied::Metered(draw)),
+            }
+        }
+        capacity.slots.clear();
+        if capacity.queue.wants_slot() && !capacity.is_drawing_slot {
+            capacity.is_drawing_slot = true;
+            draws.push(Supplied::Slot);
+        }
+        refused.extend(capacity.take_expired(self.now_ms));
+
+        for supplied in draws {
+            self.draw(account, supplied);
+        }
+        for (call, turn) in admitted {
+            self.call_provider(call, Some(turn));
+        }
+        self.observations.extend(refused.into_iter().map(Observation::NoCapacity));
+    }
+
+    /// The time that an account expects a lease to take: a round trip to the leader, a commit and a poll.
+    fn lease_latency_ms(&self, account: usize) -> u64 {
+        let own = &self.accounts[account];
+        let network = self.config.network;
+        let is_local = self.logs[&own.log].region == self.nodes[own.node].region;
+        let one_way_ms = if is_local { network.local_ms } else { network.remote_ms };
+        let commit = self.config.commit;
+        let commit_ms = if own.log == GLOBAL { commit.global_ms } else { commit.group_ms };
+        2 * one_way_ms + commit_ms + self.config.poll_interval_ms
+    }
+
+    fn draw(&mut self, account: usize, supplied: Supplied) {
+        let now = self.account_clock(account);
+        let deadline = now.plus(Draw::timeout_ms(self.lease_latency_ms(account)));
+        let wallet = self.accounts[account].wallet().expect("the paying account is serving");
+        let (local_bucket, amount) = match supplied {
+            Supplied::Metered(Draw { meter, amount }) => {
+                (self.capacity_bucket(account, meter.source(), meter.name()), amount)
+            }
+            Supplied::Slot => (self.capacity_bucket(account, Source::Slots, ""), 1),
+        };
+
+        match wallet.enqueue(&[Part { local_bucket: &local_bucket, amount }], deadline, now) {
+            Enqueued::Ready(result) => self.end_draw(account, supplied, result),
+            Enqueued::Pending(ticket) => {
+                self.accounts[account].waiters.insert(ticket, Waiter::Capacity(supplied));
+            }
+        }
+    }
+
+    fn capacity_bucket(&mut self, account: usize, source: Source, key: &'static str) -> Arc<LocalBucket> {
+        if let Some(known) = self.accounts[account].capacity_buckets.get(key) {
+            return Arc::clone(known);
+        }
+        let (id, budget) =
+            self.global().budget(&source.budget_name(CAPACITY)).expect("the Capacity has this budget");
+        let name = BucketName { budget: id, key: Key(key.into()) };
+        let wallet = self.accounts[account].wallet().expect("the paying account is serving");
+        let local_bucket = wallet.local_bucket(&name, &Terms::of(budget)).expect("the wallet is not full");
+        self.accounts[account].capacity_buckets.insert(key, Arc::clone(&local_bucket));
+        local_bucket
+    }
+
+    /// Gives the wallet's decision about a draw to the queue.
+    pub(super) fn end_draw(
+        &mut self,
+        account: usize,
+        supplied: Supplied,
+        result: Result<WalletReservation, Refused>,
+    ) {
+        let now = self.account_clock(account);
+        let log = self.accounts[account].log;
+        let Some(capacity) = &mut self.nodes[self.accounts[account].node].capacity else { return };
+        let outcome = DrawResult::of(&result);
+        if result.is_ok() && log != GLOBAL {
+            self.stats.draws_from_groups += 1;
+        }
+
+        let Supplied::Metered(draw) = supplied else {
+            capacity.is_drawing_slot = false;
+            capacity.queue.end_slot_draw(outcome, now);
+            capacity.slots.extend(result.ok());
+            return;
+        };
+        capacity.queue.end_draw(draw, outcome, now);
+        let Ok(reservation) = result else { return };
+        for part in reservation.spend(&[]).parts() {
+            if let Some(id) = part.lease {
+                let spent = Spent { leased: part.paid.leased, ..Spent::default() };
+                self.truth.spend(&SpendSource::Lease(Lease { log, id }), spent);
+            }
+        }
+    }
+
+    /// Fails the draws that wait for an account which is about to be closed.
+    pub(super) fn cancel_draws(&mut self, account: usize) {
+        for waiter in std::mem::take(&mut self.accounts[account].waiters).into_values() {
+            if let Waiter::Capacity(supplied) = waiter {
+                self.end_draw(account, supplied, Err(Refused { part: 0, reason: RefusalReason::Draining }));
+            }
+        }
+    }
+
+    /// Sends the state of a node's capacity queue to all other nodes.
+    pub(super) fn report_capacity_if_due(&mut self, from: usize) {
+        let now = self.clock(from);
+        let Some(capacity) = &mut self.nodes[from].capacity else { return };
+        if self.now_ms < capacity.next_report_ms {
+            return;
+        }
+        capacity.next_report_ms = self.now_ms + REPORT_MS;
+        let report = Box::new(capacity.queue.report(now));
+
+        for to in (0..self.nodes.len()).filter(|to| *to != from) {
+            let process = self.process(to);
+            self.send(Endpoint::Node(from), Endpoint::Node(to), || {
+                Event::Process(process, ProcessEvent::CapacityReport { from, report: report.clone() })
+            });
+        }
+    }
+
+    pub(super) fn receive_report(&mut self, node: usize, from: usize, report: Report) {
+        let now = self.clock(node);
+        let Some(one_way_ms) = self.latency_ms(Endpoint::Node(from), Endpoint::Node(node)) else { return };
+        let delay_ms = 2 * one_way_ms + self.config.poll_interval_ms;
+        if let Some(capacity) = &mut self.nodes[node].capacity {
+            capacity.queue.receive(from as u64, report, delay_ms, now);
+        }
+    }
+}

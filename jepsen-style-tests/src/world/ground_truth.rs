@@ -1,0 +1,302 @@
+//! The ground truth, tracked outside the system under test: the actual spend at providers, and the outcome of each
+//! request. Spend belongs to the window of the lease that paid for it, whichever quota state granted that lease. The
+//! properties compare the quota states with these records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
+use tollgate_ratelimit::quota_state::command::{Batch, SessionId};
+use tollgate_ratelimit::quota_state::jobs::JobId;
+use tollgate_ratelimit::quota_state::rows::Change;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::window::Window;
+use tollgate_ratelimit::{QuotaState, Row, RowKey};
+
+use super::action::Job;
+use super::log::{GLOBAL, LogId};
+use super::sent::{FinishedStream, SentRequest};
+use super::spend::{Bucket, Lease, LeaseOrigin, Session, SpendSource, Spent};
+
+/// When the bucket of an agent session may expire, and what it may have forgotten.
+#[derive(Clone, Copy, Debug)]
+pub struct Expiry {
+    /// Its latest spend plus the idle timeout.
+    pub at: Timestamp,
+    /// The leased spend before the last time that it could have expired.
+    pub forgotten: Amount,
+    /// How often it could have expired.
+    pub count: u64,
+    /// The leased spend at the time of its latest spend.
+    leased: Amount,
+}
+
+/// A budget's limit from some time on.
+#[derive(Clone, Copy, Debug)]
+pub struct LimitChange {
+    /// Cluster time at the change.
+    pub at: Timestamp,
+    /// The limit.
+    pub limit: Amount,
+    /// The burst of a rolling window, or else 0.
+    pub burst: Amount,
+}
+
+/// A batch that a client has created.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CreatedJob {
+    pub(super) job: Job,
+    /// When it ends at the provider. `None` until it is reserved.
+    pub(super) ends_at_ms: Option<u64>,
+}
+
+/// A session's first lease of a bucket.
+#[derive(Clone, Copy, Debug)]
+struct FirstLease {
+    session: Session,
+    budget: BudgetId,
+    /// The offset of the lease's journal record.
+    offset: usize,
+}
+
+/// Everything that actually happened in a run.
+#[derive(Debug, Default)]
+pub struct GroundTruth {
+    /// Cluster time at the start of the run.
+    pub start: Timestamp,
+    /// Whether any regional group was created.
+    pub had_groups: bool,
+
+    /// Every lease that was granted to a node.
+    pub leases: BTreeMap<Lease, LeaseOrigin>,
+    /// The spend in each bucket.
+    pub spent: BTreeMap<Bucket, Spent>,
+    /// The part of each bucket's leased spend that the leases of regional groups paid for.
+    pub leased_in_groups: BTreeMap<Bucket, Amount>,
+    /// The buckets of agent sessions.
+    pub expiries: BTreeMap<Bucket, Expiry>,
+    /// Spend without a lease, which the session's first lease of the bucket will absorb.
+    unleased: BTreeMap<(Session, BucketName), Spent>,
+    /// Spend that no lease ever absorbed, per budget. The quota state decides which window pays for it.
+    pub unattributed: BTreeMap<BudgetId, Spent>,
+    first_leases: Vec<FirstLease>,
+    /// The sessions that spent from each bucket.
+    pub spenders: BTreeMap<Bucket, BTreeSet<Session>>,
+
+    /// Every budget, as it was first created.
+    pub budgets: BTreeMap<BudgetId, Budget>,
+    /// Each budget's limits over time.
+    pub limits: BTreeMap<BudgetId, Vec<LimitChange>>,
+    /// Deleted budgets. Their spend without a lease no longer reaches the quota state.
+    pub deleted: BTreeSet<BudgetId>,
+    /// Budgets that are currently missing from the configuration.
+    pub missing: BTreeSet<BudgetId>,
+    /// Budgets that an operator deleted in order to recreate them.
+    pub recreated: BTreeSet<BudgetId>,
+    /// Budgets with spend beyond their leases, which may carry debt into later windows.
+    pub overran: BTreeSet<BudgetId>,
+
+    /// The sum of operator credits.
+    pub credits: BTreeMap<Bucket, Amount>,
+    /// The sum of operator credits and debits.
+    pub adjusted: BTreeMap<Bucket, i64>,
+    /// The ids of the applied adjustments.
+    pub(super) adjustment_ids: BTreeSet<String>,
+    /// The sum of row corrections, with the key's hour set to 0.
+    pub corrections: BTreeMap<RowKey, Change>,
+
+    /// Sessions that lost their journal or were forgotten.
+    pub lost: BTreeSet<Session>,
+    /// Sessions that were fenced under rules that make them forfeit their leases on rolling buckets.
+    pub fenced: BTreeSet<Session>,
+    /// The lost sessions whose batches no quota state accepts any more.
+    pub forgotten: BTreeSet<Session>,
+    /// The sequence number of each session's last applied batch.
+    pub(super) applied: BTreeMap<Session, u64>,
+
+    pub(super) jobs: BTreeMap<JobId, CreatedJob>,
+    /// All admitted requests.
+    pub requests: Vec<SentRequest>,
+    /// The number of requests in the rows that any quota state has accepted, unless all copies of a row are gone.
+    pub reported_requests: u64,
+    /// Rows that can no longer reach the global quota state.
+    pub unreported_rows: Vec<(RowKey, Row)>,
+
+    /// Buckets with new spend, which the properties check after the current event.
+    pub touched: Vec<Bucket>,
+    /// The stream that just ended, which the properties check after the current event.
+    pub finished_stream: Option<FinishedStream>,
+}
+
+impl GroundTruth {
+    pub(super) fn new(start: Timestamp) -> Self {
+        Self { start, ..Self::default() }
+    }
+
+    /// Records spend from `source`.
+    pub(super) fn spend(&mut self, source: &SpendSource, spent: Spent) {
+        match source {
+            SpendSource::Lease(lease) => {
+                let Some(origin) = self.leases.get(lease) else { return };
+                let is_all_leased = spent == Spent { leased: spent.leased, ..Spent::default() };
+                if !is_all_leased {
+                    self.overran.insert(origin.name.budget);
+                }
+
+                let bucket = origin.bucket();
+                if lease.log != GLOBAL {
+                    *self.leased_in_groups.entry(bucket.clone()).or_default() += spent.leased;
+                }
+                self.spenders.entry(bucket.clone()).or_default().insert(origin.session);
+                self.spent.entry(bucket.clone()).or_default().add(spent);
+                self.touched.push(bucket);
+            }
+            SpendSource::Unleased(session, name) => {
+                self.overran.insert(name.budget);
+                self.unleased.entry((*session, name.clone())).or_default().add(spent);
+            }
+        }
+    }
+
+    /// Attributes a session's earlier spend in a bucket to its first lease, which the journal records at `offset`.
+    pub(super) fn attribute_to_lease(&mut self, lease: Lease, offset: usize) {
+        let Some(LeaseOrigin { name, session, .. }) = self.leases.get(&lease).cloned() else { return };
+        self.first_leases.push(FirstLease { session, budget: name.budget, offset });
+        if let Some(spent) = self.unleased.remove(&(session, name.clone())) {
+            self.spend(&SpendSource::Lease(lease), spent);
+        }
+
+        let unleased = SpendSource::Unleased(session, name);
+        for request in self.requests.iter_mut().filter(|request| request.session == session) {
+            for source in request.sources_mut().filter(|source| **source == unleased) {
+                *source = SpendSource::Lease(lease);
+            }
+        }
+    }
+
+    /// Marks the spend that an ended session made without a lease as permanently unattributed.
+    pub(super) fn abandon_unleased(&mut self, session: Session) {
+        for (name, spent) in self.take_unleased(session) {
+            self.unattributed.entry(name.budget).or_default().add(spent);
+        }
+    }
+
+    fn take_unleased(&mut self, session: Session) -> Vec<(BucketName, Spent)> {
+        let own = self.unleased.extract_if(.., |(owner, _), _| *owner == session);
+        own.map(|((_, name), spent)| (name, spent)).collect()
+    }
+
+    /// Records that a session's last batch will not be resent. Its rows are lost unless the batch was applied.
+    pub(super) fn abandon_batch(&mut self, log: LogId, batch: Batch) {
+        let last_applied = self.applied.get(&Session { log, id: batch.session });
+        if last_applied.is_none_or(|last| *last < batch.sequence) {
+            self.unreported_rows.extend(batch.rows);
+        }
+    }
+
+    /// Records that no quota state accepts a session's batches any more.
+    pub(super) fn forget(&mut self, session: Session) {
+        self.lost.insert(session);
+        self.forgotten.insert(session);
+    }
+
+    /// Records that a regional group with these sessions has ended without returning its balance.
+    pub(super) fn lose_group(&mut self, log: LogId, sessions: impl Iterator<Item = SessionId>) {
+        for id in sessions {
+            self.forget(Session { log, id });
+        }
+    }
+
+    /// Records that the last copy of rows is gone, which a regional group had accepted but not reported.
+    pub(super) fn lose_rows(&mut self, rows: Vec<(RowKey, Row)>) {
+        self.reported_requests -= rows.iter().map(|(_, row)| row.requests).sum::<u64>();
+        self.unreported_rows.extend(rows);
+    }
+
+    /// Moves an account's requests to its new session, whose journal starts with a checkpoint of the old one.
+    pub(super) fn resume_as(&mut self, old: Session, new: Session) {
+        for request in self.requests.iter_mut().filter(|request| request.session == old) {
+            request.move_to(new);
+        }
+        for (name, spent) in self.take_unleased(old) {
+            self.unleased.insert((new, name), spent);
+        }
+    }
+
+    /// Records that a process died and its journal kept `kept` bytes. Open requests may count in full, and requests
+    /// that ended in the lost part have an unknown outcome.
+    pub(super) fn truncate_journal(&mut self, session: Session, kept: usize) {
+        let mut remainders = Vec::new();
+        let mut excesses = Vec::new();
+        for request in self.requests.iter_mut().filter(|request| request.session == session) {
+            if !request.truncate(kept) {
+                continue;
+            }
+            excesses.append(&mut request.excess);
+            for (source, unspent) in request.unspent.drain(..) {
+                let remainder = if request.is_spent {
+                    Spent { unjournaled: unspent, ..Spent::default() }
+                } else {
+                    Spent { unknown: unspent, ..Spent::default() }
+                };
+                remainders.push((source, remainder));
+            }
+        }
+
+        // Without the lease's record, earlier spend is reported by bucket name, in whichever window is then current.
+        for lost in self.first_leases.extract_if(.., |first| first.session == session && first.offset > kept)
+        {
+            self.unattributed.entry(lost.budget).or_default();
+        }
+        for (source, excess) in excesses {
+            self.mark_unproven(&source, excess);
+        }
+        for (source, remainder) in remainders {
+            self.spend(&source, remainder);
+        }
+    }
+
+    /// Reclassifies spend whose journal record was lost as unproven.
+    fn mark_unproven(&mut self, source: &SpendSource, excess: Spent) {
+        let spent = match source {
+            SpendSource::Lease(lease) => {
+                let Some(origin) = self.leases.get(lease) else { return };
+                if lease.log != GLOBAL {
+                    *self.leased_in_groups.entry(origin.bucket()).or_default() -= excess.leased;
+                }
+                self.spent.entry(origin.bucket()).or_default()
+            }
+            SpendSource::Unleased(session, name) => {
+                self.unleased.entry((*session, name.clone())).or_default()
+            }
+        };
+        spent.leased -= excess.leased;
+        spent.overrun -= excess.overrun;
+        spent.unproven += excess.leased + excess.overrun;
+    }
+
+    /// Whether a fenced session may have forfeited leases of this budget, although its journal is intact.
+    pub(crate) fn may_forfeit_when_fenced(&self, budget: BudgetId) -> bool {
+        !self.fenced.is_empty() && matches!(self.budgets[&budget].window, Window::Rolling(_))
+    }
+
+    /// The number of jobs that the provider ran and the global quota state has settled. Each has a row with one
+    /// request.
+    pub(crate) fn jobs_settled(&self, global: &QuotaState) -> u64 {
+        let started = self.jobs.values().filter(|created| created.ends_at_ms.is_some()).count();
+        (started - global.jobs().open.len()) as u64
+    }
+
+    /// Records the time of a bucket's latest spend, if the bucket belongs to an agent session.
+    pub(crate) fn record_use(&mut self, bucket: &Bucket, now: Timestamp) {
+        let Some(idle_ms) = self.budgets.get(&bucket.name.budget).and_then(Budget::idle_ms) else { return };
+        let unused = Expiry { at: Timestamp::NEVER, count: 0, leased: 0, forgotten: 0 };
+        let expiry = self.expiries.entry(bucket.clone()).or_insert(unused);
+        if now >= expiry.at {
+            expiry.count += 1;
+            expiry.forgotten = expiry.leased;
+        }
+        expiry.at = now.plus(idle_ms);
+        expiry.leased = self.spent.get(bucket).map_or(0, |spent| spent.leased);
+    }
+}

@@ -1,0 +1,238 @@
+//! Regional groups. The real code decides when a group is created and closed. This file carries those decisions out,
+//! and forwards each group's reports and notices.
+
+use tollgate_ratelimit::Command;
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::{
+    GroupState, NodeFacts, NodeState, Notices, Phase, RegionCommand, VOTERS,
+};
+
+use super::World;
+use super::config::Version;
+use super::event::Event;
+use super::log::{GLOBAL, Log, LogId};
+use super::network::Endpoint;
+use super::node::{Life, Node};
+use crate::properties::Violation;
+
+/// A report or notice is sent again if nothing came of it within this time.
+const RESEND_MS: u64 = 2_000;
+
+/// What a group's leader has forwarded.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RelayProgress {
+    /// The sequence number of the last report that was sent.
+    report_sequence: u64,
+    report_sent_ms: u64,
+    /// The number of notices that were sent.
+    notices_sent: u64,
+    /// When the oldest notice that is not applied yet was sent.
+    notices_sent_ms: u64,
+}
+
+impl World {
+    /// The logs of all regional groups.
+    pub fn group_ids(&self) -> Vec<LogId> {
+        self.logs.keys().copied().filter(|id| *id != GLOBAL).collect()
+    }
+
+    /// The group of a region, if it has one that is open.
+    pub fn open_group(&self, region: usize) -> Option<LogId> {
+        let is_open = |id| self.global().groups().get(id).is_some_and(|group| group.phase == Phase::Open);
+        let (id, _) = self.logs.iter().find(|(id, log)| log.region == region && is_open(*id))?;
+        Some(*id)
+    }
+
+    /// The periodic work of the global leader on groups, and of each group's leader.
+    pub(super) fn tick_groups(&mut self) -> Result<(), Violation> {
+        self.plan_groups();
+        self.create_group_logs()?;
+
+        for id in self.group_ids() {
+            let hears_global = self.latency_ms(Endpoint::Leader(id), Endpoint::Leader(GLOBAL)).is_some();
+            if self.global().is_group_ended(id) && hears_global {
+                self.remove_group(id)?;
+            } else {
+                self.tick_group_leader(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Proposes the commands that give each region the group that it should have.
+    fn plan_groups(&mut self) {
+        let region_names: Vec<String> = self.nodes.iter().map(|node| node.region.to_string()).collect();
+        let registered = (0..self.nodes.len()).filter(|node| self.nodes[*node].life != Life::Forgotten);
+        let facts: Vec<NodeFacts<'_>> = registered
+            .map(|node| NodeFacts {
+                id: self.nodes[node].id,
+                region: &region_names[node],
+                state: self.state_as_voter(node),
+                wants_no_group: !self.allows_groups || self.config.groups.is_none(),
+            })
+            .collect();
+
+        let node_regions = facts.iter().map(|node| (node.id, node.region.to_owned())).collect();
+        self.log_mut(GLOBAL).set_node_regions(node_regions);
+        for command in self.global().plan_groups(&facts) {
+            self.propose(GLOBAL, command.into());
+        }
+    }
+
+    fn state_as_voter(&self, node: usize) -> NodeState {
+        if self.nodes[node].is_leaving {
+            NodeState::Ineligible
+        } else if self.nodes[node].life == Life::Running && self.reaches_global(node) {
+            NodeState::Ready
+        } else {
+            NodeState::Away
+        }
+    }
+
+    /// Starts a log for each group that the global quota state has created.
+    fn create_group_logs(&mut self) -> Result<(), Violation> {
+        let mut created = Vec::new();
+        for (id, group) in self.global().groups() {
+            if group.phase != Phase::Lost && !self.logs.contains_key(id) {
+                let region: usize = group.region.parse().expect("a region is named by its index");
+                created.push((*id, region));
+            }
+        }
+
+        for (id, region) in created {
+            let voters = self.running_in(region).take(VOTERS).collect();
+            self.logs.insert(id, Log::new(region, voters, self.config.detail));
+            self.truth.had_groups = true;
+            self.apply_now(id, &RegionCommand::ApplyNotices(Notices::none(0)).into())?;
+        }
+        Ok(())
+    }
+
+    fn tick_group_leader(&mut self, id: LogId) {
+        let Some(now) = self.leader_time(id) else { return };
+        self.propose(id, Command::Tick);
+
+        let quota_state = &self.logs[&id].quota_state;
+        let is_forgotten = |node: NodeId| self.node_by_id(node).life == Life::Forgotten;
+        let forgotten = quota_state.nodes_to_forget(is_forgotten);
+        let is_ahead = quota_state.is_ahead_of(now);
+        for node in forgotten {
+            self.propose(id, Command::ForgetNode { node });
+        }
+        if is_ahead && self.config.version == Version::Current {
+            self.send_command(Endpoint::Leader(id), GLOBAL, &RegionCommand::Close { group: id }.into());
+        }
+
+        self.replace_voter(id);
+    }
+
+    /// Replaces one voter that does not run, if the region has a spare node.
+    fn replace_voter(&mut self, id: LogId) {
+        let Log { region, voters, .. } = &self.logs[&id];
+        let gone = voters.iter().position(|voter| self.nodes[*voter].life != Life::Running);
+        let spare = self.running_in(*region).find(|node| !voters.contains(node));
+        if let (Some(gone), Some(spare)) = (gone, spare) {
+            self.log_mut(id).voters[gone] = spare;
+        }
+    }
+
+    /// Removes the log of a group that has ended. A surviving voter first submits the rows that it never reported.
+    fn remove_group(&mut self, id: LogId) -> Result<(), Violation> {
+        let Log { quota_state, voters, .. } = &self.logs[&id];
+        let ended = self.global().ended_group(id);
+        let rows = match (ended, quota_state.group_state()) {
+            (Some(ended), Some(group)) => group.unreported_rows(ended.reports).unwrap_or_default(),
+            _ => Vec::new(),
+        };
+        let survivor = voters.iter().map(|voter| &self.nodes[*voter]).find(|voter| voter.is_up());
+        let has_closed = quota_state.group_state().is_some_and(GroupState::has_closed);
+
+        match survivor {
+            Some(&Node { id: by, .. }) if ended.is_some() => {
+                let sessions = quota_state.last_sequences();
+                self.apply_now(GLOBAL, &RegionCommand::ListSessions { group: id, by, sessions }.into())?;
+                // The second copy is a retry, which must change nothing.
+                let recover = RegionCommand::RecoverRows { group: id, source: None, part: 0, rows }.into();
+                self.apply_now(GLOBAL, &recover)?;
+                self.apply_now(GLOBAL, &recover)?;
+            }
+            Some(_) => {}
+            None => self.truth.lose_rows(rows),
+        }
+
+        let log = self.logs.remove(&id).expect("the group exists");
+        if !has_closed {
+            self.truth.lose_group(id, log.holders.keys().copied());
+        }
+        for account in 0..self.accounts.len() {
+            if self.accounts[account].log == id {
+                self.abandon_account(account);
+            }
+        }
+        Ok(())
+    }
+
+    /// Forwards reports and notices, as the leader of each group does.
+    pub(super) fn relay(&mut self) {
+        let Some(groups) = self.config.groups else { return };
+        for id in self.group_ids() {
+            if self.leader_time(id).is_some() {
+                self.forward_notices(id);
+                self.forward_report(id);
+            }
+        }
+        self.events.push(self.now_ms + groups.relay_interval_ms, Event::Relay);
+    }
+
+    /// Sends a group the notices that it lacks. If there are none, lets the group draft a report when one is due.
+    fn forward_notices(&mut self, id: LogId) {
+        let now_ms = self.now_ms;
+        let Some(now) = self.leader_time(id) else { return };
+        let Log { quota_state, relay, .. } = &self.logs[&id];
+        let group = quota_state.group_state().expect("a group's quota state is regional");
+        let applied = group.notices_applied;
+        let is_overdue = now_ms >= relay.notices_sent_ms + RESEND_MS;
+        let first = if is_overdue { applied } else { relay.notices_sent.max(applied) };
+
+        let pending = self.global().groups().get(&id).and_then(|group| group.notices(first));
+        if let Some(pending) = pending
+            && !pending.notices.is_empty()
+        {
+            let relay = &mut self.log_mut(id).relay;
+            relay.notices_sent = first + pending.notices.len() as u64;
+            if first == applied {
+                relay.notices_sent_ms = now_ms;
+            }
+            self.send_command(Endpoint::Leader(GLOBAL), id, &RegionCommand::ApplyNotices(pending).into());
+        } else if group.is_due(now.max(quota_state.now())) {
+            self.propose(id, RegionCommand::ApplyNotices(Notices::none(applied)).into());
+        }
+    }
+
+    /// Sends a group's report to the global quota state, if it is new or has gone unanswered.
+    fn forward_report(&mut self, id: LogId) {
+        let now_ms = self.now_ms;
+        let log = &self.logs[&id];
+        let group = log.quota_state.group_state().expect("a group's quota state is regional");
+        let Some(report) = &group.report else { return };
+        if report.sequence <= log.relay.report_sequence && now_ms < log.relay.report_sent_ms + RESEND_MS {
+            return;
+        }
+
+        let sequence = report.sequence;
+        let voters = log.voter_ids();
+        let by = voters[0];
+        let mut commands = vec![RegionCommand::Report { group: id, voters, report: report.clone() }];
+        if group.has_closed() && self.config.version == Version::Current {
+            let sessions = log.quota_state.last_sequences();
+            commands.push(RegionCommand::ListSessions { group: id, by, sessions });
+        }
+
+        let relay = &mut self.log_mut(id).relay;
+        relay.report_sequence = sequence;
+        relay.report_sent_ms = now_ms;
+        for command in commands {
+            self.send_command(Endpoint::Leader(id), GLOBAL, &command.into());
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Updates the ground truth from applied commands: each lease's bucket, the limits in force, and the forgotten
+//! sessions.
+
+use std::collections::BTreeSet;
+
+use tollgate_ratelimit::RowKey;
+use tollgate_ratelimit::budget::BudgetId;
+use tollgate_ratelimit::quota_state::command::{
+    Adjustment, Batch, BucketAdjustment, Command, NodeId, Target,
+};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
+use tollgate_ratelimit::window::Window;
+
+use super::World;
+use super::config::Detail;
+use super::ground_truth::LimitChange;
+use super::log::{GLOBAL, LogId};
+use super::spend::{Bucket, Lease, LeaseOrigin, Session};
+
+impl World {
+    /// Records the effect of a command that the quota state of `log` has just applied.
+    pub(super) fn observe(&mut self, log: LogId, command: &Command, outcome: &Outcome) {
+        if self.config.detail == Detail::Full {
+            self.observe_fenced(log);
+        }
+        match (command, outcome) {
+            (Command::Batches(batches), Outcome::Answers(responses)) => {
+                for (batch, response) in batches.iter().zip(responses) {
+                    self.observe_batch(log, batch, response);
+                }
+            }
+            (Command::OpenSession { node, .. }, Outcome::SessionOpened { session, .. }) => {
+                let index = self.nodes.iter().position(|candidate| candidate.id == *node);
+                let account = index.and_then(|index| self.find_account(index, log));
+                self.log_mut(log).holders.insert(*session, account.expect("only accounts open sessions"));
+            }
+            (Command::ForgetNode { node }, Outcome::Done) => self.observe_forgotten(log, *node),
+            (_, Outcome::BudgetSet { budget }) => self.observe_budget(*budget),
+            (Command::DeleteBudget { .. }, Outcome::Done) => {
+                let kept: BTreeSet<BudgetId> = self.global().budgets().map(|(id, _)| id).collect();
+                let gone = self.truth.budgets.keys().filter(|id| !kept.contains(id));
+                self.truth.deleted.extend(gone);
+            }
+            (Command::Adjust(adjustment), Outcome::Done) => self.observe_adjustment(adjustment),
+            (Command::Job(command), Outcome::Done) => self.observe_job(command),
+            _ => {}
+        }
+    }
+
+    fn observe_batch(&mut self, log: LogId, batch: &Batch, response: &BatchResponse) {
+        self.stats.batches += 1;
+        self.stats.items += batch.items.len() as u64;
+        let session = Session { log, id: batch.session };
+        if response.verdict == BatchVerdict::Applied {
+            let previous = self.truth.applied.insert(session, batch.sequence);
+            if previous != Some(batch.sequence) {
+                self.truth.reported_requests += batch.rows.iter().map(|(_, row)| row.requests).sum::<u64>();
+            }
+        }
+
+        for (item, item_response) in batch.items.iter().zip(&response.items) {
+            let ItemResponse::Lease(state) = item_response else { continue };
+            let (Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. }) =
+                &item.target
+            else {
+                continue;
+            };
+            let origin = LeaseOrigin { name: name.clone(), window: state.window, session };
+            self.truth.leases.entry(Lease { log, id: state.lease }).or_insert(origin);
+        }
+    }
+
+    fn observe_fenced(&mut self, log: LogId) {
+        let quota_state = &self.logs[&log].quota_state;
+        if quota_state.rules().is_none() {
+            return;
+        }
+        for (id, .., is_inactive) in quota_state.sessions() {
+            if is_inactive {
+                self.truth.fenced.insert(Session { log, id });
+            }
+        }
+    }
+
+    fn observe_forgotten(&mut self, log: LogId, node: NodeId) {
+        for (&id, &account) in &self.logs[&log].holders {
+            if self.nodes[self.accounts[account].node].id == node {
+                self.truth.forget(Session { log, id });
+            }
+        }
+    }
+
+    fn observe_budget(&mut self, id: BudgetId) {
+        let budget = self.global().budget_by_id(id).expect("the budget was just set");
+        let budget = self.with_override(id, budget);
+        let burst = match &budget.window {
+            Window::Rolling(rolling) => rolling.burst,
+            Window::Fixed(_) | Window::Lifetime => 0,
+        };
+        let change = LimitChange { at: self.global().now(), limit: budget.limit, burst };
+        self.truth.limits.entry(id).or_default().push(change);
+
+        if budget.is_retired() {
+            self.truth.missing.insert(id);
+        } else {
+            self.truth.missing.remove(&id);
+        }
+        self.truth.budgets.entry(id).or_insert(budget);
+    }
+
+    fn observe_adjustment(&mut self, adjustment: &Adjustment) {
+        let is_new = self.truth.adjustment_ids.insert(adjustment.id.clone());
+        if !is_new {
+            return;
+        }
+
+        let global = &self.logs[&GLOBAL].quota_state;
+        for BucketAdjustment { bucket: name, window, amount } in &adjustment.buckets {
+            let budget = global.budgets().find(|(id, _)| *id == name.budget);
+            let current = budget.and_then(|(_, budget)| budget.window.span_at(global.now()));
+            let Some(start) = window.or(current.map(|span| span.start)) else { continue };
+            let bucket = Bucket { name: name.clone(), start };
+            *self.truth.credits.entry(bucket.clone()).or_default() += u64::try_from(*amount).unwrap_or(0);
+            *self.truth.adjusted.entry(bucket).or_default() += amount;
+        }
+        for (key, change) in &adjustment.rows {
+            let sum = self.truth.corrections.entry(RowKey { hour: 0, ..key.clone() }).or_default();
+            sum.output += change.output;
+            sum.total += change.total;
+            sum.cost_nano_usd += change.cost_nano_usd;
+        }
+    }
+}

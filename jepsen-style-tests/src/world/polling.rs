@@ -1,0 +1,186 @@
+//! Drives an account's wallet: advances its time, sends batches and handles responses. The journal records for these
+//! steps are written here, in the required order.
+
+use std::borrow::Cow;
+
+use tollgate_ratelimit::journal::Record;
+use tollgate_ratelimit::quota_state::command::{Command, Target};
+use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse};
+use tollgate_ratelimit::wallet::WaitResult;
+
+use super::World;
+use super::account::Waiter;
+use super::config::Detail;
+use super::event::{AccountEvent, LeaderMessage};
+use super::spend::Lease;
+
+impl World {
+    /// Does an account's periodic work.
+    pub(super) fn poll_account(&mut self, account: usize) {
+        self.resend_if_due(account);
+        if self.accounts[account].serving().is_none() {
+            return;
+        }
+        if self.config.detail == Detail::Full {
+            self.maintain_journal(account);
+        }
+        self.recover(account);
+        self.poll(account);
+        self.close_if_drained(account);
+    }
+
+    /// Flushes and rotates the journal, at random.
+    fn maintain_journal(&mut self, account: usize) {
+        let own = &mut self.accounts[account];
+        if self.rng.chance(1, 3) && self.nodes[own.node].flush_ms == 0 {
+            own.disk.flush();
+        }
+        if self.rng.chance(1, 50) {
+            own.disk.rotate(&mut self.rng);
+        }
+    }
+
+    /// Advances the wallet's time and sends its batch, if it has one.
+    pub(super) fn poll(&mut self, account: usize) {
+        let now = self.account_clock(account);
+        let Some(wallet) = self.accounts[account].wallet() else { return };
+        self.wake(account, wallet.tick(now));
+        let Some(batch) = wallet.poll(now) else { return self.poll_soon(account) };
+
+        let own = &mut self.accounts[account];
+        let flush_ms = self.nodes[own.node].flush_ms;
+        let is_new = batch.sequence > own.last_sequence;
+        if is_new {
+            own.disk.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) });
+            own.last_sequence = batch.sequence;
+            own.send_count = 0;
+            own.batch_created_ms = self.now_ms;
+            own.batch_durable_ms = self.now_ms + flush_ms;
+        }
+        own.in_flight = Some(batch);
+
+        if is_new && flush_ms > 0 {
+            self.schedule_in_account(account, self.now_ms + flush_ms, AccountEvent::Flushed);
+        }
+        self.send_batch(account);
+    }
+
+    /// Sends a batch whose slow flush has ended, together with the lease requests that have arisen since.
+    pub(super) fn on_flushed(&mut self, account: usize) {
+        let now = self.account_clock(account);
+        let own = &mut self.accounts[account];
+        if own.send_count == 0
+            && let Some(amended) = own.serving().and_then(|serving| serving.wallet.amend(now))
+        {
+            own.in_flight = Some(amended);
+        }
+        self.send_batch(account);
+    }
+
+    /// Sends the batch that awaits a response, unless it is still being flushed.
+    fn send_batch(&mut self, account: usize) {
+        let own = &mut self.accounts[account];
+        let Some(batch) = &own.in_flight else { return };
+        if own.batch_durable_ms > self.now_ms {
+            return;
+        }
+
+        let command = Command::Batches(vec![batch.clone()]);
+        if own.send_count == 0 {
+            own.disk.flush();
+        }
+        own.send_count += 1;
+        self.send_to_leader(account, &command);
+    }
+
+    /// Schedules an early poll if the wallet has urgent work.
+    pub(super) fn poll_soon(&mut self, account: usize) {
+        let own = &mut self.accounts[account];
+        let is_urgent = own.serving().is_some_and(|serving| serving.wallet.is_urgent());
+        // Only one batch can be in flight.
+        if is_urgent && own.in_flight.is_none() && !own.is_poll_scheduled {
+            own.is_poll_scheduled = true;
+            self.schedule_in_account(account, self.now_ms + 1, AccountEvent::UrgentPoll);
+        }
+    }
+
+    pub(super) fn receive_from_leader(&mut self, account: usize, message: LeaderMessage) {
+        if self.is_cut_off(self.accounts[account].node) {
+            return;
+        }
+        match message {
+            LeaderMessage::Response(response) => self.on_response(account, &response),
+            LeaderMessage::Opened { incarnation, outcome } => {
+                if self.accounts[account].incarnation == incarnation {
+                    self.on_opened(account, *outcome);
+                }
+            }
+            LeaderMessage::Closed(session) => self.on_closed(account, session),
+            LeaderMessage::Notification(notification) => {
+                if let Some(serving) = self.accounts[account].serving() {
+                    serving.wallet.notify(&notification, self.account_clock(account));
+                }
+            }
+        }
+        self.poll_soon(account);
+    }
+
+    fn on_response(&mut self, account: usize, response: &BatchResponse) {
+        let own = &self.accounts[account];
+        if own.recoveries.front().is_some_and(|recovery| recovery.session == response.session) {
+            return self.on_recovery_response(account, response);
+        }
+        let Some(serving) = own.serving() else { return };
+        if serving.session != response.session {
+            return;
+        }
+
+        let wallet = serving.wallet.clone();
+        self.journal_response(account, response);
+        self.wake(account, wallet.handle(response, self.account_clock(account)));
+        if wallet.session_is_lost() {
+            self.lose_session(account);
+        }
+    }
+
+    /// Writes a response to the journal before its leases can be spent.
+    fn journal_response(&mut self, account: usize, response: &BatchResponse) {
+        let own = &mut self.accounts[account];
+        let is_awaited = own.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
+        if response.verdict != BatchVerdict::Applied || !is_awaited {
+            return;
+        }
+        let Some(batch) = own.in_flight.take() else { return };
+        if self.config.detail == Detail::Light {
+            return;
+        }
+
+        for (item, item_response) in batch.items.iter().zip(&response.items) {
+            match (&item.target, item_response) {
+                (Target::Current(bucket), ItemResponse::Lease(state)) => {
+                    let offset = own
+                        .disk
+                        .append(&Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease });
+                    self.truth.attribute_to_lease(Lease { log: own.log, id: state.lease }, offset);
+                }
+                (Target::Lease(lease) | Target::Share { lease, .. }, ItemResponse::Closed) => {
+                    own.disk.append(&Record::Ended { lease: *lease });
+                }
+                _ => {}
+            }
+        }
+        own.disk.append(&Record::Reported { sequence: response.sequence });
+    }
+
+    /// Hands the wallet's results to whatever waited for them.
+    pub(super) fn wake(&mut self, account: usize, results: Vec<WaitResult>) {
+        for WaitResult { ticket, result } in results {
+            match self.accounts[account].waiters.remove(&ticket) {
+                Some(Waiter::Admission(waiting)) => self.finish_admission(account, waiting, result),
+                Some(Waiter::Extension(request)) => self.on_extension_result(account, request, result),
+                Some(Waiter::Capacity(supplied)) => self.end_draw(account, supplied, result),
+                None => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The provider whose capacity the nodes share. It is the mock provider's rate limiter, which enforces its vendor's
+//! rule.
+
+use std::sync::Arc;
+
+use tollgate_mock_provider::rate_limit::{Demand, RateLimit, RateLimiter, Standing, Vendor};
+use tollgate_ratelimit::Usage;
+use tollgate_ratelimit::budget::Budget;
+use tollgate_ratelimit::capacity::{Counting, Ending, Meter, RateLimitStatus, Settings, Source};
+
+use super::World;
+use super::capacity::{ProviderCall, Turn};
+use super::event::{Event, ProcessEvent};
+use super::observation::Observation;
+
+/// The name of the Capacity.
+pub(super) const CAPACITY: &str = "default/provider";
+/// The gateway queues a request again this many times after a 429.
+const MAX_RETRIES: u32 = 3;
+/// The time that the provider takes to respond with 429.
+const REFUSAL_MS: u64 = 20;
+
+/// A provider, and what the gateway is told about it.
+#[derive(Clone, Debug)]
+pub struct CapacityConfig {
+    /// What the provider enforces.
+    pub provider: RateLimit,
+    /// How the gateway believes that the provider counts tokens.
+    pub counting: Counting,
+    /// The gateway's Capacity. Without one, requests go straight to the provider.
+    pub settings: Option<Arc<Settings>>,
+}
+
+/// The state of the provider.
+pub struct Provider {
+    /// Counts and refuses requests.
+    pub limiter: RateLimiter,
+}
+
+/// A response that is on its way to a node.
+pub(super) struct ProviderResponse {
+    call: ProviderCall,
+    turn: Turn,
+    /// The wait that a 429 states. `None` if the request was served.
+    retry_after_ms: Option<u64>,
+    /// The state of each of the provider's limits, as in its response headers.
+    headers: [Option<Standing>; 3],
+}
+
+impl CapacityConfig {
+    /// The budgets that enforce the Capacity.
+    pub(super) fn budgets(&self) -> impl Iterator<Item = Budget> {
+        Source::ALL.into_iter().filter_map(|source| source.budget(CAPACITY, self.settings.as_ref()?))
+    }
+
+    /// The meters that the provider's response headers describe, in their order.
+    const fn reported_meters(&self) -> &'static [Meter] {
+        match self.provider.vendor {
+            Vendor::OpenAi | Vendor::Azure => &[Meter::Requests, Meter::Tokens],
+            Vendor::Anthropic => &[Meter::Requests, Meter::InputTokens, Meter::OutputTokens],
+            Vendor::Bedrock | Vendor::Gemini => &[],
+        }
+    }
+}
+
+impl Provider {
+    pub(super) const fn new(config: &CapacityConfig) -> Self {
+        Self { limiter: RateLimiter::new(config.provider) }
+    }
+}
+
+impl World {
+    /// Counts a request that somebody else sent to the provider.
+    pub(super) fn bypass_gateway(&mut self, demand: Demand) {
+        if let Some(provider) = &mut self.provider {
+            let _may_be_refused = provider.limiter.arrive(demand, self.now_ms);
+        }
+    }
+
+    /// Sends a request to the provider. It has a turn if it came through a capacity queue.
+    pub(super) fn call_provider(&mut self, call: ProviderCall, turn: Option<Turn>) {
+        let Some(provider) = &mut self.provider else { return };
+        let result = provider.limiter.arrive(call.request.demand, self.now_ms);
+        let duration_ms = if result.is_ok() { call.request.demand.duration_ms } else { REFUSAL_MS };
+        self.observations.push(Observation::ReachedProvider { call, tokens: result.ok(), duration_ms });
+
+        let Some(turn) = turn else {
+            if result.is_err() {
+                self.observations.push(Observation::NoCapacity(call));
+            }
+            return;
+        };
+        let headers = provider.limiter.standings();
+        let response = Box::new(ProviderResponse { call, turn, retry_after_ms: result.err(), headers });
+        let event = Event::Process(self.process(call.request.node), ProcessEvent::ProviderResponse(response));
+        self.events.push(self.now_ms + duration_ms, event);
+    }
+
+    /// Tells the node's capacity queue how a request ended, and queues the request again after a 429.
+    pub(super) fn end_provider_call(&mut self, response: ProviderResponse) {
+        let ProviderResponse { call, turn, retry_after_ms, headers } = response;
+        let now = self.clock(call.request.node);
+        let Some(config) = &self.config.capacity else { return };
+        let Some(capacity) = &mut self.nodes[call.request.node].capacity else { return };
+        let queue = &mut capacity.queue;
+
+        let meters = config.reported_meters();
+        for (&meter, header) in meters.iter().zip(headers) {
+            let Some(Standing { limit, remaining, reset_ms }) = header else { continue };
+            let reset_ms = Some(reset_ms.next_multiple_of(1_000)); // Azure states whole seconds.
+            let status = RateLimitStatus::new(config.counting, meter, (limit, remaining), reset_ms);
+            queue.record_status(&turn.admission, meter, status, now);
+        }
+
+        if retry_after_ms.is_none() {
+            let Demand { input, output, .. } = call.request.demand;
+            queue.finish(turn.admission, Ending::Used(Usage { input, output, ..Usage::default() }), now);
+            return;
+        }
+        if queue.is_too_large(&turn.admission) {
+            queue.finish(turn.admission, Ending::NotSent, now);
+            self.observations.push(Observation::NoCapacity(call));
+            return;
+        }
+
+        queue.finish(turn.admission, Ending::Rejected, now);
+        // A provider that sends no rate limit headers states no wait either.
+        queue.record_throttle(if meters.is_empty() { None } else { retry_after_ms }, now);
+        if call.retries < MAX_RETRIES {
+            self.enqueue_call(ProviderCall { retries: call.retries + 1, ..call });
+        } else {
+            self.observations.push(Observation::NoCapacity(call));
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! How a node follows the global state: which budgets it enforces, which accounts it keeps open, and which of them
+//! pays.
+
+use tollgate_ratelimit::budget::{BucketName, Key};
+
+use super::World;
+use super::account::{Account, AccountState};
+use super::budgets::BudgetTerms;
+use super::fault::Downtime;
+use super::log::{GLOBAL, LogId};
+use super::node::Life;
+
+/// The interval at which a node reads its replica of the global state.
+const SYNC_MS: u64 = 250;
+/// An account whose quota state has not responded for this long pays for no new requests.
+const FAILOVER_MS: u64 = 2_000;
+
+/// What a node knows of the cluster, as of its last contact with the global leader.
+#[derive(Debug, Default)]
+pub(super) struct ClusterView {
+    /// The budgets that requests reserve from.
+    pub(super) budgets: Vec<BudgetTerms>,
+    /// The open group of the node's region.
+    group: Option<LogId>,
+    /// Whether a budget is too small to divide among groups, so that the global quota state pays.
+    bypasses_groups: bool,
+    /// The log that pays for new requests, unless they bypass the groups.
+    preferred: LogId,
+    next_sync_ms: u64,
+}
+
+impl ClusterView {
+    /// Forgets what only the process knew. The rest comes from the node's replica, which is on disk.
+    pub(super) const fn restart(&mut self) {
+        self.preferred = GLOBAL;
+        self.next_sync_ms = 0;
+    }
+}
+
+impl World {
+    /// Does a node's periodic work.
+    pub(super) fn periodic_poll(&mut self, node: usize) {
+        if !self.nodes[node].is_up() {
+            return;
+        }
+        if self.now_ms >= self.nodes[node].view.next_sync_ms {
+            self.nodes[node].view.next_sync_ms = self.now_ms + SYNC_MS;
+            self.sync(node);
+        }
+
+        self.poll_capacity(node);
+        self.report_capacity_if_due(node);
+        for position in 0..self.nodes[node].accounts.len() {
+            self.poll_account(self.nodes[node].accounts[position]);
+        }
+        self.choose_preferred_log(node);
+    }
+
+    /// Reads the global state if the node can reach it, and acts on what the node knows.
+    fn sync(&mut self, node: usize) {
+        if self.reaches_global(node) {
+            let budgets = self.budget_terms();
+            let bypasses_groups = budgets.iter().any(|budget| {
+                self.global().bypasses_groups(&BucketName { budget: budget.id, key: Key::default() })
+            });
+            let group = self.open_group(self.nodes[node].region);
+
+            let view = &mut self.nodes[node].view;
+            view.budgets = budgets;
+            view.bypasses_groups = bypasses_groups;
+            view.group = group;
+        }
+
+        self.update_accounts(node);
+        for account in self.open_accounts(node) {
+            self.configure_shares(account);
+        }
+        if self.is_shutting_down {
+            self.stop(node, Downtime::Indefinite);
+        }
+        self.finish_stop_if_due(node);
+    }
+
+    /// Tells an account's wallet what it needs to hold shares, if the run uses them.
+    pub(super) fn configure_shares(&self, account: usize) {
+        let Some(serving) = self.accounts[account].serving() else { return };
+        if self.config.uses_shares {
+            let node = self.accounts[account].node;
+            let registered = self.nodes.iter().filter(|node| node.life != Life::Forgotten);
+            serving.wallet.use_shares(Some(self.cluster_time(node)), self.clock(node));
+            serving.wallet.set_node_count(registered.count());
+        }
+    }
+
+    /// Opens the accounts that a node wants, and winds down the others.
+    pub(super) fn update_accounts(&mut self, node: usize) {
+        let wanted = self.wanted_logs(node);
+        for log in &wanted {
+            let account = self.find_or_add_account(node, *log);
+            self.open(account);
+        }
+
+        let open: Vec<usize> = self.open_accounts(node).collect();
+        for account in open {
+            if !wanted.contains(&self.accounts[account].log) {
+                self.wind_down(account);
+            }
+        }
+    }
+
+    fn wanted_logs(&self, node: usize) -> Vec<LogId> {
+        let host = &self.nodes[node];
+        if host.life != Life::Running {
+            return Vec::new();
+        }
+        let has_standby = self.config.groups.is_some_and(|groups| groups.has_standby);
+        match host.view.group {
+            Some(group) if !self.logs.contains_key(&group) => vec![GLOBAL],
+            Some(group) if has_standby => vec![group, GLOBAL],
+            Some(group) => vec![group],
+            None => vec![GLOBAL],
+        }
+    }
+
+    fn find_or_add_account(&mut self, node: usize, log: LogId) -> usize {
+        if let Some(account) = self.find_account(node, log) {
+            return account;
+        }
+        let account = self.accounts.len();
+        self.accounts.push(Account::new(node, log));
+        self.nodes[node].accounts.push(account);
+        account
+    }
+
+    /// Takes the next step to close an account that its node no longer wants.
+    fn wind_down(&mut self, account: usize) {
+        let Account { node, log, state, .. } = &self.accounts[account];
+        let host = &self.nodes[*node];
+        let is_regional = *log != GLOBAL;
+        match state {
+            // A closing group opens no sessions, so the account would wait forever.
+            AccountState::Opening if is_regional => self.abandon_account(account),
+            AccountState::Serving(serving) if is_regional && serving.lost.is_some() => {
+                self.abandon_account(account);
+            }
+            AccountState::Serving(serving) => {
+                let is_unused = host.view.preferred != *log && !serving.wallet.is_in_use();
+                if is_unused || host.life != Life::Running {
+                    self.drain(account);
+                }
+            }
+            AccountState::Closed | AccountState::Opening | AccountState::Closing(_) => {}
+        }
+    }
+
+    /// Prefers the node's group, and fails over to the global quota state while the group does not respond.
+    fn choose_preferred_log(&mut self, node: usize) {
+        let responds = |log: LogId| {
+            let Some(account) = self.responsive_account(node, log) else { return false };
+            self.accounts[account].serving().is_some_and(|serving| serving.wallet.is_valid(self.clock(node)))
+        };
+        if let Some(group) = self.nodes[node].view.group
+            && responds(group)
+        {
+            self.nodes[node].view.preferred = group;
+        } else if self.nodes[node].view.preferred != GLOBAL && responds(GLOBAL) {
+            self.nodes[node].view.preferred = GLOBAL;
+        }
+    }
+
+    /// The account that pays for a new request, if it is serving.
+    pub(super) fn paying_account(&self, node: usize) -> Option<usize> {
+        let view = &self.nodes[node].view;
+        if view.bypasses_groups
+            && let Some(global) = self.responsive_account(node, GLOBAL)
+        {
+            return Some(global);
+        }
+        self.serving_account(node, view.preferred)
+    }
+
+    /// A node's account with a log, if it is serving and no batch has gone unanswered for too long.
+    fn responsive_account(&self, node: usize, log: LogId) -> Option<usize> {
+        let account = self.serving_account(node, log)?;
+        let Account { in_flight, batch_created_ms, .. } = &self.accounts[account];
+        let is_stalled = in_flight.is_some() && batch_created_ms + FAILOVER_MS <= self.now_ms;
+        if is_stalled { None } else { Some(account) }
+    }
+
+    fn serving_account(&self, node: usize, log: LogId) -> Option<usize> {
+        let account = self.find_account(node, log)?;
+        self.accounts[account].serving()?;
+        Some(account)
+    }
+}
