@@ -155,9 +155,10 @@ impl Account {
 }
 
 impl World {
-    /// The number of admitted requests that have not ended.
+    /// The number of requests that hold a reservation from a budget.
     pub fn running_requests(&self) -> usize {
-        self.accounts.iter().map(|account| account.running.len()).sum()
+        let running = self.accounts.iter().flat_map(|account| account.running.values());
+        running.filter(|running| !running.payers.is_empty()).count()
     }
 
     pub(super) fn account_run(&self, account: usize) -> AccountRun {

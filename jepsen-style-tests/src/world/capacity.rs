@@ -261,8 +261,8 @@ impl World {
 
         for to in (0..self.nodes.len()).filter(|to| *to != from) {
             let process = self.process(to);
-            self.send(Endpoint::Node(from), Endpoint::Node(to), || {
-                Event::Process(process, ProcessEvent::CapacityReport { from, report: report.clone() })
+            self.send(Endpoint::Node(from), Endpoint::Node(to), report.clone(), |report| {
+                Event::Process(process, ProcessEvent::CapacityReport { from, report })
             });
         }
     }

@@ -120,7 +120,7 @@ impl World {
             self.propose(id, Command::ForgetNode { node });
         }
         if is_ahead && self.config.version == Version::Current {
-            self.send_command(Endpoint::Leader(id), GLOBAL, &RegionCommand::Close { group: id }.into());
+            self.send_command(Endpoint::Leader(id), GLOBAL, RegionCommand::Close { group: id }.into());
         }
 
         self.replace_voter(id);
@@ -203,7 +203,7 @@ impl World {
             if first == applied {
                 relay.notices_sent_ms = now_ms;
             }
-            self.send_command(Endpoint::Leader(GLOBAL), id, &RegionCommand::ApplyNotices(pending).into());
+            self.send_command(Endpoint::Leader(GLOBAL), id, RegionCommand::ApplyNotices(pending).into());
         } else if group.is_due(now.max(quota_state.now())) {
             self.propose(id, RegionCommand::ApplyNotices(Notices::none(applied)).into());
         }
@@ -232,7 +232,7 @@ impl World {
         relay.report_sequence = sequence;
         relay.report_sent_ms = now_ms;
         for command in commands {
-            self.send_command(Endpoint::Leader(id), GLOBAL, &command.into());
+            self.send_command(Endpoint::Leader(id), GLOBAL, command.into());
         }
     }
 }

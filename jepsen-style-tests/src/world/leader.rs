@@ -112,7 +112,7 @@ impl World {
         let Applied { outcome, notifications } = self.apply(id, &command, timestamp)?;
 
         for (sender, response) in senders.into_iter().zip(responses(&command, &outcome)) {
-            self.send_to_account(sender, &response);
+            self.send_to_account(sender, response);
         }
         self.notify(id, notifications);
         self.observations.push(Observation::Applied { log: id, command, outcome });
@@ -122,7 +122,7 @@ impl World {
     fn notify(&mut self, id: LogId, notifications: Vec<LeaseNotification>) {
         for notification in notifications {
             if let Some(&account) = self.logs[&id].holders.get(&notification.session) {
-                self.send_to_account(self.account_run(account), &LeaderMessage::Notification(notification));
+                self.send_to_account(self.account_run(account), LeaderMessage::Notification(notification));
             }
         }
     }

@@ -33,32 +33,38 @@ impl Jitter {
 
 impl World {
     /// Sends a command to the leader of an account's log, which responds to the account.
-    pub(super) fn send_to_leader(&mut self, account: usize, command: &Command) {
+    pub(super) fn send_to_leader(&mut self, account: usize, command: Command) {
         let node = self.accounts[account].node;
         let log = self.accounts[account].log;
         let sender = Some(self.account_run(account));
-        self.send(Endpoint::Node(node), Endpoint::Leader(log), || {
-            Event::Log(log, LogEvent::Received { command: command.clone(), sender })
+        self.send(Endpoint::Node(node), Endpoint::Leader(log), command, |command| {
+            Event::Log(log, LogEvent::Received { command, sender })
         });
     }
 
     /// Sends a command to the leader of a log, and expects no response.
-    pub(super) fn send_command(&mut self, from: Endpoint, log: LogId, command: &Command) {
-        self.send(from, Endpoint::Leader(log), || {
-            Event::Log(log, LogEvent::Received { command: command.clone(), sender: None })
+    pub(super) fn send_command(&mut self, from: Endpoint, log: LogId, command: Command) {
+        self.send(from, Endpoint::Leader(log), command, |command| {
+            Event::Log(log, LogEvent::Received { command, sender: None })
         });
     }
 
     /// Sends a message to an account from the leader of its log.
-    pub(super) fn send_to_account(&mut self, run: AccountRun, message: &LeaderMessage) {
+    pub(super) fn send_to_account(&mut self, run: AccountRun, message: LeaderMessage) {
         let account = &self.accounts[run.account];
-        self.send(Endpoint::Leader(account.log), Endpoint::Node(account.node), || {
-            Event::Account(run, AccountEvent::Message(message.clone()))
+        self.send(Endpoint::Leader(account.log), Endpoint::Node(account.node), message, |message| {
+            Event::Account(run, AccountEvent::Message(message))
         });
     }
 
     /// Sends a message. `arrival` creates the event for each copy that arrives.
-    pub(super) fn send(&mut self, from: Endpoint, to: Endpoint, arrival: impl Fn() -> Event) {
+    pub(super) fn send<M: Clone>(
+        &mut self,
+        from: Endpoint,
+        to: Endpoint,
+        message: M,
+        arrival: impl Fn(M) -> Event,
+    ) {
         let Some(latency_ms) = self.latency_ms(from, to) else { return };
         let network = self.config.network;
         if self.is_unlucky(network.lost_per_mille) {
@@ -66,9 +72,9 @@ impl World {
         }
 
         let copies = if self.is_unlucky(network.duplicated_per_mille) { 2 } else { 1 };
-        for _ in 0..copies {
+        for copy in std::iter::repeat_n(message, copies) {
             let at_ms = self.now_ms + latency_ms + network.jitter.draw_ms(&mut self.rng);
-            self.events.push(at_ms, arrival());
+            self.events.push(at_ms, arrival(copy));
         }
     }
 

@@ -212,7 +212,7 @@ impl World {
         let must_close =
             self.config.version == Version::Current && !log.quota_state.keeps_quorum(&log.voter_ids(), is_up);
         if must_close {
-            self.send_command(Endpoint::Node(node), GLOBAL, &RegionCommand::Close { group }.into());
+            self.send_command(Endpoint::Node(node), GLOBAL, RegionCommand::Close { group }.into());
         }
         must_close || self.nodes[node].is_leaving
     }

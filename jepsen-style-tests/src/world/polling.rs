@@ -90,7 +90,7 @@ impl World {
             own.disk.flush();
         }
         own.send_count += 1;
-        self.send_to_leader(account, &command);
+        self.send_to_leader(account, command);
     }
 
     /// Schedules an early poll if the wallet has urgent work.

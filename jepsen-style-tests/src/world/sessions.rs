@@ -33,12 +33,12 @@ impl World {
         let own = &mut self.accounts[account];
         own.resend_at_ms = self.now_ms + RESEND_MS;
         let command = Command::OpenSession { node: self.nodes[own.node].id, incarnation: own.incarnation };
-        self.send_to_leader(account, &command);
+        self.send_to_leader(account, command);
     }
 
     fn send_close(&mut self, account: usize, session: SessionId) {
         self.accounts[account].resend_at_ms = self.now_ms + RESEND_MS;
-        self.send_to_leader(account, &Command::CloseSession { session });
+        self.send_to_leader(account, Command::CloseSession { session });
     }
 
     /// Repeats a request to open or close the session that has gone unanswered.
@@ -191,7 +191,7 @@ impl World {
             Some(batch) => Command::Batches(vec![batch.clone()]),
             None => Command::CloseSession { session: recovery.session },
         };
-        self.send_to_leader(account, &command);
+        self.send_to_leader(account, command);
     }
 
     /// Handles a response for the earlier session that is being settled.

@@ -82,7 +82,9 @@ impl World {
             let lent = paid.overrun.min(reserved.allowance);
             let spent = Spent { leased: paid.leased, lent, overrun: paid.overrun - lent, ..Spent::default() };
             self.truth.spend(&source, spent);
-            self.truth.requests[sent].record_difference(source, *reserved, paid.leased, paid.overrun);
+            if self.config.detail == Detail::Full {
+                self.truth.requests[sent].record_difference(source, *reserved, paid.leased, paid.overrun);
+            }
         }
         self.truth.requests[sent].is_spent = true;
         self.trace(|| format!("account {account}: request {number} cost {tokens}"));
