@@ -150,22 +150,22 @@ impl Slot {
     async fn refresh(self: &Arc<Self>, jwks: &Jwks, freshness: Freshness) {
         {
             let mut state = self.state();
-            if !state.is_due(freshness) {
-                return;
-            }
             if state.set.is_some() && freshness == Freshness::Cached {
-                state.attempted_at = Some(Instant::now());
-                let slot = Arc::clone(self);
-                let jwks = jwks.clone();
-                tokio::spawn(async move { slot.fetch(&jwks).await });
-                return; // The stale set serves in the meantime.
+                if state.is_due(freshness) {
+                    state.attempted_at = Some(Instant::now());
+                    let slot = Arc::clone(self);
+                    let jwks = jwks.clone();
+                    tokio::spawn(async move { slot.fetch(&jwks).await });
+                }
+                return; // A stale set serves in the meantime.
             }
         }
+        // Wait even if no fetch is due, because the one in progress may bring what this caller lacks.
         let _fetch_guard = self.fetching.lock().await;
         {
             let mut state = self.state();
             if !state.is_due(freshness) {
-                return; // Another task fetched it while this one waited.
+                return; // Another task has just tried.
             }
             state.attempted_at = Some(Instant::now());
         }
@@ -234,4 +234,30 @@ async fn fetch(uri: &str) -> Result<Bytes, Cause> {
         return Err(Cause::Status(response.status()));
     }
     Ok(response.into_body())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_caller_waits_for_the_first_fetch_of_another() {
+        let issuer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let jwks = Jwks::Remote { uri: format!("http://{}/keys", issuer.local_addr().unwrap()) };
+        let respond_once = async {
+            let (mut connection, _) = issuer.accept().await.unwrap();
+            assert!(connection.read(&mut [0; 1024]).await.unwrap() > 0);
+            let response = "HTTP/1.1 200 OK\r\ncontent-length: 11\r\n\r\n{\"keys\":[]}";
+            connection.write_all(response.as_bytes()).await.unwrap();
+        };
+        let cache = KeySetCache::default();
+        let get = || cache.get(&jwks, Freshness::Cached);
+
+        let (first, second, ()) = tokio::join!(get(), get(), respond_once);
+        assert!(first.is_ok());
+        assert!(second.is_ok());
+    }
 }
