@@ -14,7 +14,7 @@ use tollgate_ratelimit::{Certainty, Usage};
 use super::grow::ReservationGrowth;
 use super::meter::MeteredUsage;
 use super::usage_bound::UsageBound;
-use crate::quota::{Account, Share};
+use crate::quota::{Account, RequestBucket};
 
 /// A request's reservation at one candidate (one of the backends in its route rule).
 pub(crate) struct ActiveReservation {
@@ -70,7 +70,7 @@ impl ActiveReservation {
     /// until its end, such a limit would act as a concurrency limit. `counted` has the buckets that earlier attempts
     /// have already charged.
     pub(crate) fn count_request_early(&mut self, counted: &mut Vec<BucketName>) {
-        for (part, Share { budget, local_bucket, .. }) in self.account.shares.iter().enumerate() {
+        for (part, RequestBucket { budget, local_bucket, .. }) in self.account.buckets.iter().enumerate() {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
                 let is_new = !counted.contains(local_bucket.name());
                 self.reservation.prepay(part, u64::from(is_new));

@@ -146,7 +146,7 @@ impl<'a> Bill<'a> {
         }
         let expected =
             cost(self.terms).max(cost(BillingTerms { geo: self.terms.geo, ..BillingTerms::default() }));
-        if !self.account.shares.iter().any(|share| reserves_in_full(&share.budget)) {
+        if !self.account.buckets.iter().any(|bucket| reserves_in_full(&bucket.budget)) {
             return expected;
         }
         price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)

@@ -130,10 +130,10 @@ impl ReservationGrowth {
     /// evenly among the nodes, covers the `needed` amount.
     fn is_extension_delayed(&self, account: &Account, needed: &[Amount]) -> bool {
         let Some(PendingExtension { amounts, .. }) = &self.pending else { return false };
-        let mut shares = account.shares.iter().zip(needed.iter().zip(amounts));
-        shares.all(|(share, (needed, requested))| {
-            !bill::is_enforced(&share.budget)
-                || *needed <= quota::available(&self.member, share, *requested) / self.member.node_count()
+        let mut buckets = account.buckets.iter().zip(needed.iter().zip(amounts));
+        buckets.all(|(bucket, (needed, requested))| {
+            !bill::is_enforced(&bucket.budget)
+                || *needed <= quota::available(&self.member, bucket, *requested) / self.member.node_count()
         })
     }
 
@@ -192,8 +192,8 @@ impl ActiveReservation {
         };
         // What each budget must add to the reservation to go from `reserved` to `tokens` output tokens.
         let cost_between = |reserved: u64, tokens: u64| -> Vec<Amount> {
-            let amounts = account.shares.iter().map(|share| {
-                let amount = |output| bill.max_charge(&share.budget, bound, output).unwrap_or_default();
+            let amounts = account.buckets.iter().map(|bucket| {
+                let amount = |output| bill.max_charge(&bucket.budget, bound, output).unwrap_or_default();
                 amount(tokens).saturating_sub(amount(reserved))
             });
             amounts.collect()
@@ -231,9 +231,9 @@ impl ActiveReservation {
                     if growing.exhausted_budget.is_none()
                         && let Some(pending) = &growing.pending
                     {
-                        let mut parts = account.shares.iter().zip(&pending.amounts);
+                        let mut parts = account.buckets.iter().zip(&pending.amounts);
                         growing.exhausted_budget =
-                            parts.position(|(share, amount)| share.local_bucket.avail(now) < *amount);
+                            parts.position(|(bucket, amount)| bucket.local_bucket.avail(now) < *amount);
                     }
                     growing.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
                 }

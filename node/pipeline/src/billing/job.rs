@@ -23,7 +23,7 @@ use super::post_charge::Charges;
 use super::{Admission, AttemptState, meter};
 use crate::billing::bill::RuleCandidate;
 use crate::quota::usage_stats::UsageStatsRegistry;
-use crate::quota::{self, Account, Delivery, Pricing, Share};
+use crate::quota::{self, Account, Delivery, Pricing, RequestBucket};
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
@@ -37,7 +37,7 @@ const MAX_ROWS: usize = 64;
 #[derive(Clone, Default)]
 pub(crate) struct JobCost {
     /// Each budget's bucket, and the amount to reserve from it.
-    parts: Vec<(Share, Amount)>,
+    parts: Vec<(RequestBucket, Amount)>,
     models: Vec<ModelCharge>,
 }
 
@@ -97,7 +97,7 @@ impl JobCost {
         &mut self,
         requested: &str,
         upstream: &str,
-        parts: impl Iterator<Item = (&'a Share, Amount)>,
+        parts: impl Iterator<Item = (&'a RequestBucket, Amount)>,
         Intent { key, usage, cost_nano_usd, prices }: &Intent,
     ) {
         let at = self.models.iter().position(|model| model.requested == requested).unwrap_or_else(|| {
@@ -123,13 +123,13 @@ impl JobCost {
         let unknown = Row { unknown_requests: 1, unknown_usage: usage, ..Row::default() };
         model.max.merge(&Row { requests: 1, usage, cost_nano_usd, prices, ..unknown });
 
-        for (share, amount) in parts.filter(|(share, _)| !limits_rate(&share.budget)) {
+        for (bucket, amount) in parts.filter(|(bucket, _)| !limits_rate(&bucket.budget)) {
             let known = self
                 .parts
                 .iter()
-                .position(|(known, _)| known.local_bucket.name() == share.local_bucket.name());
+                .position(|(known, _)| known.local_bucket.name() == bucket.local_bucket.name());
             let part = known.unwrap_or_else(|| {
-                self.parts.push((share.clone(), 0));
+                self.parts.push((bucket.clone(), 0));
                 self.parts.len() - 1
             });
             let (_, total) = &mut self.parts[part];
@@ -153,17 +153,18 @@ impl JobCost {
 
     /// The buckets, and the amount to reserve from each.
     pub(crate) fn parts(&self) -> Vec<(BucketName, Amount)> {
-        self.parts.iter().map(|(share, amount)| (share.local_bucket.name().clone(), *amount)).collect()
+        self.parts.iter().map(|(bucket, amount)| (bucket.local_bucket.name().clone(), *amount)).collect()
     }
 
     pub(crate) fn charges(&self) -> JobCharges {
-        let parts = self.parts.iter().map(|(share, amount)| (share.budget.budget.name.clone(), *amount));
+        let parts = self.parts.iter().map(|(bucket, amount)| (bucket.budget.budget.name.clone(), *amount));
         JobCharges { parts: parts.collect(), models: self.models.clone() }
     }
 
     /// Removes a part that cannot pay, if each of its models has another budget in the same group of alternatives.
     pub(crate) fn use_alternative(&mut self, refused: usize) -> bool {
-        let group = |part: usize| self.parts.get(part).and_then(|(share, _)| share.budget.alternative_group);
+        let group =
+            |part: usize| self.parts.get(part).and_then(|(bucket, _)| bucket.budget.alternative_group);
         let has_other = |model: &ModelCharge| {
             model.parts.iter().any(|part| *part != refused && group(*part) == group(refused))
         };
@@ -187,17 +188,17 @@ impl JobCost {
 
     /// The refusal by a part. `wait` is set if other requests have reserved what is missing.
     pub(crate) fn refusal(&self, member: &Member, part: usize, wait: Option<Duration>) -> BudgetRefusal {
-        let Some((share, amount)) = self.parts.get(part) else {
+        let Some((bucket, amount)) = self.parts.get(part) else {
             return BudgetRefusal::Unavailable { budget: None, cause: Unavailable::Rejected };
         };
         let budget_status =
-            quota::budget_status_of_key(member, &share.budget, &share.local_bucket.name().key.0);
-        let remaining = quota::remaining_uncached(member, share);
+            quota::budget_status_of_key(member, &bucket.budget, &bucket.local_bucket.name().key.0);
+        let remaining = quota::remaining_uncached(member, bucket);
         let state =
-            Box::new(BudgetState::new(&share.budget, *amount, remaining, budget_status.unwrap_or_default()));
+            Box::new(BudgetState::new(&bucket.budget, *amount, remaining, budget_status.unwrap_or_default()));
         match wait {
             Some(wait) => BudgetRefusal::Contended { state, wait },
-            None if *amount > share.budget.budget.limit => BudgetRefusal::OverBudget(state),
+            None if *amount > bucket.budget.budget.limit => BudgetRefusal::OverBudget(state),
             None => BudgetRefusal::Exhausted(state),
         }
     }
@@ -218,13 +219,13 @@ impl Admission {
     pub(crate) fn as_job(&self, requested: &str) -> Option<JobCost> {
         // A job can take over reservations of max cost, and request counts. Token rate limits, limits that charge usage
         // only afterwards, and concurrency limits need the end of the response.
-        let is_movable = |Share { budget, .. }: &Share| match budget.reservation_mode {
+        let is_movable = |RequestBucket { budget, .. }: &RequestBucket| match budget.reservation_mode {
             ReservationMode::MaxCost => budget.budget.unit == Unit::Requests || !limits_rate(budget),
             ReservationMode::OneUnit => budget.budget.unit == Unit::Requests,
             ReservationMode::Concurrency => false,
         };
-        let shares = &self.active.as_ref()?.account.shares;
-        if shares.iter().all(is_movable) { self.job_cost(requested) } else { None }
+        let buckets = &self.active.as_ref()?.account.buckets;
+        if buckets.iter().all(is_movable) { self.job_cost(requested) } else { None }
     }
 
     /// The reservation as a job, whatever its limits. `None` if nothing is reserved.
@@ -242,8 +243,8 @@ impl Admission {
             cost_nano_usd: bill.max_cost(&active.bound, active.length).unwrap_or(0),
             prices: bill.price_version_hash(),
         };
-        let shares = active.account.shares.iter().enumerate();
-        let parts = shares.map(|(part, share)| (share, active.reservation.amount(part)));
+        let buckets = active.account.buckets.iter().enumerate();
+        let parts = buckets.map(|(part, bucket)| (bucket, active.reservation.amount(part)));
         let mut cost = JobCost::default();
         cost.add_request(requested, &bill.candidate.model(requested), parts, &intent);
         cost.models[0].max_hidden_output = active.max_hidden_output;
@@ -257,7 +258,7 @@ impl Admission {
         let Some(active) = self.active.take() else { return };
         // Each rate limit is charged 1, and every other budget 0.
         let actual: Charges =
-            active.account.shares.iter().map(|share| Amount::from(limits_rate(&share.budget))).collect();
+            active.account.buckets.iter().map(|bucket| Amount::from(limits_rate(&bucket.budget))).collect();
         active.reservation.settle(&actual, Arc::clone(&active.account.key), Row::default());
     }
 }

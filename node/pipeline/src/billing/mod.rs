@@ -1,8 +1,7 @@
 //! What an admitted call has reserved, and what it is charged.
 //!
 //! A *candidate* is one of the backends of the call's route rule. An `Account` has the budgets, the price and the
-//! ledger row of a call at one candidate. Each of its `shares` is one budget with this node's local bucket for it, and
-//! is unrelated to the share of a rate limit.
+//! ledger row of a call at one candidate. Each of its `buckets` is one budget with this node's local bucket.
 
 pub(crate) mod account;
 pub(crate) mod active;
@@ -245,9 +244,9 @@ impl Admission {
 
     /// Whether the reservation counts toward a concurrency limit, and so must last until the response ends.
     pub(crate) fn limits_concurrency(&self) -> bool {
-        let mut shares = self.active.iter().flat_map(|active| active.account.shares.iter());
+        let mut buckets = self.active.iter().flat_map(|active| active.account.buckets.iter());
         !self.turns.is_empty()
-            || shares.any(|share| share.budget.reservation_mode == ReservationMode::Concurrency)
+            || buckets.any(|bucket| bucket.budget.reservation_mode == ReservationMode::Concurrency)
     }
 
     /// Whether the upstream received the current attempt.
@@ -278,8 +277,8 @@ impl Admission {
     fn find_exhausted_budget(&self) -> Option<ExhaustedBudget> {
         let ActiveReservation { account, growing, .. } = self.active.as_deref()?;
         let growing = growing.as_ref()?;
-        let share = account.shares.get(growing.exhausted_budget?)?;
-        let CompiledBudget { resource, budget, .. } = &*share.budget;
+        let bucket = account.buckets.get(growing.exhausted_budget?)?;
+        let CompiledBudget { resource, budget, .. } = &*bucket.budget;
         let now = Timestamp(clock::unix_ms());
         let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
         let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
@@ -299,7 +298,7 @@ impl Admission {
     /// The budgets that the response's headers report on. They can be kept until after the request is settled.
     pub(crate) fn budget_report(&self) -> Option<BudgetReport> {
         self.active.as_ref().map(|active| BudgetReport {
-            shares: Arc::clone(&active.account.shares),
+            buckets: Arc::clone(&active.account.buckets),
             member: Arc::clone(&self.member),
         })
     }
@@ -387,20 +386,21 @@ impl Admission {
         let row = charge.total();
 
         let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
-        let actual = account.shares.iter().enumerate().map(|(index, quota::Share { budget, .. })| {
-            let reserved = reservation.amount(index);
-            if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
-                return 0;
-            }
-            if is_worst_case && bill::reserves_in_full(budget) {
-                return reserved;
-            }
-            let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
-            if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
-                billing::record_overrun(&budget.budget.name, actual - reserved);
-            }
-            actual
-        });
+        let actual =
+            account.buckets.iter().enumerate().map(|(index, quota::RequestBucket { budget, .. })| {
+                let reserved = reservation.amount(index);
+                if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
+                    return 0;
+                }
+                if is_worst_case && bill::reserves_in_full(budget) {
+                    return reserved;
+                }
+                let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
+                if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
+                    billing::record_overrun(&budget.budget.name, actual - reserved);
+                }
+                actual
+            });
         let actual: Charges = actual.collect();
         if final_attempt == FinalAttempt::No {
             charge.main = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..charge.main };
@@ -445,13 +445,13 @@ impl Admission {
     fn count_request(&mut self) {
         let Some(active) = self.active.take() else { return };
         let ActiveReservation { reservation, account, .. } = *active;
-        let counts = |share: &quota::Share| {
-            share.budget.budget.unit == Unit::Requests
-                && share.budget.reservation_mode != ReservationMode::Concurrency
+        let counts = |bucket: &quota::RequestBucket| {
+            bucket.budget.budget.unit == Unit::Requests
+                && bucket.budget.reservation_mode != ReservationMode::Concurrency
         };
-        if account.shares.iter().any(counts) {
+        if account.buckets.iter().any(counts) {
             let actual: SmallVec<[Amount; 8]> =
-                account.shares.iter().map(|share| Amount::from(counts(share))).collect();
+                account.buckets.iter().map(|bucket| Amount::from(counts(bucket))).collect();
             reservation.settle(&actual, Arc::clone(&account.key), Row::default());
         }
     }

@@ -54,9 +54,9 @@ pub(crate) fn settle(
 
     // For each limit that reserved only one unit: its index, and the usage beyond that reservation.
     let mut shortfall: SmallVec<[(usize, Amount); 2]> = SmallVec::new();
-    for (index, share) in account.shares.iter().enumerate() {
+    for (index, bucket) in account.buckets.iter().enumerate() {
         let extra = actual[index].saturating_sub(reservation.amount(index));
-        if share.budget.reservation_mode == ReservationMode::OneUnit && extra > 0 {
+        if bucket.budget.reservation_mode == ReservationMode::OneUnit && extra > 0 {
             shortfall.push((index, extra));
         }
     }
@@ -87,18 +87,18 @@ async fn reserve_available(
     mut shortfall: Amount,
 ) {
     for _ in 0..MAX_ATTEMPTS {
-        let share = &account.shares[index];
-        let mut available = quota::remaining_uncached(member, share).amount;
+        let bucket = &account.buckets[index];
+        let mut available = quota::remaining_uncached(member, bucket).amount;
         if available == 0 {
             // The rest of the bucket may be leased to other nodes. Asking for it recalls those leases, with which each
             // node would otherwise admit another request.
-            available = quota::unspent(member, share).saturating_sub(reservation.amount(index));
+            available = quota::unspent(member, bucket).saturating_sub(reservation.amount(index));
         }
         let step = shortfall.min(available);
         if step == 0 {
             return;
         }
-        let mut extra: Charges = SmallVec::from_elem(0, account.shares.len());
+        let mut extra: Charges = SmallVec::from_elem(0, account.buckets.len());
         extra[index] = step;
         if poll_fn(|cx| reservation.poll_extend(cx, &extra, (Usage::default(), 0))).await.is_ok() {
             shortfall -= step;

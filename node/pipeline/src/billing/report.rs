@@ -10,12 +10,12 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Refill;
 use tollgate_runtime::clock;
 
-use crate::quota::{self, Shares};
+use crate::quota::{self, RequestBuckets};
 use crate::refusal::budget_state::{self, Limit, Reader};
 
 /// The budgets that a request is charged to.
 pub(crate) struct BudgetReport {
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) buckets: Arc<RequestBuckets>,
     pub(crate) member: Arc<Member>,
 }
 
@@ -33,8 +33,8 @@ impl BudgetReport {
         let member = &*self.member;
         let now_ms = clock::unix_ms();
         let mut closest = None;
-        for (index, mut budget_status) in quota::reported_budgets(member, &self.shares) {
-            let budget @ Budget { unit, limit, .. } = &self.shares[index].budget.budget;
+        for (index, mut budget_status) in quota::reported_budgets(member, &self.buckets) {
+            let budget @ Budget { unit, limit, .. } = &self.buckets[index].budget.budget;
             // A running request is certain to count. The budget status of a fast bucket already lacks its reservation.
             if charged == Charged::No
                 && *unit == Unit::Requests
@@ -48,10 +48,10 @@ impl BudgetReport {
                 Reader { dialect, now_ms },
                 headers,
             );
-            closest = Some((&self.shares[index], budget_status));
+            closest = Some((&self.buckets[index], budget_status));
         }
-        if let Some((share, budget_status)) = closest {
-            share.write_headers(budget_status, headers);
+        if let Some((bucket, budget_status)) = closest {
+            bucket.write_headers(budget_status, headers);
         }
     }
 }

@@ -135,7 +135,7 @@ impl Job {
     ) -> Result<(), ReserveError> {
         let wait = Wait::start();
         if !self.has_fair_share() {
-            return Err(ReserveError::Refused(Unavailable::JobShare.into()));
+            return Err(ReserveError::Refused(Unavailable::JobBucket.into()));
         }
         loop {
             self.task.charges = cost.charges();

@@ -1,7 +1,4 @@
 //! The budgets, price and ledger row that a request is charged to.
-//!
-//! A `Share` here is a request's part in one budget: that budget and the local bucket that pays. It is not the
-//! glossary's share of a rate limit.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,7 +9,7 @@ use tollgate_ratelimit::price::UsageBounds;
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::searches::Searches;
 
-use super::shares::Shares;
+use super::request_buckets::RequestBuckets;
 use crate::quota::usage_stats::{LearnedPrice, UsageStats, UsageStatsRegistry};
 
 /// A token and search count that is large enough to have a non-zero cost at any non-zero price.
@@ -32,9 +29,9 @@ pub(crate) struct RowContext<'a> {
 #[derive(Clone)]
 pub(crate) struct Account {
     /// The budgets that the request is charged to, each with its local bucket.
-    pub(crate) shares: Arc<Shares>,
-    /// Like `shares`, but includes the cost budgets even if the model is free.
-    pub(crate) covering: Arc<Shares>,
+    pub(crate) buckets: Arc<RequestBuckets>,
+    /// Like `buckets`, but includes the cost budgets even if the model is free.
+    pub(crate) covering: Arc<RequestBuckets>,
     /// `None` if the model has no known price.
     pub price: Option<Arc<Price>>,
     /// What the model catalog knows about the model, apart from its price.
@@ -87,7 +84,7 @@ pub(crate) struct Pricing<'a> {
 
 impl Account {
     pub(super) fn new(
-        covering: Arc<Shares>,
+        covering: Arc<RequestBuckets>,
         Pricing { prices, usage_stats }: Pricing<'_>,
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
@@ -104,7 +101,7 @@ impl Account {
             key = key.billed(Some(&backend.account(None)), &model, source_of(price.as_deref()));
         }
         Self {
-            shares: charged(&covering, price.as_deref()),
+            buckets: charged(&covering, price.as_deref()),
             covering,
             facts: prices.facts(backend, &model, day),
             key: Arc::new(key),
@@ -129,7 +126,7 @@ impl Account {
     ) -> Self {
         let price = prices.find(backend, model, key.hour / 24);
         Self {
-            shares: Arc::default(),
+            buckets: Arc::default(),
             covering: Arc::default(),
             facts: prices.facts(backend, model, key.hour / 24),
             key: Arc::new(key),
@@ -145,8 +142,8 @@ impl Account {
     }
 
     /// Replaces the budgets.
-    pub(super) fn covered_by(self, covering: Arc<Shares>) -> Self {
-        Self { shares: charged(&covering, self.price.as_deref()), covering, ..self }
+    pub(super) fn covered_by(self, covering: Arc<RequestBuckets>) -> Self {
+        Self { buckets: charged(&covering, self.price.as_deref()), covering, ..self }
     }
 
     /// Returns a copy for a request with the client's own credential.
@@ -159,19 +156,19 @@ impl Account {
 
     /// Returns a copy with the cost budgets that a free model does not need.
     pub(crate) fn with_cost_budgets(&self) -> Self {
-        Self { shares: Arc::clone(&self.covering), ..self.clone() }
+        Self { buckets: Arc::clone(&self.covering), ..self.clone() }
     }
 
     /// Returns a copy without the budget at `index`.
     pub(crate) fn without(&self, index: usize) -> Self {
-        Self { shares: Arc::new(self.shares.without(index)), ..self.clone() }
+        Self { buckets: Arc::new(self.buckets.without(index)), ..self.clone() }
     }
 }
 
 /// The budgets among `covering` that a request at this price is charged to.
-fn charged(covering: &Arc<Shares>, price: Option<&Price>) -> Arc<Shares> {
-    let shares = Arc::clone(covering);
-    if price.is_some_and(is_free) { shares.without_cost() } else { shares }
+fn charged(covering: &Arc<RequestBuckets>, price: Option<&Price>) -> Arc<RequestBuckets> {
+    let buckets = Arc::clone(covering);
+    if price.is_some_and(is_free) { buckets.without_cost() } else { buckets }
 }
 
 /// Whether all usage is free at this price. Cost budgets do not apply to free models.

@@ -228,7 +228,7 @@ spec:
         let before = in_hour(1);
         let after = in_hour(2);
         assert_eq!((before.key.hour, after.key.hour), (1, 2), "requests are recorded in their own hour");
-        assert!(Arc::ptr_eq(&before.shares, &after.shares), "by the same budgets");
+        assert!(Arc::ptr_eq(&before.buckets, &after.buckets), "by the same budgets");
         for number in 0..MAX_ENTRIES {
             let model = number.to_string();
             with(rules, (None, None, &model, 0, 0), |request| cache.insert(request, &account));

@@ -10,7 +10,7 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Window;
 
-use super::shares::Share;
+use super::request_buckets::RequestBucket;
 
 /// A bucket's state at one point in the Raft log.
 pub(super) struct BucketBalance {
@@ -29,26 +29,26 @@ pub(super) struct BucketBalance {
 }
 
 impl BucketBalance {
-    /// Reads the bucket of `share`, which is a request's part in one budget.
-    pub(super) fn read(member: &Member, share: &Share) -> Self {
+    /// Reads the balance of a request's bucket.
+    pub(super) fn read(member: &Member, bucket: &RequestBucket) -> Self {
         // The replica does not have the leases of a regional group.
         let is_global = member.wallet.is_global(&member.wallet.current());
-        let own_lease = if is_global { share.local_bucket.lease_granted(member.wallet.now()) } else { None };
+        let own_lease = if is_global { bucket.local_bucket.lease_granted(member.wallet.now()) } else { None };
         member.node.replica().with_state(|state| {
             let quota_state = state.quota();
-            let name = share.local_bucket.name();
+            let name = bucket.local_bucket.name();
             let now = stamp().max(quota_state.now());
-            let budget = quota_state.budget(&share.budget.budget.name);
+            let budget = quota_state.budget(&bucket.budget.budget.name);
             let limit = budget
                 .and_then(|(budget, _)| quota_state.bucket_limit(&BucketName { budget, ..name.clone() }));
             let capacity = limit.map_or(0, |limit| limit.capacity);
 
             let budget = budget.map(|(_, budget)| budget);
             let span = budget.and_then(|budget| budget.window.span_at(now));
-            let bucket = span.and_then(|span| quota_state.bucket_at(name, span.start, now));
+            let view = span.and_then(|span| quota_state.bucket_at(name, span.start, now));
             // A bucket that the quota state does not have yet is unused, so its whole capacity is free.
-            let (free, full_at) = match (&bucket, budget) {
-                (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
+            let (free, full_at) = match (&view, budget) {
+                (Some(view), _) => (Amount::try_from(view.free).unwrap_or(0), Some(view.full_at)),
                 (None, Some(Budget { window: Window::Rolling(_), .. })) => (capacity, Some(now)),
                 (None, _) => (capacity, span.map(|span| span.end)),
             };
@@ -61,9 +61,9 @@ impl BucketBalance {
             });
             let region = &member.node.member().region;
             Self {
-                allowed: bucket.as_ref().map_or(free, |bucket| Amount::try_from(bucket.allowed).unwrap_or(0)),
+                allowed: view.as_ref().map_or(free, |view| Amount::try_from(view.allowed).unwrap_or(0)),
                 free,
-                outstanding: bucket.map_or(0, |bucket| bucket.outstanding),
+                outstanding: view.map_or(0, |view| view.outstanding),
                 in_transit: in_transit.unwrap_or(0),
                 reserved_elsewhere: span
                     .map_or(0, |span| quota_state.reserved_elsewhere(name, span.start, region)),

@@ -3,9 +3,6 @@
 //!
 //! The replica has what all nodes have reported. This node's unreported spend is added, so that callers see their own
 //! requests at once.
-//!
-//! A `Share` here is a request's part in one budget: that budget and the local bucket that pays. It is not the
-//! glossary's share of a rate limit.
 
 use std::sync::PoisonError;
 
@@ -22,7 +19,7 @@ use tollgate_ratelimit::wallet::Terms;
 use tollgate_ratelimit::window::{Refill, Window};
 
 use super::local_buckets::{Remaining, remaining};
-use super::shares::Share;
+use super::request_buckets::RequestBucket;
 
 /// How long the spend of other nodes is cached at most. They take about as long to report it.
 const MAX_TTL_MS: u64 = 1_000;
@@ -61,34 +58,34 @@ impl BudgetStatus {
         Remaining { amount: self.left(), until_ms: self.until_ms }
     }
 
-    /// How long the budget status of a share may be cached.
-    pub(super) fn ttl_ms(self, share: &Share) -> u64 {
-        self.remaining().ttl_ms(&share.budget.budget).min(MAX_TTL_MS)
+    /// How long the budget status of a bucket may be cached.
+    pub(super) fn ttl_ms(self, bucket: &RequestBucket) -> u64 {
+        self.remaining().ttl_ms(&bucket.budget.budget).min(MAX_TTL_MS)
     }
 }
 
-/// The budget status of a request's bucket. `is_global` tells whether the share's wallet leases from the global quota
+/// The budget status of a request's bucket. `is_global` tells whether its wallet leases from the global quota
 /// state.
 pub(super) fn budget_status(
     member: &Member,
-    share: &Share,
+    bucket: &RequestBucket,
     is_global: impl FnOnce() -> bool,
 ) -> BudgetStatus {
     let now = member.wallet.now();
-    let budget = &share.budget.budget;
+    let budget = &bucket.budget.budget;
     if Refill::of(budget).fast_fill_ms().is_some() {
         // The bucket refills within seconds. Nodes refill their leases on it themselves, faster than they report their
         // spend, so the status comes from this node's balance instead of the replica.
         let limit = BucketLimit::of(budget).capacity;
-        let Remaining { amount, until_ms } = remaining(member, share, now);
+        let Remaining { amount, until_ms } = remaining(member, bucket, now);
         return BudgetStatus { limit, spent: limit.saturating_sub(amount), until_ms };
     }
 
-    let own = share.local_bucket.lease_spend(now);
+    let own = bucket.local_bucket.lease_spend(now);
     let lease = own.map(|(lease, _)| lease);
-    let mut cached = share.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cached = bucket.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
     let is_stale = |entry: &CachedBudgetStatus| {
-        entry.lease != lease || now.since(entry.at) >= entry.budget_status.ttl_ms(share)
+        entry.lease != lease || now.since(entry.at) >= entry.budget_status.ttl_ms(bucket)
     };
     if cached.as_ref().is_some_and(is_stale) {
         *cached = None;
@@ -98,7 +95,7 @@ pub(super) fn budget_status(
         let read = member
             .node
             .replica()
-            .with_state(|state| read(state.quota(), share.local_bucket.name(), own, is_global));
+            .with_state(|state| read(state.quota(), bucket.local_bucket.name(), own, is_global));
         let (budget_status, reported) = read.unwrap_or_default();
         CachedBudgetStatus { at: now, lease, budget_status, reported }
     });

@@ -1,8 +1,7 @@
 //! Finds the budgets that cover a request and the local buckets that pay for it. Each worker caches the buckets that it
 //! has seen, so that a known bucket needs no store lookup, lock or allocation.
 //!
-//! The result is one `Share` per budget. A `Share` is a request's part in one budget: that budget and the local bucket
-//! that pays. It is not the glossary's share of a rate limit. A node's wallet leases either from the leader (the
+//! The result is one `RequestBucket` per budget. A node's wallet leases either from the leader (the
 //! *global* wallet) or from its regional group.
 
 use std::cell::RefCell;
@@ -23,7 +22,7 @@ use tollgate_ratelimit::window::Window;
 use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
 use super::bucket_balance::BucketBalance;
-use super::shares::{CachedBalance, Share, Shares};
+use super::request_buckets::{CachedBalance, RequestBucket, RequestBuckets};
 use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
 
@@ -120,7 +119,7 @@ struct WorkerCache {
 struct CachedBudget {
     compiled: Arc<CompiledBudget>,
     id: BudgetId,
-    local_buckets: HashMap<Key, Share>,
+    local_buckets: HashMap<Key, RequestBucket>,
 }
 
 /// The state of this node from which accounts are built.
@@ -131,7 +130,7 @@ pub(crate) struct AccountSource<'a> {
     pub(crate) usage_stats: &'a UsageStatsRegistry,
 }
 
-/// Returns the account for a request in the given hour, with its shares in all budgets that cover the request.
+/// Returns the account for a request in the given hour, with its buckets in all budgets that cover the request.
 pub(crate) fn account(
     source: AccountSource<'_>,
     request: &BudgetRequest<'_>,
@@ -159,27 +158,27 @@ pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
 
 /// Returns the global wallet if it responds and one of the account's buckets is too small for regional groups.
 fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
-    let bypasses = |share: &Share| {
-        matches!(share.budget.budget.window, Window::Rolling(_))
+    let bypasses = |bucket: &RequestBucket| {
+        matches!(bucket.budget.budget.window, Window::Rolling(_))
             && member
                 .node
                 .replica()
-                .with_state(|state| state.quota().bypasses_groups(share.local_bucket.name()))
+                .with_state(|state| state.quota().bypasses_groups(bucket.local_bucket.name()))
     };
     if account.covering.iter().any(bypasses) { member.wallet.responsive_global() } else { None }
 }
 
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
-pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remaining {
-    let mut cached = share.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
-    with_own_lease(share, now, |leased| {
+pub(super) fn remaining(member: &Member, bucket: &RequestBucket, now: NodeTime) -> Remaining {
+    let mut cached = bucket.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
+    with_own_lease(bucket, now, |leased| {
         let is_fresh = |entry: &&CachedBalance| {
-            entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&share.budget.budget)
+            entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&bucket.budget.budget)
         };
         if let Some(entry) = cached.as_ref().filter(is_fresh) {
             entry.unleased.after(now.since(entry.at))
         } else {
-            let free = unleased(member, share);
+            let free = unleased(member, bucket);
             *cached = Some(CachedBalance { at: now, leased, unleased: free });
             free
         }
@@ -187,47 +186,47 @@ pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remain
 }
 
 /// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
-pub fn available(member: &Member, share: &Share, requested: Amount) -> Amount {
-    let wanted = share.local_bucket.wanted().saturating_sub(requested);
-    remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted)
+pub fn available(member: &Member, bucket: &RequestBucket, requested: Amount) -> Amount {
+    let wanted = bucket.local_bucket.wanted().saturating_sub(requested);
+    remaining(member, bucket, member.wallet.now()).amount.saturating_sub(wanted)
 }
 
 /// Returns the amount of a bucket that the whole cluster has not spent, including leased and reserved amounts. The
 /// result is too high by any usage that nodes have not reported yet.
-pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
-    if member.node_count() == 1 && !share.local_bucket.is_held() {
-        return remaining_uncached(member, share).amount;
+pub(crate) fn unspent(member: &Member, bucket: &RequestBucket) -> Amount {
+    if member.node_count() == 1 && !bucket.local_bucket.is_held() {
+        return remaining_uncached(member, bucket).amount;
     }
-    BucketBalance::read(member, share).unspent(share.local_bucket.spent_at(member.wallet.now()))
+    BucketBalance::read(member, bucket).unspent(bucket.local_bucket.spent_at(member.wallet.now()))
 }
 
 /// Like `remaining`, but bypasses the cache. Use it for final decisions.
-pub(crate) fn remaining_uncached(member: &Member, share: &Share) -> Remaining {
-    with_own_lease(share, member.wallet.now(), |_| unleased(member, share))
+pub(crate) fn remaining_uncached(member: &Member, bucket: &RequestBucket) -> Remaining {
+    with_own_lease(bucket, member.wallet.now(), |_| unleased(member, bucket))
 }
 
 /// Adds this node's available lease to the result of `read_unleased`, which gets the size of the lease.
 fn with_own_lease(
-    share: &Share,
+    bucket: &RequestBucket,
     now: NodeTime,
     mut read_unleased: impl FnMut(Amount) -> Remaining,
 ) -> Remaining {
     loop {
-        let leased = share.local_bucket.leased();
+        let leased = bucket.local_bucket.leased();
         let free = read_unleased(leased);
-        let amount = free.amount.saturating_add(share.local_bucket.avail(now));
+        let amount = free.amount.saturating_add(bucket.local_bucket.avail(now));
         // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
-        if share.local_bucket.leased() <= leased {
+        if bucket.local_bucket.leased() <= leased {
             return Remaining { amount, ..free };
         }
     }
 }
 
 /// Returns the part of a bucket that is not in this node's wallet, but that the wallet can get.
-fn unleased(member: &Member, share: &Share) -> Remaining {
-    let balance = BucketBalance::read(member, share);
+fn unleased(member: &Member, bucket: &RequestBucket) -> Remaining {
+    let balance = BucketBalance::read(member, bucket);
     Remaining {
-        amount: balance.unleased(share.local_bucket.leased_at(member.wallet.now())),
+        amount: balance.unleased(bucket.local_bucket.leased_at(member.wallet.now())),
         until_ms: balance.until_ms,
     }
 }
@@ -276,26 +275,26 @@ impl WorkerCache {
         let pricing = Pricing { prices: &quota.prices, usage_stats };
         let cached = if is_cacheable { self.accounts.find(pricing, request, row) } else { None };
         // If budgets depend on more of the request, the cached account has only the price and the ledger row.
-        let has_own_shares = quota.budgets.uses_request_attributes();
+        let has_own_buckets = quota.budgets.uses_request_attributes();
         let account = if let Some(account) = cached {
             account
         } else {
-            let shares = if has_own_shares {
+            let buckets = if has_own_buckets {
                 Arc::default()
             } else {
-                Arc::new(self.shares(member, &quota.budgets, request)?)
+                Arc::new(self.buckets(member, &quota.budgets, request)?)
             };
-            let account = Arc::new(Account::new(shares, pricing, request, row));
+            let account = Arc::new(Account::new(buckets, pricing, request, row));
             if is_cacheable {
                 self.accounts.insert(request, &account);
             }
             account
         };
-        if !has_own_shares {
+        if !has_own_buckets {
             return Ok(account);
         }
-        let shares = Arc::new(self.shares(member, &quota.budgets, request)?);
-        Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(shares)))
+        let buckets = Arc::new(self.buckets(member, &quota.budgets, request)?);
+        Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(buckets)))
     }
 
     /// Moves the cache to a newer configuration revision. It keeps the buckets of unchanged budgets, because the
@@ -316,51 +315,54 @@ impl WorkerCache {
     }
 
     /// Finds the local bucket of each budget that covers the request. Fails if any of them is unavailable.
-    fn shares(
+    fn buckets(
         &mut self,
         member: &Member,
         table: &BudgetTable,
         request: &BudgetRequest<'_>,
-    ) -> Result<Shares, LocalBucketError> {
+    ) -> Result<RequestBuckets, LocalBucketError> {
         if let Some(budget) = table.find_invalid(request) {
             return Err(LocalBucketError::InvalidBudget { budget: budget.to_owned() });
         }
         let Self { budgets, local_buckets, buffer, wallet, .. } = self;
         let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
-        let mut shares = Vec::new();
+        let mut buckets = Vec::new();
         let mut failed = None;
         table.for_request(request, buffer, |compiled, key| {
             if failed.is_some() {
                 return;
             }
-            let share = match key {
+            let bucket = match key {
                 Ok(_) if compiled.requires_session() && !request.has_session() => {
                     Err(LocalBucketError::NoSession { budget: compiled.resource.clone() })
                 }
-                Ok(key) => {
-                    share(Source { member, wallet }, Cached { budgets, count: local_buckets }, compiled, key)
-                }
+                Ok(key) => find_bucket(
+                    Source { member, wallet },
+                    Cached { budgets, count: local_buckets },
+                    compiled,
+                    key,
+                ),
                 Err(_too_long) => Err(LocalBucketError::KeyTooLong { budget: compiled.resource.clone() }),
             };
-            match share {
-                Ok(share) => shares.push(share),
+            match bucket {
+                Ok(bucket) => buckets.push(bucket),
                 Err(error) => failed = Some(error),
             }
         });
         match failed {
             Some(error) => Err(error),
-            None => Ok(Shares::new(shares, Some(wallet.clone()))),
+            None => Ok(RequestBuckets::new(buckets, Some(wallet.clone()))),
         }
     }
 }
 
-/// The share of the bucket `key` of a budget, from the cache or else from the wallet.
-fn share(
+/// The bucket `key` of a budget, from the cache or else from the wallet.
+fn find_bucket(
     Source { member, wallet }: Source<'_>,
     Cached { budgets, count }: Cached<'_>,
     compiled: &Arc<CompiledBudget>,
     key: &str,
-) -> Result<Share, LocalBucketError> {
+) -> Result<RequestBucket, LocalBucketError> {
     let name = compiled.budget.name.as_str();
     if budgets.get(name).is_none_or(|cached| !Arc::ptr_eq(&cached.compiled, compiled)) {
         let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
@@ -377,12 +379,12 @@ fn share(
     }
 
     let key = Key(key.into());
-    let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
+    let bucket_name = BucketName { budget: cached_budget.id, key: key.clone() };
     let mut budget = Arc::clone(&cached_budget.compiled);
     if let Some(own) = compiled.overrides.get(&key) {
         // The configuration lowers this bucket's limit. Until the quota state has that override, it would grant the
         // budget's higher limit, so the request must wait.
-        if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket, compiled) {
+        if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket_name, compiled) {
             return Err(LocalBucketError::NotRegistered { budget: compiled.resource.clone() });
         }
         own.apply_to(&mut Arc::make_mut(&mut budget).budget);
@@ -390,16 +392,16 @@ fn share(
 
     let terms = Terms::of(&budget.budget);
     let local_bucket = wallet
-        .local_bucket(&bucket, &terms)
+        .local_bucket(&bucket_name, &terms)
         .map_err(|WalletFull { max }| LocalBucketError::TooManyBuckets { max })?;
-    let share = Share { budget, local_bucket, cache: Arc::default() };
+    let bucket = RequestBucket { budget, local_bucket, cache: Arc::default() };
     // A bucket with an idle timeout belongs to an agent session. It is not cached, because the cache would keep it
     // alive after the session has ended.
     if compiled.budget.idle_ms().is_none() {
-        cached_budget.local_buckets.insert(key, share.clone());
+        cached_budget.local_buckets.insert(key, bucket.clone());
         *count += 1;
     }
-    Ok(share)
+    Ok(bucket)
 }
 
 /// Whether the quota state limits a bucket to its configured override, or to less.

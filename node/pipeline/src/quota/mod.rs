@@ -9,7 +9,7 @@ mod budget_status;
 pub mod large_reservations;
 mod local_buckets;
 mod reporting;
-mod shares;
+mod request_buckets;
 pub(crate) mod usage_stats;
 pub(crate) mod wait;
 
@@ -23,4 +23,4 @@ pub(crate) use local_buckets::{
     unspent,
 };
 pub(crate) use reporting::reported_budgets;
-pub(crate) use shares::{Share, Shares};
+pub(crate) use request_buckets::{RequestBucket, RequestBuckets};

@@ -10,7 +10,7 @@ use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::NodeTime;
 
 use super::budget_status::BudgetStatus;
-use super::shares::Shares;
+use super::request_buckets::RequestBuckets;
 
 /// Inline capacity, enough for the budgets of most requests.
 const INLINE_BUDGETS: usize = 8;
@@ -18,7 +18,7 @@ const INLINE_BUDGETS: usize = 8;
 /// The cached selection of budgets that are closest to exhaustion, and when it expires.
 pub(super) struct Scarcest {
     until: NodeTime,
-    /// Indices into `Shares`.
+    /// Indices into `RequestBuckets`.
     indices: SmallVec<[usize; 2]>,
 }
 
@@ -26,21 +26,24 @@ pub(super) struct Scarcest {
 /// relative balance comes last.
 pub(crate) fn reported_budgets(
     member: &Member,
-    shares: &Shares,
+    buckets: &RequestBuckets,
 ) -> SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> {
     let now = member.wallet.now();
-    let mut scarcest = shares.scarcest.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut scarcest = buckets.scarcest.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(Scarcest { indices, .. }) = scarcest.as_ref().filter(|cached| now < cached.until) {
-        return indices.iter().map(|index| (*index, shares.budget_status(member, &shares[*index]))).collect();
+        return indices
+            .iter()
+            .map(|index| (*index, buckets.budget_status(member, &buckets[*index])))
+            .collect();
     }
 
-    let enforced = shares.iter().enumerate().filter(|(_, share)| {
-        share.budget.budget.enforcement != Enforcement::Shadow
-            && share.budget.reservation_mode != ReservationMode::Concurrency
+    let enforced = buckets.iter().enumerate().filter(|(_, bucket)| {
+        bucket.budget.budget.enforcement != Enforcement::Shadow
+            && bucket.budget.reservation_mode != ReservationMode::Concurrency
     });
     let mut all: SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> =
-        enforced.map(|(index, share)| (index, shares.budget_status(member, share))).collect();
-    let budget = |index: usize| &shares[index].budget.budget;
+        enforced.map(|(index, bucket)| (index, buckets.budget_status(member, bucket))).collect();
+    let budget = |index: usize| &buckets[index].budget.budget;
     let ttl_ms = all.iter().map(|(index, balance)| balance.remaining().ttl_ms(budget(*index))).min();
     all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.thousandths_left()));
 

@@ -66,7 +66,7 @@ pub enum Unavailable {
     #[error("the cluster has reached its limit of running batches")]
     JobLimit,
     #[error("you have reached your share of the cluster's limit of running batches")]
-    JobShare,
+    JobBucket,
     #[error("the cluster refused the reservation")]
     Rejected,
     #[error("batches need data format 6; finish the upgrade of all nodes")]
@@ -83,7 +83,7 @@ impl Unavailable {
             Self::Draining => "draining",
             Self::QueueFull => "queue_full",
             Self::TokenizerFailed => "tokenizer_failed",
-            Self::JobLimit | Self::JobShare => "job_limit",
+            Self::JobLimit | Self::JobBucket => "job_limit",
             Self::Rejected => "reservation_rejected",
             Self::UpgradePending => "upgrade_pending",
         }

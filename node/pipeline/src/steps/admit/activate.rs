@@ -1,7 +1,6 @@
 //! Turns a granted reservation into the state that keeps the response within it.
 //!
-//! Lengths are in output tokens, and a *cap* is a max length that is sent to the upstream (see `decision`). A `Share`
-//! is the request's part in one budget, not the glossary's share of a rate limit.
+//! Lengths are in output tokens, and a *cap* is a max length that is sent to the upstream (see `decision`).
 
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use super::stream_lease;
 use crate::billing::active::{ActiveReservation, Features};
 use crate::billing::bill;
 use crate::billing::grow::ReservationGrowth;
-use crate::quota::{self, Share};
+use crate::quota::{self, RequestBucket};
 
 impl CostEstimate<'_> {
     /// Combines a granted reservation with the state that enforces it.
@@ -88,13 +87,13 @@ impl CostEstimate<'_> {
     /// The index of the budget with the smallest balance relative to the cost of a max-length response.
     fn scarcest(&self) -> Option<usize> {
         let amounts = self.amounts(self.max_length).ok()?;
-        let shares = &self.account.shares;
+        let buckets = &self.account.buckets;
         let scarcity = |index: &usize| {
-            let remaining = quota::remaining_uncached(&self.routed.gateway.member, &shares[*index]).amount;
+            let remaining = quota::remaining_uncached(&self.routed.gateway.member, &buckets[*index]).amount;
             // The cost in thousandths of the balance. Adding 1 avoids a division by zero.
             u128::from(amounts[*index]) * 1_000 / (u128::from(remaining) + 1)
         };
-        (0..amounts.len()).filter(|index| bill::is_enforced(&shares[*index].budget)).max_by_key(scarcity)
+        (0..amounts.len()).filter(|index| bill::is_enforced(&buckets[*index].budget)).max_by_key(scarcity)
     }
 
     /// Caps a growing response at what the cluster has not spent, if the gateway might stop it too late. A model whose
@@ -103,14 +102,14 @@ impl CostEstimate<'_> {
         if self.account.usage_stats.model.has_rate() && self.routed.gateway.slow_lease_time().is_none() {
             return None;
         }
-        let unspent = |share: &Share| {
-            if bill::is_enforced(&share.budget) {
-                quota::unspent(&self.routed.gateway.member, share)
+        let unspent = |bucket: &RequestBucket| {
+            if bill::is_enforced(&bucket.budget) {
+                quota::unspent(&self.routed.gateway.member, bucket)
             } else {
                 Amount::MAX
             }
         };
-        let balances: Amounts = self.account.shares.iter().map(unspent).collect();
+        let balances: Amounts = self.account.buckets.iter().map(unspent).collect();
         let can_afford = |length| {
             self.amounts(length)
                 .unwrap_or_default()

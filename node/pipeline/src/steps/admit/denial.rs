@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tollgate_ratelimit::budget::OnExhausted;
 
-use crate::quota::Share;
+use crate::quota::RequestBucket;
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 use crate::state::gateway::Gateway;
@@ -15,7 +15,7 @@ pub(crate) struct Denial {
     pub(super) on_exhausted: OnExhausted,
     /// The request's part in the budget that refused: that budget and its local bucket. `None` if no balance caused the
     /// denial.
-    pub(super) share: Option<Share>,
+    pub(super) bucket: Option<RequestBucket>,
 }
 
 impl From<BudgetRefusal> for Denial {
@@ -26,16 +26,17 @@ impl From<BudgetRefusal> for Denial {
 
 impl From<Refusal> for Denial {
     fn from(refusal: Refusal) -> Self {
-        Self { refusal, on_exhausted: OnExhausted::Refuse, share: None }
+        Self { refusal, on_exhausted: OnExhausted::Refuse, bucket: None }
     }
 }
 
 impl Denial {
     /// Records the denial for the budget warnings and the readiness probe.
     pub(super) fn record(&self, gateway: &Gateway) {
-        if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
+        if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(bucket)) =
+            (&self.refusal, &self.bucket)
         {
-            gateway.history.exhausted.record_refusal(share.local_bucket.name(), state.requested_and_left());
+            gateway.history.exhausted.record_refusal(bucket.local_bucket.name(), state.requested_and_left());
         } else if matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { cause, .. }) if cause.is_lost_quorum())
         {
             gateway.member.wallet.record_unreachable();

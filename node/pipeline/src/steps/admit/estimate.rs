@@ -1,8 +1,7 @@
 //! Estimates the max cost of a request at one candidate. The body size gives a cheap upper bound on the input. The
 //! tokens are counted only if that bound is too high for a budget.
 //!
-//! A *candidate* is one of the backends in the request's route rule. A `Share` is the request's part in one budget, not
-//! the glossary's share of a rate limit.
+//! A *candidate* is one of the backends in the request's route rule.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,7 +22,7 @@ use crate::billing::usage_bound::{ToolUses, UsageBound};
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::{self, InputCounter, RequestOptions};
-use crate::quota::{self, Account, Share};
+use crate::quota::{self, Account, RequestBucket};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 
@@ -79,7 +78,7 @@ impl<'a> CostEstimate<'a> {
             routed,
             candidate,
             model: routed.plan.rule.candidates[candidate].model(&routed.call.peek.model),
-            is_full: account.shares.iter().any(|share| bill::reserves_in_full(&share.budget)),
+            is_full: account.buckets.iter().any(|bucket| bill::reserves_in_full(&bucket.budget)),
             account,
             prompt,
             bound: UsageBound::default(),
@@ -216,7 +215,7 @@ impl<'a> CostEstimate<'a> {
     }
 
     pub(super) fn enforced(&self) -> impl Iterator<Item = &CompiledBudget> {
-        self.account.shares.iter().map(|share| &*share.budget).filter(|budget| bill::is_enforced(budget))
+        self.account.buckets.iter().map(|bucket| &*bucket.budget).filter(|budget| bill::is_enforced(budget))
     }
 
     /// Whether an enforced budget counts usage, not just requests.
@@ -259,12 +258,12 @@ impl<'a> CostEstimate<'a> {
     pub(super) fn fits(&self, bound: &UsageBound, divisor: u64) -> bool {
         let mut enforced = self
             .account
-            .shares
+            .buckets
             .iter()
-            .filter(|share| bill::counts_usage(&share.budget) && bill::is_enforced(&share.budget));
-        enforced.all(|share| {
-            self.bill().max_charge(&share.budget, bound, 0).unwrap_or(0)
-                <= quota::unspent(&self.routed.gateway.member, share) / divisor
+            .filter(|bucket| bill::counts_usage(&bucket.budget) && bill::is_enforced(&bucket.budget));
+        enforced.all(|bucket| {
+            self.bill().max_charge(&bucket.budget, bound, 0).unwrap_or(0)
+                <= quota::unspent(&self.routed.gateway.member, bucket) / divisor
         })
     }
 
@@ -280,11 +279,15 @@ impl<'a> CostEstimate<'a> {
         }
     }
 
-    /// The max charge to each budget for a response of `length` tokens, in the order of the account's shares.
+    /// The max charge to each budget for a response of `length` tokens, in the order of the account's buckets.
     pub(crate) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
         let bill = self.bill();
         let output = length.saturating_mul(self.bound.outputs);
-        let amount = |Share { budget, .. }: &Share| match bill.max_charge(budget, &self.bound, output) {
+        let amount = |RequestBucket { budget, .. }: &RequestBucket| match bill.max_charge(
+            budget,
+            &self.bound,
+            output,
+        ) {
             Ok(amount) => Ok(amount),
             Err(AmountError::NoPrice) => Err(self.no_price(budget, &self.model).into()),
             Err(AmountError::ExpressionFailed(reason)) => {
@@ -292,7 +295,7 @@ impl<'a> CostEstimate<'a> {
                 Err(BudgetRefusal::ExpressionFailed { budget: budget.resource.clone() }.into())
             }
         };
-        self.account.shares.iter().map(amount).collect()
+        self.account.buckets.iter().map(amount).collect()
     }
 
     fn no_price(&self, budget: &CompiledBudget, model: &str) -> BudgetRefusal {

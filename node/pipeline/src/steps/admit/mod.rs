@@ -99,7 +99,7 @@ pub(crate) async fn add_to_job(
     let (length, cap) = estimate.longest();
     let requested = &routed.call.peek.model;
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
-    let parts = estimate.account.shares.iter().zip(estimate.amounts(length)?);
+    let parts = estimate.account.buckets.iter().zip(estimate.amounts(length)?);
     cost.add_request(requested, &upstream, parts, &estimate.intent(length));
     Ok(cap)
 }
@@ -131,7 +131,7 @@ async fn reserve_any(
                 // waiting may resolve it, or if this denial is not about a balance, such as a missing price.
                 let prefers_first = first_denial
                     .as_ref()
-                    .is_some_and(|(_, first)| first.is_temporary() || denial.share.is_none());
+                    .is_some_and(|(_, first)| first.is_temporary() || denial.bucket.is_none());
                 if prefers_first {
                     break;
                 }
@@ -165,7 +165,7 @@ fn skip_equivalent(routed: Routed<'_>, refused: usize, denial: &Denial, skipped:
     for (index, is_skipped) in skipped.iter_mut().enumerate() {
         let same_priority = plan.rule.candidates[index].priority == priority;
         if !*is_skipped && same_priority {
-            *is_skipped = denial.share.as_ref().is_none_or(|share| covers(share, routed, index));
+            *is_skipped = denial.bucket.as_ref().is_none_or(|bucket| covers(bucket, routed, index));
         }
     }
 }
@@ -183,11 +183,11 @@ pub(crate) async fn scarce_budget(
     }
     let estimate = reserve::estimate(routed, candidate).await?;
     let (longest, _) = estimate.longest();
-    let mut parts = estimate.account.shares.iter().zip(estimate.amounts(longest)?);
-    let scarce = parts.position(|(share, amount)| {
-        let available = || quota::available(&routed.gateway.member, share, 0);
-        bill::is_enforced(&share.budget)
-            && bill::counts_output(&share.budget)
+    let mut parts = estimate.account.buckets.iter().zip(estimate.amounts(longest)?);
+    let scarce = parts.position(|(bucket, amount)| {
+        let available = || quota::available(&routed.gateway.member, bucket, 0);
+        bill::is_enforced(&bucket.budget)
+            && bill::counts_output(&bucket.budget)
             && !has_headroom(amount, available(), DeliveryMode::NonStreaming)
     });
     Ok(if longest > cap { scarce } else { None })

@@ -1,6 +1,4 @@
 //! Predicts the admission of a request from the same estimate as a real one, but reserves nothing.
-//!
-//! A `Share` is the request's part in one budget, not the glossary's share of a rate limit.
 
 use tollgate_ratelimit::budget::OnExhausted;
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -11,7 +9,7 @@ use crate::billing::bill;
 use crate::call::choice::{self, Tried};
 use crate::call::plan::Routed;
 use crate::call::upstream_request::InputCounter;
-use crate::quota::{self, Share};
+use crate::quota::{self, RequestBucket};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 use crate::refusal::budget_state::BudgetState;
@@ -33,34 +31,34 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
     let smallest =
         estimate.decide(Stage::Counted { max_length: u64::MAX }).last().map_or(0, |size| size.length);
     let amounts = estimate.amounts(smallest).map_err(refuse)?;
-    let shares = &estimate.account.shares;
-    let can_pay = |share: &Share, amount: u64| {
-        let unspent = quota::unspent(member, share).min(shares.budget_status(member, share).left());
+    let buckets = &estimate.account.buckets;
+    let can_pay = |bucket: &RequestBucket, amount: u64| {
+        let unspent = quota::unspent(member, bucket).min(buckets.budget_status(member, bucket).left());
         // At least one unit is reserved. The local bucket may have more than `unspent`, because a budget with bounded
         // enforcement lets each node spend an allowance without a lease.
-        !bill::is_enforced(&share.budget)
-            || amount.max(1) <= unspent.max(share.local_bucket.avail(member.wallet.now()))
+        !bill::is_enforced(&bucket.budget)
+            || amount.max(1) <= unspent.max(bucket.local_bucket.avail(member.wallet.now()))
     };
-    let parts = || shares.iter().zip(amounts.iter().copied());
+    let parts = || buckets.iter().zip(amounts.iter().copied());
     // Of the budgets in one group of alternatives, only one has to pay.
-    let has_alternative = |share: &Share| {
-        let group = share.budget.alternative_group;
+    let has_alternative = |bucket: &RequestBucket| {
+        let group = bucket.budget.alternative_group;
         group.is_some()
             && parts()
                 .any(|(other, amount)| other.budget.alternative_group == group && can_pay(other, amount))
     };
-    let Some((share, amount)) =
-        parts().find(|&(share, amount)| !can_pay(share, amount) && !has_alternative(share))
+    let Some((bucket, amount)) =
+        parts().find(|&(bucket, amount)| !can_pay(bucket, amount) && !has_alternative(bucket))
     else {
         return Ok(());
     };
-    let budget_status = shares.budget_status(member, share);
-    let state = Box::new(BudgetState::new(&share.budget, amount, budget_status.remaining(), budget_status));
+    let budget_status = buckets.budget_status(member, bucket);
+    let state = Box::new(BudgetState::new(&bucket.budget, amount, budget_status.remaining(), budget_status));
     let is_too_large =
-        amount.max(1) > budget_status.limit.max(BucketLimit::of(&share.budget.budget).capacity);
+        amount.max(1) > budget_status.limit.max(BucketLimit::of(&bucket.budget.budget).capacity);
     let refusal =
         if is_too_large { BudgetRefusal::OverBudget(state) } else { BudgetRefusal::Exhausted(state) };
-    Err((refusal.into(), share.budget.budget.on_exhausted))
+    Err((refusal.into(), bucket.budget.budget.on_exhausted))
 }
 
 /// Returns the candidate that would get the request, or else the one whose budgets would refuse it. `verdicts` has the

@@ -72,7 +72,7 @@ impl Prompt {
     /// free. That is so if the request also uses other models, or if earlier responses of this model had a cost.
     pub(super) fn with_needed_budgets(&self, account: Arc<Account>) -> Arc<Account> {
         let may_cost = self.request.other_models().next().is_some() || !account.learned.is_empty();
-        if may_cost && !Arc::ptr_eq(&account.shares, &account.covering) {
+        if may_cost && !Arc::ptr_eq(&account.buckets, &account.covering) {
             Arc::new(account.with_cost_budgets())
         } else {
             account

@@ -11,7 +11,7 @@
 //!
 //! `decision` chooses the sizes to try, and defines *ample*, *cap* and *large reservation*. A denial is *final* if the
 //! budget cannot pay in this window, *temporary* if other requests have reserved the quota, and *inconclusive* if the
-//! cluster gave no decision. A `Share` is the request's part in one budget, not the glossary's share of a rate limit.
+//! cluster gave no decision.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ use crate::billing::active::ActiveReservation;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::InputCounter;
 use crate::quota::wait::Wait;
-use crate::quota::{self, Remaining, Share};
+use crate::quota::{self, Remaining, RequestBucket};
 use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
@@ -130,11 +130,11 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
     }
 }
 
-/// Whether the bucket of `share` would also pay for the request at `candidate`.
-pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> bool {
+/// Whether `bucket` would also pay for the request at `candidate`.
+pub(super) fn covers(bucket: &RequestBucket, routed: Routed<'_>, candidate: usize) -> bool {
     let account = account(routed, candidate);
     account.is_ok_and(|account| {
-        account.shares.iter().any(|other| other.local_bucket.name() == share.local_bucket.name())
+        account.buckets.iter().any(|other| other.local_bucket.name() == bucket.local_bucket.name())
     })
 }
 
@@ -277,7 +277,7 @@ impl PendingReservation<'_> {
         let is_final = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
         let is_unknown =
             self.estimate.limits_output() && self.estimate.account.usage_stats.length(MEDIAN).is_none();
-        is_final && is_unknown && denial.share.as_ref().is_some_and(|share| share.local_bucket.is_held())
+        is_final && is_unknown && denial.bucket.as_ref().is_some_and(|bucket| bucket.local_bucket.is_held())
     }
 
     /// Retries until other requests release enough quota, a leader is elected, or the wait times out.
@@ -336,17 +336,17 @@ impl PendingReservation<'_> {
         loop {
             let amounts = self.estimate.amounts(size.length)?;
             let intent = self.estimate.intent(size.length);
-            let shares = &self.estimate.account.shares;
+            let buckets = &self.estimate.account.buckets;
             let timeout = until.min(self.final_deadline).saturating_duration_since(Instant::now());
-            let requested = (shares.local_buckets(), &amounts[..]);
+            let requested = (buckets.local_buckets(), &amounts[..]);
             let Refused { part: index, reason } =
-                match shares.wallet().reserve(requested, &intent, timeout).await {
+                match buckets.wallet().reserve(requested, &intent, timeout).await {
                     Ok(reservation) => return Ok(Ok(Box::new(self.estimate.activate(reservation, size)))),
                     Err(refused) => refused,
                 };
             if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {
                 // The budget was recreated with a new ID.
-                quota::invalidate(&shares[index].budget);
+                quota::invalidate(&buckets[index].budget);
                 self.estimate.reload_account()?;
                 refreshed = true;
             } else if !refreshed && quota::has_switched(&self.routed.gateway.member, &self.estimate.account) {
@@ -368,9 +368,9 @@ impl PendingReservation<'_> {
     /// 402 is spent too, the client must learn of that one, or it would retry in vain.
     fn most_final(&self, refused: Refused, amounts: &[Amount]) -> Refused {
         let member = &self.routed.gateway.member;
-        let shares = &self.estimate.account.shares;
+        let buckets = &self.estimate.account.buckets;
         // Such a budget refuses with 402, and neither an alternative, a fallback nor a gradual refill can help.
-        let is_final = |Share { budget, .. }: &Share| {
+        let is_final = |RequestBucket { budget, .. }: &RequestBucket| {
             budget.refusal_status == StatusCode::PAYMENT_REQUIRED
                 && budget.alternative_group.is_none()
                 && budget.budget.enforcement == Enforcement::Strict
@@ -378,28 +378,28 @@ impl PendingReservation<'_> {
                 && !matches!(budget.budget.window, Window::Rolling(_))
         };
         if !matches!(refused.reason, RefusalReason::Exhausted { .. })
-            || shares.get(refused.part).is_none_or(is_final)
+            || buckets.get(refused.part).is_none_or(is_final)
         {
             return refused;
         }
-        let is_spent = |(share, amount): (&Share, &Amount)| {
-            is_final(share) && shares.budget_status(member, share).left() < *amount
+        let is_spent = |(bucket, amount): (&RequestBucket, &Amount)| {
+            is_final(bucket) && buckets.budget_status(member, bucket).left() < *amount
         };
-        let Some(part) = shares.iter().zip(amounts).position(is_spent) else { return refused };
-        let until_ms = quota::remaining_uncached(member, &shares[part]).until_ms.unwrap_or(u64::MAX);
+        let Some(part) = buckets.iter().zip(amounts).position(is_spent) else { return refused };
+        let until_ms = quota::remaining_uncached(member, &buckets[part]).until_ms.unwrap_or(u64::MAX);
         Refused {
             part,
-            reason: RefusalReason::Exhausted { budget: shares[part].local_bucket.name().budget, until_ms },
+            reason: RefusalReason::Exhausted { budget: buckets[part].local_bucket.name().budget, until_ms },
         }
     }
 
     /// Whether another budget in the same group of alternatives can pay instead of the one that refused.
     fn has_alternative(&self, index: usize) -> bool {
-        let group = |share: &Share| share.budget.alternative_group;
-        let Some(refused_group) = self.estimate.account.shares.get(index).and_then(group) else {
+        let group = |bucket: &RequestBucket| bucket.budget.alternative_group;
+        let Some(refused_group) = self.estimate.account.buckets.get(index).and_then(group) else {
             return false;
         };
-        self.estimate.account.shares.iter().filter(|share| group(share) == Some(refused_group)).count() > 1
+        self.estimate.account.buckets.iter().filter(|bucket| group(bucket) == Some(refused_group)).count() > 1
     }
 
     /// Translates the wallet's refusal of `amount`.
@@ -409,21 +409,21 @@ impl PendingReservation<'_> {
         amount: Amount,
     ) -> Result<Attempt, Denial> {
         // A refusal whose index names no budget is reported as a journal failure.
-        let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
+        let Some(bucket @ RequestBucket { budget, .. }) = self.estimate.account.buckets.get(index) else {
             return Err(BudgetRefusal::Unavailable { budget: None, cause: Unavailable::JournalFailed }.into());
         };
         let on_exhausted = budget.budget.on_exhausted;
-        let remaining = quota::remaining_uncached(&self.routed.gateway.member, share);
+        let remaining = quota::remaining_uncached(&self.routed.gateway.member, bucket);
         let state = |until_ms: Option<u64>| {
             let until_ms = until_ms.or(remaining.until_ms);
             let budget_status =
-                self.estimate.account.shares.budget_status(&self.routed.gateway.member, share);
+                self.estimate.account.buckets.budget_status(&self.routed.gateway.member, bucket);
             Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, budget_status))
         };
         let budget_name = || Some(budget.resource.clone());
         let inconclusive = |cause| Denial::from(BudgetRefusal::Unavailable { budget: budget_name(), cause });
         let deny = |refusal: BudgetRefusal| {
-            Ok(Err(Denial { refusal: refusal.into(), on_exhausted, share: Some(share.clone()) }))
+            Ok(Err(Denial { refusal: refusal.into(), on_exhausted, bucket: Some(bucket.clone()) }))
         };
         match refusal_reason {
             RefusalReason::Exhausted { until_ms, .. } => {

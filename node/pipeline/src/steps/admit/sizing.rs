@@ -1,7 +1,6 @@
 //! Collects what the reservation decision needs to know about a request, its budgets and the cluster.
 //!
-//! `decision` defines the terms *lead*, *cap* and *large reservation*. Each of the account's `shares` is the request's
-//! part in one budget.
+//! `decision` defines the terms *lead*, *cap* and *large reservation*.
 
 use tollgate_api::exchange;
 use tollgate_ratelimit::response::{lead_tokens, tokens_in_flight};
@@ -19,7 +18,7 @@ impl CostEstimate<'_> {
     /// Returns the reservation sizes to try, in order, by collecting the inputs of [`decision::decide`].
     pub(super) fn decide(&self, stage: Stage) -> ReservationSizes {
         let member = &self.routed.gateway.member;
-        let shares = &self.account.shares;
+        let buckets = &self.account.buckets;
         let demand = Demand {
             max_length: self.max_length,
             is_streamed: self.routed.call.peek.stream,
@@ -35,20 +34,20 @@ impl CostEstimate<'_> {
             },
         };
         let balance = |index: usize, balance| {
-            let share = &shares[index];
-            bill::is_enforced(&share.budget).then(|| match balance {
-                Balance::Leased => share.local_bucket.avail(member.wallet.now()),
-                Balance::NodeShare => quota::available(member, share, 0) / member.node_count(),
-                Balance::Available => quota::available(member, share, 0),
-                Balance::Limit => share.budget.budget.limit,
-                Balance::Unspent => quota::unspent(member, share),
+            let bucket = &buckets[index];
+            bill::is_enforced(&bucket.budget).then(|| match balance {
+                Balance::Leased => bucket.local_bucket.avail(member.wallet.now()),
+                Balance::NodeShare => quota::available(member, bucket, 0) / member.node_count(),
+                Balance::Available => quota::available(member, bucket, 0),
+                Balance::Limit => bucket.budget.budget.limit,
+                Balance::Unspent => quota::unspent(member, bucket),
             })
         };
         let budgets = Budgets {
             // If the cost cannot be computed, the request is refused later, when it is reserved.
             cost: &|length| self.amounts(length).unwrap_or_default(),
             balance: &balance,
-            counts_usage: &|index| bill::counts_usage(&shares[index].budget),
+            counts_usage: &|index| bill::counts_usage(&buckets[index].budget),
         };
         decision::decide(&demand, &budgets)
     }
@@ -120,10 +119,10 @@ impl CostEstimate<'_> {
         let (Ok(without_lead), Ok(with_lead)) = (self.amounts(0), self.amounts(min_lead)) else {
             return false;
         };
-        self.account.shares.iter().enumerate().all(|(index, share)| {
+        self.account.buckets.iter().enumerate().all(|(index, bucket)| {
             let cost = with_lead[index].saturating_sub(without_lead[index]);
-            !bill::is_enforced(&share.budget)
-                || cost <= quota::unspent(&self.routed.gateway.member, share) / MIN_LEAD_SHARE
+            !bill::is_enforced(&bucket.budget)
+                || cost <= quota::unspent(&self.routed.gateway.member, bucket) / MIN_LEAD_SHARE
         })
     }
 
@@ -131,9 +130,9 @@ impl CostEstimate<'_> {
     pub(super) fn is_alone(&self) -> bool {
         !self
             .account
-            .shares
+            .buckets
             .iter()
-            .any(|share| share.local_bucket.is_held() || share.local_bucket.wanted() > 0)
+            .any(|bucket| bucket.local_bucket.is_held() || bucket.local_bucket.wanted() > 0)
     }
 
     /// Whether the gateway will see all billed output as it is generated, can extend its reservation in time, and can stop it.

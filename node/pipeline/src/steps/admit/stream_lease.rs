@@ -31,7 +31,7 @@ pub(super) async fn wait_for(
     deadline: Instant,
 ) -> StreamLease {
     let gateway = routed.gateway;
-    let wallet = estimate.account.shares.wallet();
+    let wallet = estimate.account.buckets.wallet();
     let expected = expect(estimate, estimate.amounts(grown_length(estimate, length)).unwrap_or_default());
     if wallet.request_leases(&expected) || gateway.member.partition_reason().is_some() {
         return StreamLease::Present;
@@ -60,7 +60,7 @@ pub(super) fn expect_growth(estimate: &CostEstimate<'_>, length: u64) -> Option<
     let grown = estimate.amounts(grown_length(estimate, length)).unwrap_or_default();
     let growth = grown.into_iter().zip(reserved).map(|(grown, reserved)| grown.saturating_sub(reserved));
     let expected = expect(estimate, growth);
-    estimate.account.shares.wallet().request_leases(&expected);
+    estimate.account.buckets.wallet().request_leases(&expected);
     Some(expected)
 }
 
@@ -71,7 +71,7 @@ fn grown_length(estimate: &CostEstimate<'_>, length: u64) -> u64 {
 }
 
 fn expect(estimate: &CostEstimate<'_>, amounts: impl IntoIterator<Item = Amount>) -> ExpectedGrowth {
-    let local_buckets = estimate.account.shares.local_buckets().iter();
+    let local_buckets = estimate.account.buckets.local_buckets().iter();
     ExpectedGrowth::new(
         local_buckets.zip(amounts).map(|(local_bucket, amount)| Part { local_bucket, amount }),
     )

@@ -1,5 +1,5 @@
-//! The budgets that cover a request. A `Share` is the request's part in one budget: it pairs that budget with the local
-//! bucket that pays for the request. It is not the glossary's share, which is a lease on a rate limit.
+//! The budgets that cover a request. A `RequestBucket` pairs one of them with the local bucket that pays for the
+//! request.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +19,7 @@ use super::reporting::Scarcest;
 
 /// A budget that covers a request, and the local bucket of the request's bucket.
 #[derive(Clone)]
-pub struct Share {
+pub struct RequestBucket {
     /// If the bucket has an override, this is a copy with its limit.
     pub budget: Arc<CompiledBudget>,
     pub(crate) local_bucket: Arc<LocalBucket>,
@@ -41,10 +41,10 @@ pub(super) struct CachedBalance {
     pub(super) unleased: Remaining,
 }
 
-/// The shares of all budgets that cover a request. Requests with the same account share one instance.
+/// The buckets of all budgets that cover a request. Requests with the same account share one instance.
 #[derive(Default)]
-pub(crate) struct Shares {
-    all: Box<[Share]>,
+pub(crate) struct RequestBuckets {
+    all: Box<[RequestBucket]>,
     /// The local buckets of `all`, in the form that reservations hold.
     local_buckets: Arc<[Arc<LocalBucket>]>,
     /// The wallet that owns the local buckets and records the request. `None` only in tests.
@@ -53,7 +53,7 @@ pub(crate) struct Shares {
     pub(super) scarcest: Mutex<Option<Scarcest>>,
 }
 
-impl Share {
+impl RequestBucket {
     /// Writes Tollgate's own budget headers.
     pub(crate) fn write_headers(&self, budget_status: BudgetStatus, headers: &mut HeaderMap) {
         let budget = &self.budget.budget;
@@ -62,7 +62,7 @@ impl Share {
     }
 }
 
-impl Shares {
+impl RequestBuckets {
     pub(crate) const fn wallet(&self) -> &NodeWallet {
         self.wallet.as_ref().expect("shares have a wallet outside tests")
     }
@@ -71,37 +71,40 @@ impl Shares {
         &self.local_buckets
     }
 
-    /// The limit and spend of one of these shares' buckets.
-    pub(crate) fn budget_status(&self, member: &Member, share: &Share) -> BudgetStatus {
-        budget_status(member, share, || member.wallet.is_global(self.wallet()))
+    /// The limit and spend of one of these buckets.
+    pub(crate) fn budget_status(&self, member: &Member, bucket: &RequestBucket) -> BudgetStatus {
+        budget_status(member, bucket, || member.wallet.is_global(self.wallet()))
     }
 
-    /// Returns the shares without those of cost budgets.
+    /// Returns the buckets without those of cost budgets.
     pub(super) fn without_cost(self: Arc<Self>) -> Arc<Self> {
-        let counts_cost = |share: &Share| share.budget.budget.unit == Unit::Cost;
+        let counts_cost = |bucket: &RequestBucket| bucket.budget.budget.unit == Unit::Cost;
         if !self.all.iter().any(counts_cost) {
             return self;
         }
-        Arc::new(Self::new(self.all.iter().filter(|share| !counts_cost(share)).cloned(), self.wallet.clone()))
+        Arc::new(Self::new(
+            self.all.iter().filter(|bucket| !counts_cost(bucket)).cloned(),
+            self.wallet.clone(),
+        ))
     }
 
-    /// Returns the shares without the one at `index`.
+    /// Returns the buckets without the one at `index`.
     pub(crate) fn without(&self, index: usize) -> Self {
         let others = self.all.iter().enumerate().filter(|(position, _)| *position != index);
-        Self::new(others.map(|(_, share)| share.clone()), self.wallet.clone())
+        Self::new(others.map(|(_, bucket)| bucket.clone()), self.wallet.clone())
     }
 
-    pub(super) fn new(shares: impl IntoIterator<Item = Share>, wallet: Option<NodeWallet>) -> Self {
-        let all: Box<[Share]> = shares.into_iter().collect();
-        let local_buckets = all.iter().map(|share| Arc::clone(&share.local_bucket)).collect();
+    pub(super) fn new(buckets: impl IntoIterator<Item = RequestBucket>, wallet: Option<NodeWallet>) -> Self {
+        let all: Box<[RequestBucket]> = buckets.into_iter().collect();
+        let local_buckets = all.iter().map(|bucket| Arc::clone(&bucket.local_bucket)).collect();
         Self { all, local_buckets, wallet, scarcest: Mutex::default() }
     }
 }
 
-impl Deref for Shares {
-    type Target = [Share];
+impl Deref for RequestBuckets {
+    type Target = [RequestBucket];
 
-    fn deref(&self) -> &[Share] {
+    fn deref(&self) -> &[RequestBucket] {
         &self.all
     }
 }
