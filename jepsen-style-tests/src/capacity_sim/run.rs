@@ -6,8 +6,8 @@ use tollgate_mock_provider::rate_limit::Vendor;
 use tollgate_ratelimit::capacity::{Class, Counting, Settings};
 
 use super::{
-    FAULT_AT_MS, Limits, MEASURED_MS, NODES, Outage, Outcome, PARTITION_MS, Scenario, Team, TeamOutcome,
-    WARM_UP_MS, ratio,
+    FAULT_AT_MS, HOUR_MS, Limits, MEASURED_MS, NODES, Outage, Outcome, PARTITION_MS, Scenario, Team,
+    TeamOutcome, WARM_UP_MS, ratio,
 };
 use crate::world::World;
 use crate::world::action::{Action, ProviderRequest};
@@ -21,14 +21,16 @@ use crate::world::rng::Rng;
 const STEP_MS: u64 = 5;
 /// The time without a leader after the leader has died.
 const ELECTION_MS: u64 = 1_500;
-const HOUR_MS: u64 = 3_600_000;
+/// Selects the sequence of random numbers for the requests, which is independent of the world's sequences.
+const RNG_PURPOSE: u64 = 6;
 
 /// A run of a scenario.
 struct Run<'a> {
     scenario: &'a Scenario,
     world: World,
     rng: Rng,
-    /// The requests per hour of each team, and then of the traffic that bypasses the gateway.
+    /// The requests per hour of each sender. The senders are the teams, followed by one whose traffic bypasses the
+    /// gateway and goes straight to the provider.
     rates: Vec<u64>,
     counts: Counts,
 }
@@ -44,11 +46,12 @@ struct Counts {
     busy_ms: u64,
 }
 
+/// Runs the warm-up and then the measured time, and returns what happened in the latter.
 pub(super) fn run(scenario: &Scenario) -> Outcome {
     let mut run = Run {
         scenario,
         world: World::new(config(scenario)),
-        rng: Rng::new(scenario.seed, 6),
+        rng: Rng::new(scenario.seed, RNG_PURPOSE),
         rates: scenario.rates(),
         counts: Counts::new(scenario),
     };
@@ -58,13 +61,14 @@ pub(super) fn run(scenario: &Scenario) -> Outcome {
 
     run.advance(WARM_UP_MS);
     let before = run.counted_by_provider();
-    run.counts = Counts::new(scenario);
+    run.counts = Counts::new(scenario); // Discards the counts of the warm-up.
     run.advance(WARM_UP_MS + MEASURED_MS);
     let after = run.counted_by_provider();
     assert_eq!(run.world.global().check(), Ok(()));
 
     let Counts { teams, sent, throttled, busy_ms } = run.counts;
     let used = match scenario.limits {
+        // The capacity is the time for which all slots together could have been busy.
         Limits::Concurrency(slots) => ratio(busy_ms, slots * MEASURED_MS),
         Limits::None | Limits::Declared | Limits::Learned => {
             scenario.used(std::array::from_fn(|limit| after[limit] - before[limit]))
@@ -74,9 +78,11 @@ pub(super) fn run(scenario: &Scenario) -> Outcome {
 }
 
 impl Run<'_> {
+    /// Sends the requests of all senders, and runs the world until `end_ms`.
     fn advance(&mut self, end_ms: u64) {
         while self.world.now_ms < end_ms {
             for sender in 0..self.rates.len() {
+                // The probability is the sender's mean number of requests per step.
                 if self.rng.chance(self.rates[sender] * STEP_MS, HOUR_MS) {
                     let action = self.draw_request(sender);
                     self.world.schedule(self.world.now_ms, action);
@@ -94,6 +100,7 @@ impl Run<'_> {
     /// Draws a request of the sender with this index in `rates`. The clients of a dead node use the next one.
     fn draw_request(&mut self, sender: usize) -> Action {
         let Some(team) = self.scenario.teams.get(sender) else {
+            // The last sender is not a team. It bypasses the gateway, with requests like those of the first team.
             return Action::Bypass(self.rng.pick(&self.scenario.teams[0].sizes).demand());
         };
         let mut node = self.rng.pick(&team.nodes);
@@ -107,6 +114,7 @@ impl Run<'_> {
         })
     }
 
+    /// The requests, tokens and output tokens that the provider has counted since the start of the run.
     fn counted_by_provider(&self) -> [u64; 3] {
         self.world.provider.as_ref().expect("the scenario has a provider").limiter.counted
     }
@@ -117,6 +125,7 @@ impl Counts {
         Self { teams: vec![TeamOutcome::default(); scenario.teams.len()], sent: 0, throttled: 0, busy_ms: 0 }
     }
 
+    /// Counts a request that was refused or reached the provider. A request's `class` is the index of its team.
     fn observe(&mut self, now_ms: u64, observation: &Observation) {
         if let Observation::NoCapacity(call) = observation {
             self.teams[call.request.class].refused += 1;
@@ -131,6 +140,7 @@ impl Counts {
                 team.tokens += tokens;
                 team.waits_ms.push(now_ms - call.arrived_ms);
             }
+            // The provider counted no tokens because it responded with 429.
             None => self.throttled += 1,
         }
     }
@@ -140,20 +150,24 @@ const fn next_node(node: usize) -> usize {
     (node + 1) % NODES
 }
 
-/// Each node is a region of its own, whose index is the node's. A commit takes one round trip.
+/// Configures the world. Node `n` is alone in region `n`, so the latency between regions applies between all nodes. A
+/// commit takes one round trip.
 fn config(scenario: &Scenario) -> Config {
     let leader_region = match scenario.outage {
         Some(Outage::LostLeader(node)) => node,
+        // The leader is on the majority's side of the partition.
         Some(Outage::Partition(node)) => next_node(node),
         None => 0,
     };
     let counting = counting(scenario);
     let capacity =
         CapacityConfig { provider: scenario.provider, counting, settings: settings(scenario).map(Arc::new) };
+    let local_latency_ms = 1;
+    let remote_latency_ms = local_latency_ms + scenario.round_trip_ms / 2;
     Config {
         leader_region,
         capacity: Some(capacity),
-        network: Network::reliable(1, 1 + scenario.round_trip_ms / 2, Jitter::Slight),
+        network: Network::reliable(local_latency_ms, remote_latency_ms, Jitter::Slight),
         commit: Commit { global_ms: scenario.round_trip_ms, ..Commit::INSTANT },
         poll_interval_ms: STEP_MS,
         ..Config::new(scenario.seed, (0..NODES).collect())
@@ -172,20 +186,24 @@ fn faults(scenario: &Scenario) -> Vec<Fault> {
     }
 }
 
+/// The rule by which the gateway counts a request's tokens. It is the rule of the provider's vendor.
 const fn counting(scenario: &Scenario) -> Counting {
     if let Limits::Concurrency(_) = scenario.limits {
+        // With only a concurrency limit, no vendor's rule applies. Gemini's rule simply counts the input tokens.
         return Counting::Gemini;
     }
     match scenario.provider.vendor {
         Vendor::OpenAi => Counting::OpenAi,
         Vendor::Azure => Counting::Azure,
         Vendor::Anthropic => Counting::Anthropic,
+        // The simulated Bedrock counts each output token five times.
         Vendor::Bedrock => Counting::Bedrock { output_rate: 5 },
         Vendor::Gemini => Counting::Gemini,
     }
 }
 
-/// The gateway's Capacity, if it has one.
+/// The settings of the gateway's `Capacity` resource, or `None` if the scenario has none. Each team gets a class, which
+/// has the team's priority, weight and min share.
 fn settings(scenario: &Scenario) -> Option<Settings> {
     let class = |team: &Team| Class {
         name: "".into(),
@@ -201,12 +219,13 @@ fn settings(scenario: &Scenario) -> Option<Settings> {
         classes: scenario.teams.iter().map(class).collect(),
     };
 
+    // The provider has three limits. The gateway has four: requests, all tokens, input tokens and output tokens.
     let [requests, tokens, output] = scenario.provider.per_minute;
     match scenario.limits {
         Limits::None => return None,
         Limits::Learned => {}
         Limits::Concurrency(slots) => settings.concurrency = Some(slots),
-        // Anthropic's token limit is one on input tokens.
+        // Anthropic's token limit applies only to input tokens.
         Limits::Declared if scenario.provider.vendor == Vendor::Anthropic => {
             settings.per_minute = [requests, None, tokens, output];
         }

@@ -1,4 +1,8 @@
 //! Prints the results of the capacity simulation as a Markdown table.
+//!
+//! Every scenario has two teams that share a provider's limits. The first is the batch team, which overloads the
+//! provider from node 2. The second is the interactive (chat) team, which sends a light load to nodes 0 and 1 and has
+//! the higher priority. "Capacity" is the gateway's resource that queues their requests.
 
 use tollgate_mock_provider::rate_limit::Vendor;
 
@@ -6,6 +10,9 @@ use super::{Limits, Outage, Outcome, RequestSize, Scenario, Team};
 
 const VENDORS: [Vendor; 5] =
     [Vendor::OpenAi, Vendor::Azure, Vendor::Anthropic, Vendor::Bedrock, Vendor::Gemini];
+
+/// The seed of every row.
+const SEED: u64 = 1;
 
 /// The sizes of recorded requests.
 pub type Trace = Vec<RequestSize>;
@@ -38,16 +45,19 @@ pub fn read_traces(paths: &[String]) -> Result<Option<[Trace; 2]>, String> {
     }
 }
 
-/// The scenario with declared limits and no fault.
+/// The scenario with declared limits and no fault. If `traces` are given, they replace the request sizes of the batch
+/// team and the interactive team.
 pub fn base(vendor: Vendor, traces: Option<&[Trace; 2]>) -> Scenario {
-    let mut base = Scenario::batch_and_interactive(vendor, 1);
-    for (team, trace) in base.teams.iter_mut().zip(traces.into_iter().flatten()) {
-        team.sizes.clone_from(trace);
+    let mut base = Scenario::batch_and_interactive(vendor, SEED);
+    if let Some(traces) = traces {
+        for (team, trace) in base.teams.iter_mut().zip(traces) {
+            team.sizes.clone_from(trace);
+        }
     }
     base
 }
 
-/// The variations of a scenario that are published, with their names.
+/// The table's variations of a scenario, with their names. The argument of an `Outage` is the node that fails.
 pub fn variations(base: &Scenario) -> Vec<(&'static str, Scenario)> {
     let regions = Scenario { round_trip_ms: 150, ..base.clone() };
     let learned = Scenario { limits: Limits::Learned, ..base.clone() };
@@ -64,7 +74,8 @@ pub fn variations(base: &Scenario) -> Vec<(&'static str, Scenario)> {
     ]
 }
 
-/// The same scenario with two backlogged teams on different nodes, whose weights are 3 and 1.
+/// The same scenario, but both teams offer three times the capacity, at the same priority and on different nodes. Both
+/// always have a backlog, so they should divide the capacity by their weights, which are 3 and 1.
 pub fn with_two_backlogs(scenario: &Scenario) -> Scenario {
     let first = scenario.teams[0].clone();
     let second = scenario.teams[1].clone();
@@ -84,14 +95,17 @@ pub fn print(traces: Option<&[Trace; 2]>) {
         for (name, scenario) in variations(&base) {
             print_row(&format!("{vendor:?}"), name, &scenario);
         }
+        // The rows for model servers come once, after the last vendor's.
         if vendor == Vendor::Gemini {
             print_model_servers(&base);
         }
     }
 }
 
-/// Prints the rows of a model server, which has slots and no rate limits.
+/// Prints the rows for a pool of self-hosted model servers. A pool has no rate limits, only a number of slots for
+/// concurrent requests.
 fn print_model_servers(base: &Scenario) {
+    // Each pool has its slots, the round-trip time between nodes, and an outage.
     let pools = [(4, 2, None), (64, 2, None), (64, 150, None), (64, 2, Some(Outage::LostLeader(2)))];
     for (slots, round_trip_ms, outage) in pools {
         let mut pool = Scenario { limits: Limits::Concurrency(slots), round_trip_ms, outage, ..base.clone() };
@@ -101,24 +115,32 @@ fn print_model_servers(base: &Scenario) {
     }
 }
 
+/// Runs a scenario and its variant with two backlogs, and prints one row with both results.
 fn print_row(provider: &str, name: &str, scenario: &Scenario) {
-    let share = with_two_backlogs(scenario).run().share(0);
-    println!("{}", row(provider, name, Some(&scenario.run()), Some(share)));
+    let batch_fraction = with_two_backlogs(scenario).run().share(0);
+    println!("{}", row(provider, name, Some(&scenario.run()), Some(batch_fraction)));
 }
 
-/// A row with the outcome of a scenario, and the first team's share in that with two backlogs.
-pub(crate) fn row(provider: &str, name: &str, outcome: Option<&Outcome>, share: Option<f64>) -> String {
+/// Formats a row. `batch_fraction` is the batch team's fraction of all tokens in a run of [`with_two_backlogs`]. A
+/// result that is `None` was not measured, and its cells stay empty.
+pub(crate) fn row(
+    provider: &str,
+    name: &str,
+    outcome: Option<&Outcome>,
+    batch_fraction: Option<f64>,
+) -> String {
     let cells = match outcome {
         Some(outcome) => outcome_cells(outcome),
         None => " | | |".to_owned(),
     };
-    let shares = match share {
-        Some(share) => format!("{:.1} : {:.1}", 100.0 * share, 100.0 * (1.0 - share)),
+    let split = match batch_fraction {
+        Some(fraction) => format!("{:.1} : {:.1}", 100.0 * fraction, 100.0 * (1.0 - fraction)),
         None => String::new(),
     };
-    format!("| {provider} | {name} | {cells} | {shares} |")
+    format!("| {provider} | {name} | {cells} | {split} |")
 }
 
+/// Formats four cells: the interactive team's refusals and its wait, the capacity used, and the rate of 429 responses.
 fn outcome_cells(outcome: &Outcome) -> String {
     let interactive = &outcome.teams[1];
     let refused = interactive.refused;

@@ -1,4 +1,7 @@
-//! How much of a bucket was unused when it refused requests, as the clients see it.
+//! Measures how much of a bucket was still unused when its requests were refused.
+//!
+//! A node can refuse a request while other nodes hold unused leases. To measure that waste, this module tracks each
+//! bucket as a single counter for the whole cluster, from the requests that were admitted and settled.
 
 use super::metrics::Unused;
 
@@ -8,6 +11,7 @@ pub(super) struct BucketUsage {
     limit: u64,
     spent: u64,
     reserved: u64,
+    /// The measurements that were taken at refusals.
     unused: Unused,
 }
 
@@ -39,18 +43,27 @@ impl BucketUsage {
         assert!(self.spent + self.reserved <= self.limit, "a strict budget is never overspent");
     }
 
+    /// Replaces a request's reservation with its actual cost.
     pub(super) const fn settle(&mut self, reserved: u64, actual: u64) {
         self.reserved -= reserved;
         self.spent += actual;
     }
 
+    /// Records that a request for the amount `need` was refused.
     pub(super) fn refuse(&mut self, need: u64, refusal: Refusal) {
-        let unused = if self.free() < need { 0 } else { self.ppm(self.free()) };
-        self.unused.at_first_refusal.get_or_insert(unused);
-        if refusal == Refusal::Final {
-            self.unused.at_first_final_refusal.get_or_insert(unused);
+        // A remainder that is too small for the request is not waste, because a single counter would refuse it too.
+        let could_have_paid = self.free() >= need;
+        let unused_ppm = if could_have_paid { self.ppm(self.free()) } else { 0 };
+
+        if self.unused.at_first_refusal.is_none() {
+            self.unused.at_first_refusal = Some(unused_ppm);
         }
-        self.unused.wrongly_refused += u64::from(self.free() >= need);
+        if refusal == Refusal::Final && self.unused.at_first_final_refusal.is_none() {
+            self.unused.at_first_final_refusal = Some(unused_ppm);
+        }
+        if could_have_paid {
+            self.unused.wrongly_refused += 1;
+        }
     }
 
     /// Whether this bucket refused any request.
@@ -63,6 +76,7 @@ impl BucketUsage {
         Unused { at_end: self.ppm(self.free()), ..self.unused }
     }
 
+    /// Converts an amount to parts per million of the limit.
     const fn ppm(&self, amount: u64) -> u64 {
         amount * 1_000_000 / self.limit
     }

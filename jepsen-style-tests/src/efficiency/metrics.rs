@@ -1,4 +1,7 @@
-//! The metrics of an efficiency run.
+//! The metrics of an efficiency run, which measures the overhead of leases and the budget that they leave unused.
+//!
+//! Each request reserves from its user's budget and from the organisation's. Nodes send the quota state batches of
+//! *items*, each of which requests or updates one lease.
 
 use tollgate_ratelimit::quota_state::command::{Item, Keep};
 
@@ -15,7 +18,7 @@ pub struct Metrics {
     pub users: Vec<Unused>,
     /// Tokens that each region spent.
     pub spent: [u64; super::REGIONS],
-    /// Tokens spent in any window that are missing from the global quota state's rows at the end.
+    /// The tokens that were spent in all windows, minus those that the global quota state had recorded at the end.
     pub unrecorded: i128,
 }
 
@@ -36,7 +39,7 @@ pub struct Phase {
     pub waits_ms: Vec<u64>,
     /// Requests that waited for the organisation's lease. The others waited only for a user's lease.
     pub waited_for_organisation: u64,
-    /// Entries in the global log, which every node replicates.
+    /// Entries in the global Raft log, which every node replicates.
     pub entries: u64,
     /// The total size of those entries.
     pub bytes: u64,
@@ -49,13 +52,13 @@ pub struct Phase {
 pub struct ItemCounts {
     /// Lease requests on which a client request is waiting.
     pub needs: u64,
-    /// Top-ups of a low lease, and prefetches for the next window.
+    /// Lease requests on which nothing is waiting yet: top-ups of a low lease, and prefetches for the next window.
     pub wants: u64,
     /// Usage reports.
     pub reports: u64,
     /// Lease closures.
     pub closes: u64,
-    /// Items of any kind for the organisation's bucket.
+    /// Items of any kind for the organisation's bucket. Each of them is also in one of the four counts above.
     pub organisation: u64,
 }
 
@@ -63,7 +66,7 @@ pub struct ItemCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Unused {
     /// The amount that was neither spent nor reserved when the bucket first refused a request. It is 0 if that amount
-    /// was too small for the request.
+    /// was too small for the request, and `None` if the bucket never refused one.
     pub at_first_refusal: Option<u64>,
     /// The same amount when the bucket was first reported as exhausted for the rest of the window.
     pub at_first_final_refusal: Option<u64>,
@@ -79,6 +82,8 @@ impl ItemCounts {
         self.needs + self.wants + self.reports + self.closes
     }
 
+    /// Counts an item under the first purpose that applies. Its `need` is the amount that a waiting request requires,
+    /// and its `want` is the amount that the node would like to have.
     pub(super) const fn count(&mut self, item: &Item) {
         match item {
             Item { keep: Keep::Close, .. } => self.closes += 1,
@@ -98,7 +103,7 @@ impl ItemCounts {
 }
 
 impl Phase {
-    /// The given percentile of the wait times.
+    /// The given percentile of the wait times, or 0 if no request waited.
     pub fn wait_ms(&self, percent: usize) -> u64 {
         let mut waits = self.waits_ms.clone();
         waits.sort_unstable();

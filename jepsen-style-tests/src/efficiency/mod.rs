@@ -48,7 +48,8 @@ pub struct Scenario {
 pub struct Regions {
     /// Where nodes get their leases.
     pub design: Design,
-    /// The number of windows, after the first, for which the last region is cut off. The last such window is measured.
+    /// The last region is partitioned from the others for this many windows, starting with the second window. With 0,
+    /// there is no partition.
     pub cut_windows: u64,
 }
 
@@ -79,7 +80,8 @@ const QUORUM_MS: u64 = 3;
 const ADMISSION_TIMEOUT_MS: u64 = 250;
 /// The extra time in which the last requests end and are reported.
 const DRAIN_MS: u64 = 30_000;
-/// The time that is added to that for each window before the measured one, because a partitioned group has a backlog.
+/// `DRAIN_MS` is extended by this much for each window before the measured one. A regional group that was partitioned
+/// needs the time to report its backlog of usage.
 const DRAIN_PER_WINDOW_MS: u64 = 2_000;
 
 /// The window length of both budgets.
@@ -92,18 +94,25 @@ const USER_LIMIT_DIVISOR: u64 = 50;
 const MIN_USER_LIMIT: u64 = 30_000;
 
 impl Scenario {
+    /// Where nodes get their leases. In a single data center, they lease from the global quota state.
     fn design(&self) -> Design {
         self.regions.map_or(Design::Direct, |regions| regions.design)
     }
 
-    /// The index of the measured window. Earlier windows are the warm-up.
+    /// The index of the measured window. Window 0 is the warm-up, so this is window 1 or, if a region is partitioned,
+    /// the last window of the partition.
     fn measured_window(&self) -> u64 {
-        self.regions.map_or(1, |regions| regions.cut_windows.max(1))
+        match self.regions {
+            Some(regions) => regions.cut_windows.max(1),
+            None => 1,
+        }
     }
 
-    /// The organisation's limit per window.
+    /// The organisation's limit per window, which is a third of the tokens that clients ask for.
     pub const fn limit(&self) -> u64 {
-        self.rate * WINDOW_MS / 1_000 * load::MEAN_TOKENS / OFFERED_LOAD
+        let requests_per_window = self.rate * WINDOW_MS / 1_000;
+        let offered_tokens = requests_per_window * load::MEAN_TOKENS;
+        offered_tokens / OFFERED_LOAD
     }
 
     /// Each user's limit per window.
@@ -134,6 +143,7 @@ impl Scenario {
         measurement.finish(&world)
     }
 
+    /// The configuration of the simulated world.
     fn config(&self) -> Config {
         let regions = if self.regions.is_some() { REGIONS } else { 1 };
         let node_regions = (0..self.nodes).map(|node| node % regions).collect();
@@ -156,6 +166,7 @@ impl Scenario {
                 group_ms: QUORUM_MS,
                 ..Commit::INSTANT
             },
+            // Only the design that Tollgate uses has shares. The other designs have plain leases.
             uses_shares: has_groups,
             first_lease_factor: if self.design() == Design::LongLeases { 10 } else { 1 },
             ..Config::new(self.seed, node_regions)
@@ -164,7 +175,10 @@ impl Scenario {
 
     /// Cuts the last region off after the first window, if the scenario asks for that.
     fn schedule_partition(&self, world: &mut World) {
-        let Some(Regions { cut_windows: cut_windows @ 1.., .. }) = self.regions else { return };
+        let Some(Regions { cut_windows, .. }) = self.regions else { return };
+        if cut_windows == 0 {
+            return;
+        }
         let in_last_region = |fault| Action::Fault(Fault::Region(REGIONS - 1, fault));
         world.schedule(WINDOW_MS, in_last_region(RegionFault::Partition));
         world.schedule((1 + cut_windows) * WINDOW_MS, in_last_region(RegionFault::Heal));
@@ -189,6 +203,7 @@ fn advance(world: &mut World, measurement: &mut Measurement, end_ms: u64) {
     result.expect("no property is violated");
 }
 
+/// A strict per-minute token budget, with one bucket for each value of `per`.
 fn budget(name: &str, per: Vec<Dimension>, limit: u64) -> Definition {
     let budget = Budget { per, ..strict_budget(name, limit, short_window(Period::Minute)) };
     Definition { budget, overrides: Overrides::new() }

@@ -1,4 +1,7 @@
-//! Formats metrics as Markdown tables for the README.
+//! Runs the efficiency scenarios and prints their metrics as Markdown tables.
+//!
+//! The measured window has two phases. The *steady* phase lasts until a tenth of the organisation's budget is left, and
+//! the *tail* is the rest. *Entries* are Raft log entries. An *item* is a node's request or update for one lease.
 
 use std::borrow::Borrow;
 
@@ -6,8 +9,10 @@ use super::{Design, Metrics, Phase, Regions, Scenario, Unused};
 
 /// The seed of every row.
 const SEED: u64 = 1;
-/// Requests per second in the first table.
+/// Requests per second, unless a row states another rate.
 const RATE: u64 = 1_000;
+/// The threshold of the column "waited over 170 ms". It is a little below the 200 ms of a round trip between regions.
+const LONG_WAIT_MS: u64 = 170;
 
 /// Measures and prints the single-region tables. Each row is printed as soon as it is measured.
 pub fn print() {
@@ -29,6 +34,7 @@ pub fn print() {
 /// Compares each three-region design with a single data center.
 pub fn print_regions() {
     println!("{}", header(&DESIGN_COLUMNS));
+    // Each row has a number of nodes and a design. `None` is the single data center.
     let scenarios = [
         (99, None),
         (99, Some(Design::Direct)),
@@ -53,6 +59,7 @@ pub fn print_cut_off() {
         "{}",
         header(&["design", "spent in the cut-off region", "spent elsewhere", "unrecorded tokens"])
     );
+    // A window lasts a minute, and the last region is the one that is cut off.
     let regions = Some(Regions { design: Design::Groups, cut_windows: 60 });
     let scenario = Scenario { nodes: 99, users: 100_000, rate: RATE, seed: SEED, regions };
     let Metrics { spent: [first, second, isolated], unrecorded, .. } = scenario.measure();
@@ -81,14 +88,18 @@ const DESIGN_COLUMNS: [&str; 13] = [
 /// Formats the row of one design.
 fn design_row(scenario: Scenario, metrics: &Metrics) -> String {
     let Metrics { steady, tail, organisation, users, .. } = metrics;
+    let long_waits = steady.waits_ms.iter().filter(|wait_ms| **wait_ms > LONG_WAIT_MS).count();
+    let entries_per_second = steady.entries * 1_000 / steady.length_ms;
+    // One byte per millisecond is one kB per second.
+    let kb_per_second = steady.bytes / steady.length_ms;
     let mut cells = vec![
         scenario.nodes.to_string(),
         scenario.regions.map_or("single region".to_owned(), |regions| format!("{:?}", regions.design)),
         percent(steady.waits_ms.len() as u64, steady.requests),
         format!("{} / {}", steady.wait_ms(50), steady.wait_ms(99)),
-        percent(steady.waits_ms.iter().filter(|wait_ms| **wait_ms > 170).count() as u64, steady.requests),
+        percent(long_waits as u64, steady.requests),
         format!("{} / {}", tail.wait_ms(50), tail.wait_ms(99)),
-        format!("{}, {}", steady.entries * 1_000 / steady.length_ms, steady.bytes / steady.length_ms),
+        format!("{entries_per_second}, {kb_per_second}"),
     ];
     cells.extend(unused_cells("organisation", &[*organisation]));
     cells.extend(unused_cells("users", users));
@@ -112,10 +123,11 @@ const USAGE_COLUMNS: [&str; 14] = [
     "at window end",
 ];
 
-/// Formats a scenario's two rows: the steady phase and the tail.
+/// Formats a scenario's two rows: the steady phase and the tail. The last three columns do not depend on the phase.
+/// They show the organisation's unused budget in the first row, and the users' in the second.
 fn usage_rows(scenario: Scenario, metrics: &Metrics) -> String {
     let Metrics { steady, tail, organisation, users, .. } = metrics;
-    let phase = |name: &str, phase: &Phase| {
+    let phase_cells = |name: &str, phase: &Phase| {
         vec![
             name.to_owned(),
             phase.admitted.to_string(),
@@ -129,29 +141,31 @@ fn usage_rows(scenario: Scenario, metrics: &Metrics) -> String {
         ]
     };
     let mut first = vec![scenario.nodes.to_string(), scenario.users.to_string()];
-    first.extend(phase("steady", steady));
+    first.extend(phase_cells("steady", steady));
     first.extend(unused_cells("organisation", &[*organisation]));
     let mut second = vec![String::new(), String::new()];
-    second.extend(phase("tail", tail));
+    second.extend(phase_cells("tail", tail));
     second.extend(unused_cells("users", users));
     format!("{}\n{}", row(&first), row(&second))
 }
 
-/// Formats the mean unused shares of `buckets`.
+/// Formats three cells with the mean unused part of `buckets`: at the first refusal, when the bucket was first reported
+/// as exhausted, and at the end of the window.
 fn unused_cells(label: &str, buckets: &[Unused]) -> Vec<String> {
-    let mean = |shares: Vec<u64>| {
-        if shares.is_empty() {
+    let mean = |parts_per_million: Vec<u64>| {
+        if parts_per_million.is_empty() {
             return "-".to_owned();
         }
-        percent(shares.iter().sum::<u64>(), 1_000_000 * shares.len() as u64)
+        percent(parts_per_million.iter().sum::<u64>(), 1_000_000 * parts_per_million.len() as u64)
     };
-    let first = mean(buckets.iter().filter_map(|unused| unused.at_first_refusal).collect());
-    let last = mean(buckets.iter().filter_map(|unused| unused.at_first_final_refusal).collect());
-    let end = mean(buckets.iter().map(|unused| unused.at_end).collect());
-    vec![format!("{label} {first}"), last, end]
+    let at_refusal = mean(buckets.iter().filter_map(|unused| unused.at_first_refusal).collect());
+    let at_exhaustion = mean(buckets.iter().filter_map(|unused| unused.at_first_final_refusal).collect());
+    let at_end = mean(buckets.iter().map(|unused| unused.at_end).collect());
+    vec![format!("{label} {at_refusal}"), at_exhaustion, at_end]
 }
 
-/// The "hot bucket" is the organisation's. The last four columns are the fields of `ItemCounts`.
+/// The "hot bucket" is the organisation's, which every request uses. The last four columns count items by purpose:
+/// lease requests on which a client waits, lease requests ahead of demand, usage reports and lease closures.
 const SCALING_COLUMNS: [&str; 11] = [
     "nodes",
     "offered / s",
@@ -187,11 +201,13 @@ fn row<S: Borrow<str>>(cells: &[S]) -> String {
     format!("| {} |", cells.join(" | "))
 }
 
+/// Formats a quotient with three decimals. A denominator of 0 gives 0.
 fn ratio(numerator: u64, denominator: u64) -> String {
     let thousandths = (numerator * 1_000).checked_div(denominator).unwrap_or_default();
     format!("{}.{:03}", thousandths / 1_000, thousandths % 1_000)
 }
 
+/// Like `ratio`, as a percentage.
 fn percent(numerator: u64, denominator: u64) -> String {
     let thousandths = (numerator * 100_000).checked_div(denominator).unwrap_or_default();
     format!("{}.{:03} %", thousandths / 1_000, thousandths % 1_000)

@@ -2,14 +2,15 @@
 //! and crash, and the network drops, duplicates and reorders messages.
 //!
 //! ```text
-//!  node ── batch ──▶ network ── any time, any order, any number of times ──▶ Quota state::apply
+//!  node ── batch ──▶ network ── any time, any order, any number of times ──▶ QuotaState::apply
 //!    ◀── response, or none ◀─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The network may deliver a batch at any time and repeatedly; a batch that is never delivered is lost. Recalls (the
-//! quota state asks a node to return part of a lease) are not modelled separately, because a node may return part of a
-//! lease at any time. Batches are never merged, because one log entry with many batches is equivalent to many entries
-//! with the same timestamp.
+//! A *batch* is a node's message to the quota state, with its lease requests and its spend. The network may deliver a
+//! batch at any time and repeatedly. A batch that is never delivered is lost.
+//!
+//! Two things need no steps of their own. Recalls are covered because a node may return part of a lease at any time. A
+//! log entry with many batches is covered because it is equivalent to many entries with the same timestamp.
 //!
 //! [`groups`] is a second model, of a cluster with a regional group.
 
@@ -52,12 +53,13 @@ pub struct State<W = World> {
     bytes: Arc<[u8]>,
 }
 
-/// A state transition. A `usize` is an index into the nodes, the network, or a node's responses or leases.
+/// A state transition. The first `usize` is the index of a node, except in `Deliver`. A second `usize` is the index of
+/// one of that node's responses (in `Receive`) or leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A node sends a batch.
     Send(usize, BatchKind),
-    /// The network delivers a batch, and the leader timestamps it.
+    /// The network delivers its batch with this index, and the leader timestamps it.
     Deliver(usize, Stamp),
     /// A node receives a response.
     Receive(usize, usize),
@@ -67,7 +69,7 @@ pub enum Action {
     Grow(usize, usize),
     /// A request ends with the given cost.
     Finish(usize, usize, Amount),
-    /// The leader's clock advances.
+    /// The leader's clock advances to the next time in `Scope::times_ms`.
     Advance,
     /// The leader commits its current time.
     Tick,
@@ -79,7 +81,7 @@ pub enum Action {
     Settle(usize),
     /// A restarted node has lost its journal, so the outstanding leases of its previous session count as spent.
     Forfeit(usize),
-    /// An operator tells the cluster to forget a node.
+    /// An operator removes a node from the cluster, whether or not it still runs. Its leases count as spent.
     Forget(usize),
     /// An operator changes the limit.
     SetLimit(Amount),
@@ -90,7 +92,7 @@ pub enum Action {
 pub enum Stamp {
     /// The current leader's clock.
     Now,
-    /// The clock of a new leader, which is one step behind.
+    /// The clock of a new leader, which still shows the previous time in `Scope::times_ms`.
     Behind,
 }
 
@@ -100,7 +102,8 @@ impl<W: Serialize> State<W> {
     }
 }
 
-/// Serializes on the stack, because a search spends much of its time here.
+/// Serializes a value into a new `Vec<u8>` or `Arc<[u8]>`. A search spends much of its time here, so the bytes are
+/// collected on the stack and then allocated once.
 fn serialize<B: for<'a> From<&'a [u8]>>(value: &impl Serialize) -> B {
     B::from(postcard::to_slice(value, &mut [0; 4_096]).expect("a model's state fits in 4 KiB"))
 }
@@ -133,9 +136,9 @@ impl Model for QuotaModel {
             return;
         }
         for (index, node) in world.nodes.iter().enumerate() {
-            // Symmetry reduction: a node acts only after the previous node has started.
-            let before = index.checked_sub(1).map(|before| &world.nodes[before]);
-            if before.is_none_or(has_started) {
+            // All nodes are alike, so it does not matter which of them acts first. Letting them start only in the order
+            // of their indexes avoids states that differ in nothing but the numbering of the nodes.
+            if index == 0 || has_started(&world.nodes[index - 1]) {
                 self.node_actions(world, index, node, actions);
             }
         }
@@ -151,7 +154,9 @@ impl Model for QuotaModel {
         if world.clock > 0 {
             actions.push(Action::Tick);
         }
-        actions.extend(self.scope.limits.get(world.counts.limits).map(|limit| Action::SetLimit(*limit)));
+        if let Some(next_limit) = self.scope.limits.get(world.counts.limits) {
+            actions.push(Action::SetLimit(*next_limit));
+        }
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
@@ -195,21 +200,28 @@ impl Model for QuotaModel {
     }
 }
 
+/// Whether a node has left its initial state, in which its first process runs and has sent no batch.
 fn has_started(node: &Node) -> bool {
-    node.incarnation > 1 || node.journal.is_some() || node.run.as_ref().is_none_or(|run| run.sequence > 0)
+    let Some(run) = &node.run else { return true };
+    let has_restarted = node.incarnation > 1 || node.journal.is_some();
+    has_restarted || run.sequence > 0
 }
 
 impl QuotaModel {
+    /// The time that the leader's clock shows after it has advanced `clock` times.
     fn time_at(&self, clock: usize) -> Timestamp {
         Timestamp(self.scope.times_ms[clock])
     }
 
+    /// Adds the actions that are possible for the node with this index.
     fn node_actions(&self, world: &World, index: usize, node: &Node, actions: &mut Vec<Action>) {
         let scope = &self.scope;
         let Some(run) = &node.run else {
             actions.push(Action::Restart(index));
             return;
         };
+
+        // The node sends a batch or receives a response.
         if run.sequence < scope.batches {
             let window =
                 usize::try_from(scope.times_ms[world.clock] / world::WINDOW_MS).unwrap_or(usize::MAX);
@@ -217,6 +229,8 @@ impl QuotaModel {
             actions.extend(wanted.map(|kind| Action::Send(index, *kind)));
         }
         actions.extend((0..run.replies.len()).map(|response| Action::Receive(index, response)));
+
+        // A request starts, grows or ends. Each lease pays for one request at a time, and a request grows at most once.
         for (lease_index, lease) in run.leases.iter().enumerate() {
             if lease.reserved == 0 && lease.available() > 0 {
                 actions.push(Action::Start(index, lease_index));
@@ -229,6 +243,8 @@ impl QuotaModel {
                 actions.extend(costs.map(|cost| Action::Finish(index, lease_index, *cost)));
             }
         }
+
+        // The node fails or recovers. It has a `journal` from a crash until the crashed process's session is closed.
         let started = has_started(node);
         if started && node.journal.is_none() && world.counts.crashes < scope.crashes {
             actions.push(Action::Crash(index));

@@ -1,7 +1,14 @@
-//! A minimal model of a node. It follows the wallet's rules: it keeps the highest grant that it has seen, it stops
-//! spending an amount before it reports that amount as returned, and it has at most one batch in flight, which it never
-//! modifies. The node has no clock and may spend a lease at any time, because no spending guarantee may depend on when
-//! a node stops spending.
+//! A minimal model of a node, for the model check.
+//!
+//! A node sends numbered *batches* to the quota state. Each *item* of a batch requests or updates one lease, and its
+//! *rows* record the usage of finished requests. The node follows three rules of the real wallet:
+//!
+//! - It keeps the highest grant that it has seen for a lease.
+//! - It stops spending an amount before it reports that amount as returned.
+//! - It has at most one batch in flight, and never modifies that batch.
+//!
+//! The node has no clock and may spend a lease at any time, because no guarantee may depend on when a node stops
+//! spending. A `PlantedFault` is a deliberate bug that the check must find. It is `None` in a normal search.
 
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
@@ -19,6 +26,7 @@ use crate::fixtures::empty_item;
 /// A node: its running process, if any, and the journal that a crashed process left.
 #[derive(Clone, Default, Serialize)]
 pub(super) struct Node {
+    /// The number of times that the node has started.
     pub(super) incarnation: u64,
     pub(super) run: Option<Run>,
     pub(super) journal: Option<Journal>,
@@ -32,7 +40,7 @@ pub(super) struct Run {
     pub(super) sequence: u64,
     /// The batch that awaits a response.
     pub(super) in_flight: Option<Batch>,
-    /// Responses to that batch that the network can deliver.
+    /// The responses to that batch that are still in the network. The search picks the one that arrives.
     pub(super) replies: Vec<BatchResponse>,
     pub(super) leases: Vec<LocalLease>,
     /// Finished requests that are not in a batch yet.
@@ -43,7 +51,8 @@ pub(super) struct Run {
 #[derive(Clone, Serialize)]
 pub(super) struct Journal {
     pub(super) run: Run,
-    /// The sequence number of the last batch that the quota state had applied when the next run started.
+    /// The sequence number of the last batch that the quota state had applied when the next run started. It is `None`
+    /// until the node restarts.
     pub(super) applied: Option<u64>,
     /// Whether the batch that was in flight has been resent.
     pub(super) resent: bool,
@@ -120,6 +129,7 @@ impl Tally {
         self.cost += other.cost;
     }
 
+    /// Converts the tally to the rows of a batch. The model needs only one row, so its key is a placeholder.
     fn rows(self) -> Vec<(RowKey, Row)> {
         if self.requests == 0 {
             return Vec::new();
@@ -149,6 +159,7 @@ impl LocalLease {
         self.granted.saturating_sub(self.totals.returned + self.totals.settled + self.reserved)
     }
 
+    /// Starts a request, which reserves `amount` or as much of it as is available.
     pub(super) fn start(&mut self, amount: Amount) {
         self.reserved += amount.min(self.available());
     }
@@ -159,6 +170,7 @@ impl LocalLease {
         self.reserved += more;
         self.grown += more;
         if fault == Some(PlantedFault::GrowthUntaken) {
+            // The bug: the extension does not reduce what is available.
             self.granted += more;
         }
     }
@@ -173,6 +185,7 @@ impl LocalLease {
         cost - paid
     }
 
+    /// A batch item that reports the lease's totals and requests nothing.
     fn item(&self, keep: Keep) -> Item {
         let Totals { settled, overrun, returned } = self.totals;
         Item { settled, overrun, returned, keep, ..empty_item(Target::Lease(self.id)) }
@@ -190,21 +203,25 @@ impl Run {
         self.in_flight.is_none() && self.rows.requests == 0 && self.leases.iter().all(is_reported)
     }
 
-    /// Whether the run has a reason to send a batch of this kind.
+    /// Whether the run has a reason to send a batch of this kind while `window` is the current window.
     pub(super) fn should_send(&self, kind: BatchKind, window: usize) -> bool {
-        let is_empty = self.leases.iter().all(|lease| lease.available() == 0);
-        let newest = self.leases.iter().map(|lease| lease.window).max();
-        self.in_flight.is_none()
-            && match kind {
-                BatchKind::Report => {
-                    self.rows.requests > 0 || self.leases.iter().any(|lease| lease.reported != lease.totals)
-                }
-                BatchKind::Acquire => is_empty || newest.is_some_and(|newest| newest < window),
-                BatchKind::TopUp => is_empty && newest.is_some(),
-                BatchKind::Prefetch => newest.is_some_and(|newest| newest <= window),
-                BatchKind::Return => !is_empty,
-                BatchKind::Close => self.leases.iter().any(|lease| lease.reserved == 0),
+        if self.in_flight.is_some() {
+            return false;
+        }
+        let has_balance = self.leases.iter().any(|lease| lease.available() > 0);
+        let latest_window = self.leases.iter().map(|lease| lease.window).max();
+        match kind {
+            BatchKind::Report => {
+                self.rows.requests > 0 || self.leases.iter().any(|lease| lease.reported != lease.totals)
             }
+            // The leases are used up, or all of them are for past windows.
+            BatchKind::Acquire => !has_balance || latest_window.is_some_and(|latest| latest < window),
+            BatchKind::TopUp => !has_balance && !self.leases.is_empty(),
+            // The run has leases, but none for the next window yet.
+            BatchKind::Prefetch => latest_window.is_some_and(|latest| latest <= window),
+            BatchKind::Return => has_balance,
+            BatchKind::Close => self.leases.iter().any(|lease| lease.reserved == 0),
+        }
     }
 
     /// Builds the next batch and marks it as in flight.
@@ -219,24 +236,27 @@ impl Run {
         for (index, lease) in self.leases.iter_mut().enumerate() {
             let closes = kind == BatchKind::Close && lease.reserved == 0;
             let to_return = if closes || kind == BatchKind::Return { lease.available() } else { 0 };
-            let before = lease.totals.returned;
+            let returned_before = lease.totals.returned;
             lease.totals.returned += to_return;
             let mut item = lease.item(if closes { Keep::Close } else { Keep::Open });
             if fault == Some(PlantedFault::ReturnStillSpendable) {
-                lease.totals.returned = before;
+                // The bug: the item reports the amount as returned, but the node can still spend it.
+                lease.totals.returned = returned_before;
             }
             if kind == BatchKind::TopUp && index == newest {
                 item.want = request.want;
                 item.need = request.need;
             }
-            if closes || item.want > 0 || lease.reported != lease.totals || to_return > 0 {
+            let has_changed = lease.reported != lease.totals || to_return > 0;
+            if closes || item.want > 0 || has_changed {
                 items.push(item);
             }
         }
-        let fresh = |target| Item { want: request.want, need: request.need, ..empty_item(target) };
+
+        let new_lease = |target| Item { want: request.want, need: request.need, ..empty_item(target) };
         match kind {
-            BatchKind::Acquire => items.push(fresh(Target::Current(bucket()))),
-            BatchKind::Prefetch => items.push(fresh(Target::Next(bucket()))),
+            BatchKind::Acquire => items.push(new_lease(Target::Current(bucket()))),
+            BatchKind::Prefetch => items.push(new_lease(Target::Next(bucket()))),
             BatchKind::Report | BatchKind::TopUp | BatchKind::Return | BatchKind::Close => {}
         }
         self.sequence += 1;
@@ -261,6 +281,7 @@ impl Run {
             match item_response {
                 ItemResponse::Lease(state) => self.install(item, state, response)?,
                 ItemResponse::Closed => self.leases.retain(|lease| Target::Lease(lease.id) != item.target),
+                // A prefetch is rejected if the next window is still too far away. That is not an error.
                 ItemResponse::Rejected(Rejected::NoWindow) => {}
                 ItemResponse::Rejected(_) => return Err(TransitionError::ValidBatchRejected),
             }
@@ -268,6 +289,7 @@ impl Run {
         Ok(true)
     }
 
+    /// Applies the quota state's response to one item: adds the lease if it is new, and updates its grant.
     fn install(
         &mut self,
         item: &Item,
@@ -277,12 +299,15 @@ impl Run {
         if matches!(item.target, Target::Current(_)) && !state.window.contains(response.at) {
             return Err(TransitionError::Window);
         }
-        let index = self.leases.iter().position(|lease| lease.id == state.lease).unwrap_or_else(|| {
+        let index = if let Some(known) = self.leases.iter().position(|lease| lease.id == state.lease) {
+            known
+        } else {
             self.leases.push(LocalLease::new(state));
             self.leases.len() - 1
-        });
+        };
         let lease = &mut self.leases[index];
         lease.granted = lease.granted.max(state.granted);
+        // Only an item for an existing lease carries totals, and the response confirms them.
         if matches!(item.target, Target::Lease(_)) {
             lease.reported = Totals { settled: item.settled, overrun: item.overrun, returned: item.returned };
         }
@@ -296,26 +321,30 @@ impl Run {
 }
 
 impl Journal {
-    /// Rebuilds the in-flight batch with only its usage rows. The new batch has the same sequence number, so the rows
-    /// are recorded once, whichever of the two batches arrives first.
+    /// Rebuilds the batch that was in flight at the crash, with only its usage rows. Returns `None` if there was none,
+    /// or if the quota state has applied it. The new batch has the same sequence number as the original, which may
+    /// still be in the network, so the rows are recorded once whichever arrives first.
     pub(super) fn resend(&self) -> Option<Batch> {
         let due = self.applied? + 1;
         let flight = self.run.in_flight.as_ref().filter(|flight| flight.sequence == due)?;
         Some(Batch { items: Vec::new(), ..flight.clone() })
     }
 
-    /// The final batch of a crashed run: reservations count as spent, and the rest of each lease is returned.
+    /// The final batch of a crashed run, which closes every lease that the quota state lists in `unfinished`. Open
+    /// reservations count as spent, and the rest of each lease is returned.
     pub(super) fn final_batch(&self, unfinished: &UnfinishedSession, fault: Option<PlantedFault>) -> Batch {
         let mut tally = self.run.rows;
         let mut items = Vec::new();
         for record in &unfinished.leases {
+            // If the run crashed before a grant arrived, the journal lacks the lease, and nothing was spent from it.
             let known = self.run.leases.iter().find(|lease| lease.id == record.lease);
-            let kept = |lease: &LocalLease| match fault {
+            let recovered_reservation = |lease: &LocalLease| match fault {
+                // The bugs: the journal loses the whole reservation, or its extension.
                 Some(PlantedFault::JournalForgotten) => 0,
                 Some(PlantedFault::GrowthForgotten) => lease.reserved - lease.grown,
                 _ => lease.reserved,
             };
-            let reserved = known.map_or(0, kept);
+            let reserved = known.map_or(0, recovered_reservation);
             let totals = known.map(|lease| lease.totals).unwrap_or_default();
             let settled = totals.settled + reserved;
             if reserved > 0 {
@@ -328,6 +357,7 @@ impl Journal {
         }
         let mut rows = tally.rows();
         if fault == Some(PlantedFault::RowsSentTwice) {
+            // The bug: the rows of the in-flight batch are repeated, although the quota state may have applied them.
             rows.extend(self.run.in_flight.iter().flat_map(|flight| flight.rows.clone()));
         }
         Batch { session: unfinished.session, sequence: unfinished.last_sequence + 1, items, rows }

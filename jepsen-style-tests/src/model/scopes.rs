@@ -1,4 +1,8 @@
-//! The scopes of the model check. Each is small enough for an exhaustive search and stresses a different behavior.
+//! The scopes of the model check. A scope bounds the cluster and what may happen in it, so that a search can visit
+//! every reachable state. Each scope stresses a different behavior.
+//!
+//! A *batch* is a node's message to the quota state, with its lease requests and its spend. Amounts are tokens of a
+//! single budget with a per-minute limit.
 
 use tollgate_ratelimit::unit::Amount;
 
@@ -16,15 +20,16 @@ pub struct Scope {
     /// The successive values of the leader's clock. A window lasts a minute. A node that is silent for 32 s is fenced:
     /// it may no longer spend.
     pub times_ms: &'static [u64],
-    /// Whether a leader's clock may be one step behind.
+    /// Whether a batch may be timestamped with the previous value in `times_ms`, as by a new leader whose clock is
+    /// behind.
     pub late_stamps: bool,
     /// How late a duplicate batch may arrive.
     pub duplicates: Duplicates,
-    /// The maximum number of batches per run.
+    /// The maximum number of batches that a node sends between its start and a crash.
     pub batches: u64,
     /// The kinds of batch that a node may send.
     pub batch_kinds: &'static [BatchKind],
-    /// The size of each lease request.
+    /// The size of each lease request: the amount that the node wants, and the least that it needs.
     pub lease_request: LeaseRequest,
     /// The amount that a request reserves.
     pub reservation: Amount,
@@ -38,7 +43,7 @@ pub struct Scope {
     pub crashes: usize,
     /// What happens to the journal in a crash.
     pub journals: Journals,
-    /// The maximum number of nodes that an operator forgets.
+    /// The maximum number of nodes that an operator forgets, which removes them and counts their leases as spent.
     pub forgotten: usize,
 }
 

@@ -1,4 +1,7 @@
-//! Runs the model checker on a scope and collects the results.
+//! Runs the model checker on a scope (the bounds of a search) and collects the results.
+//!
+//! A *safety* property must hold in every state. A *reachability* property must hold in at least one state, which is
+//! its example. A `PlantedFault` or `ReleasedBug` is a deliberate bug, for which the search must find a violation.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -51,7 +54,8 @@ pub fn exhaust(scope: Scope) -> SearchResult {
 pub fn shortest_violation(fault: PlantedFault, scope: Scope, max_steps: usize) -> Option<SearchResult> {
     (1..=max_steps).find_map(|steps| {
         let checker = QuotaModel { scope, fault: Some(fault) }.checker();
-        // The checker's depth counts states from 1, and it does not check the states at the maximum depth.
+        // The initial state has depth 1, so `steps` actions lead to depth `steps + 1`. The checker skips the states at
+        // its maximum depth, so that must be one more.
         let checker = checker.finish_when(HasDiscoveries::AnyFailures).target_max_depth(steps + 2);
         let mut search = run_to_completion(checker.spawn_bfs());
         search.discoveries.retain(|discovery| discovery.kind == DiscoveryKind::Violation);
@@ -79,6 +83,7 @@ pub fn find_group_violation(bug: ReleasedBug, scope: GroupScope, property: &'sta
 }
 
 impl SearchResult {
+    /// Drops the discoveries of all other properties.
     fn only(mut self, property: &str) -> Self {
         self.discoveries.retain(|discovery| discovery.property == property);
         self
@@ -95,18 +100,19 @@ where
     let started = Instant::now();
     let checker = checker.join();
     let properties = checker.model().properties();
-    let examples: Vec<&str> = properties
+    let reachability: Vec<&str> = properties
         .iter()
         .filter(|property| property.expectation == Expectation::Sometimes)
         .map(|property| property.name)
         .collect();
     let discoveries = checker.discoveries().into_iter().map(|(name, path)| {
-        let kind = if examples.contains(&name) { DiscoveryKind::Example } else { DiscoveryKind::Violation };
+        let kind =
+            if reachability.contains(&name) { DiscoveryKind::Example } else { DiscoveryKind::Violation };
         let steps = path.into_actions().iter().map(|action| format!("{action:?}")).collect();
         Discovery { property: name, kind, steps }
     });
     let mut discoveries: Vec<Discovery> = discoveries.collect();
     discoveries.sort_by_key(|discovery| discovery.steps.len());
     let states = checker.unique_state_count();
-    SearchResult { discoveries, examples: examples.len(), states, elapsed: started.elapsed() }
+    SearchResult { discoveries, examples: reachability.len(), states, elapsed: started.elapsed() }
 }

@@ -22,6 +22,7 @@ const MAX_TRANSITIONS: usize = 10_000;
 #[derive(Clone)]
 pub(super) struct SharedQuotaState {
     quota_state: Arc<QuotaState>,
+    /// A 128-bit hash of the snapshot. Quota states with the same fingerprint count as equal.
     pub(super) fingerprint: [u64; 2],
     /// Whether the quota state's invariants hold.
     pub(super) is_valid: bool,
@@ -31,13 +32,14 @@ pub(super) struct SharedQuotaState {
 type Transition = (SharedQuotaState, Option<Outcome>);
 
 thread_local! {
-    /// By the serialized quota state, command, time and fault.
+    /// The cached results of `apply`. A key is the serialized fingerprint, command, time and fault.
     static TRANSITIONS: RefCell<HashMap<Vec<u8>, Transition>> = RefCell::default();
 }
 
 impl SharedQuotaState {
     pub(super) fn new(quota_state: QuotaState) -> Self {
         let bytes = snapshot(&quota_state);
+        // The hasher yields 64 bits, so it runs twice with different salts.
         let fingerprint = [0_u8, 1].map(|salt| {
             let mut hasher = DefaultHasher::new();
             (salt, &bytes).hash(&mut hasher);
@@ -46,7 +48,8 @@ impl SharedQuotaState {
         Self { is_valid: quota_state.check().is_ok(), quota_state: Arc::new(quota_state), fingerprint }
     }
 
-    /// Applies a command to a copy of the quota state, with `fault` planted if it is given.
+    /// Applies a command to a copy of the quota state, or returns the cached result. `fault` is a deliberate bug that
+    /// is enabled in the quota state's code for this one command.
     pub(super) fn apply(&self, command: &Command, at: Timestamp, fault: Option<PlantedFault>) -> Transition {
         let key = super::serialize(&(self, command, at, fault.map(|fault| fault as u8)));
         TRANSITIONS.with_borrow_mut(|transitions| {
@@ -76,6 +79,7 @@ impl Deref for SharedQuotaState {
     }
 }
 
+/// Only the fingerprint is serialized, because the search uses the bytes only to compare states.
 impl Serialize for SharedQuotaState {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.fingerprint.serialize(serializer)

@@ -1,4 +1,8 @@
 //! The state of the model: the quota state, the nodes, the batches in the network, and the actual spend.
+//!
+//! A *batch* is a node's numbered message to the quota state, with its lease requests and its usage. A *run* is the
+//! life of a node's process, and has one session. In all methods, `at` is the time on the leader's clock, and `fault`
+//! is a deliberate bug that the check must find, or `None` in a normal search.
 
 use serde::Serialize;
 use tollgate_ratelimit::fault::PlantedFault;
@@ -16,7 +20,7 @@ use crate::fixtures::{short_window, strict_budget};
 
 /// The length of the budget's window.
 pub(super) const WINDOW_MS: u64 = 60_000;
-/// The number of windows that the model distinguishes.
+/// The number of windows that the model distinguishes. Spend in a later window counts towards the last one.
 pub(super) const WINDOWS: usize = 2;
 
 /// The complete state of the model.
@@ -46,7 +50,8 @@ pub(super) struct GroundTruth {
     pub(super) limit: Amount,
     /// The requests that have ended, including those that were in flight at a crash.
     pub(super) finished: Tally,
-    /// A session was closed without a final batch, so the quota state may lack rows and count too much as spent.
+    /// Whether a session was closed without a final batch. Its leases then count as spent in full, and the quota state
+    /// may lack some of its requests.
     pub(super) forfeited: bool,
 }
 
@@ -106,30 +111,28 @@ impl World {
             self.violation = Some(TransitionError::Backwards);
         }
         self.quota_state = quota_state;
+        // There is no outcome if the quota state panicked. The violation ends this path, so `Done` is a placeholder.
         outcome.unwrap_or_else(|| {
             self.violation = Some(TransitionError::Stopped);
             Outcome::Done
         })
     }
 
+    /// The sequence number of the session's last applied batch, or `None` if the session is not open.
     fn last_sequence(&self, session: SessionId) -> Option<u64> {
         self.quota_state.sessions().find(|(id, ..)| *id == session).map(|(_, _, _, sequence, _)| sequence)
     }
 
-    /// Applies a batch. A duplicate may change nothing but the time; a batch from a forgotten node closes its session.
+    /// Applies a batch and returns its response. Also checks that a duplicate, or a batch of a session that is no
+    /// longer open, is not applied.
     pub(super) fn apply_batch(
         &mut self,
         batch: &Batch,
         at: Timestamp,
         fault: Option<PlantedFault>,
     ) -> Option<BatchResponse> {
-        let is_duplicate = self.last_sequence(batch.session).is_none_or(|last| batch.sequence <= last);
-        let expected = is_duplicate.then(|| {
-            let is_forgotten = self.quota_state.forgotten().any(|(session, ..)| session == batch.session);
-            let closing = Command::CloseSession { session: batch.session };
-            let nothing = Command::Batches(Vec::new());
-            self.quota_state.apply(if is_forgotten { &closing } else { &nothing }, at, fault).0.fingerprint
-        });
+        let is_new = self.last_sequence(batch.session).is_some_and(|last| batch.sequence > last);
+        let expected = if is_new { None } else { Some(self.fingerprint_if_ignored(batch, at, fault)) };
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]), at, fault);
         if expected.is_some_and(|fingerprint| fingerprint != self.quota_state.fingerprint) {
             self.violation = Some(TransitionError::Reapplied);
@@ -137,16 +140,29 @@ impl World {
         if let Outcome::Answers(mut responses) = outcome { responses.pop() } else { None }
     }
 
+    /// The fingerprint (hash) that the quota state must have after it has ignored `batch`. Only its time may change,
+    /// unless an operator has forgotten the sender. In that case, the batch closes the sender's session.
+    fn fingerprint_if_ignored(&self, batch: &Batch, at: Timestamp, fault: Option<PlantedFault>) -> [u64; 2] {
+        let is_forgotten = self.quota_state.forgotten().any(|(session, ..)| session == batch.session);
+        let equivalent = if is_forgotten {
+            Command::CloseSession { session: batch.session }
+        } else {
+            Command::Batches(Vec::new())
+        };
+        let (quota_state, _outcome) = self.quota_state.apply(&equivalent, at, fault);
+        quota_state.fingerprint
+    }
+
     /// Delivers a batch to the quota state and queues the response for the run that awaits it.
     pub(super) fn deliver(&mut self, index: usize, at: Timestamp, fault: Option<PlantedFault>) {
         let batch = self.network[index].clone();
         let Some(response) = self.apply_batch(&batch, at, fault) else { return };
-        let waits = |run: &&mut Run| {
+        let awaits_response = |run: &&mut Run| {
             run.session == response.session
                 && run.in_flight.as_ref().is_some_and(|flight| flight.sequence == response.sequence)
         };
         let mut runs = self.nodes.iter_mut().filter_map(|node| node.run.as_mut());
-        if let Some(run) = runs.find(waits)
+        if let Some(run) = runs.find(awaits_response)
             && !run.replies.contains(&response)
         {
             run.replies.push(response);
@@ -164,7 +180,9 @@ impl World {
         };
         self.network.retain(|batch| batch.session != response.session || batch.sequence >= min_sequence);
         match run.receive(&response) {
+            // The session is still open.
             Ok(true) => {}
+            // The quota state has closed the session, so the run ends.
             Ok(false) => {
                 self.charge_open_reservations(node);
                 self.nodes[node].run = None;
@@ -180,7 +198,8 @@ impl World {
         run.rows.add(tally);
         let lease = &mut run.leases[lease];
         let window = lease.window.min(WINDOWS - 1);
-        self.truth.overran[window] += lease.finish(cost);
+        let overrun = lease.finish(cost);
+        self.truth.overran[window] += overrun;
         self.truth.spent[window] += cost;
         self.truth.finished.add(tally);
     }
@@ -191,11 +210,13 @@ impl World {
         self.charge_open_reservations(node);
         let node = &mut self.nodes[node];
         node.journal = node.run.take().map(|run| {
+            // The responses that were on their way to the process are lost.
             let run = Run { replies: Vec::new(), ..run };
             Journal { run, applied: None, resent: false }
         });
     }
 
+    /// Records the node's in-flight requests as having cost their full reservation, because their run has ended.
     fn charge_open_reservations(&mut self, node: usize) {
         for (window, cost) in self.nodes[node].run.iter().flat_map(Run::open_reservations) {
             self.truth.spent[window.min(WINDOWS - 1)] += cost;
@@ -206,19 +227,19 @@ impl World {
     /// Opens a session for a node's next run, which learns about its unfinished sessions.
     pub(super) fn restart(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         self.nodes[node].incarnation += 1;
-        if let Some((session, earlier)) = self.open_session(node, at, fault) {
-            let node = &mut self.nodes[node];
-            node.run = Some(Run::new(session));
-            if let Some(journal) = &mut node.journal {
-                let unfinished = earlier.iter().find(|unfinished| unfinished.session == journal.run.session);
-                match unfinished {
-                    Some(unfinished) => journal.applied = Some(unfinished.last_sequence),
-                    None => node.journal = None, // An operator has closed the session.
-                }
-            }
+        let Some((session, earlier)) = self.open_session(node, at, fault) else { return };
+        let node = &mut self.nodes[node];
+        node.run = Some(Run::new(session));
+
+        let Some(journal) = &mut node.journal else { return };
+        let unfinished = earlier.iter().find(|unfinished| unfinished.session == journal.run.session);
+        match unfinished {
+            Some(unfinished) => journal.applied = Some(unfinished.last_sequence),
+            None => node.journal = None, // An operator has closed the session.
         }
     }
 
+    /// Opens the session of the node's current run. Returns it, and the node's earlier sessions that were never closed.
     fn open_session(
         &mut self,
         node: usize,
@@ -237,15 +258,17 @@ impl World {
     /// closes the session.
     pub(super) fn settle(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         let Some(journal) = self.nodes[node].journal.clone() else { return };
-        let resend =
-            journal.resend().filter(|_| !journal.resent && fault != Some(PlantedFault::RowsSentTwice));
-        if let Some(batch) = resend {
+        // With this planted bug, the node skips the resend and repeats the batch's usage in its final batch.
+        let may_resend = !journal.resent && fault != Some(PlantedFault::RowsSentTwice);
+        if may_resend && let Some(batch) = journal.resend() {
             self.apply_batch(&batch, at, fault);
             if let Some(journal) = &mut self.nodes[node].journal {
                 journal.resent = true;
             }
             return;
         }
+
+        // Opening the current session again changes nothing, but returns the latest state of the earlier sessions.
         let earlier = self.open_session(node, at, fault).map(|(_, earlier)| earlier).unwrap_or_default();
         let session = journal.run.session;
         if let Some(unfinished) = earlier.iter().find(|unfinished| unfinished.session == session) {
@@ -263,7 +286,8 @@ impl World {
         }
     }
 
-    /// Forgets a node, whether or not it is still alive.
+    /// Removes a node from the cluster as an operator would, whether or not it is still alive. Its leases count as
+    /// spent.
     pub(super) fn forget(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         self.counts.forgotten += 1;
         self.truth.forfeited = true;
@@ -276,6 +300,7 @@ impl World {
         self.apply(&budget(limit), at, fault);
         self.truth.limit = limit;
         let current = self.window();
+        // The current window may already have spent up to the old limit. Later windows only ever see the new one.
         for (window, highest) in self.truth.highest.iter_mut().enumerate().skip(current) {
             *highest = if window == current { limit.max(*highest) } else { limit };
         }
@@ -283,7 +308,7 @@ impl World {
 
     /// The index of the current window in cluster time.
     pub(super) fn window(&self) -> usize {
-        usize::try_from(self.quota_state.now().0 / WINDOW_MS)
-            .map_or(WINDOWS - 1, |window| window.min(WINDOWS - 1))
+        let window = usize::try_from(self.quota_state.now().0 / WINDOW_MS).unwrap_or(usize::MAX);
+        window.min(WINDOWS - 1)
     }
 }

@@ -11,12 +11,15 @@ use crate::seeds::{FailedSeed, parse_fault, parse_number, parse_range, parse_see
 pub const USAGE: &str = "raft-sim [--seeds A..B] [--fault NAME] [--threads N]\n\
                          raft-sim --seed S [--fault NAME]      (or SEED=S)";
 
+/// A campaign from the command line stops after this many seeds have failed.
+const MAX_FAILURES: usize = 10;
+
 /// A set of simulator runs.
 #[derive(Clone, Debug)]
 pub struct Campaign {
     /// The seeds to run.
     pub seeds: Range<u64>,
-    /// The planted fault, if any.
+    /// The deliberate bug to enable, if any. It tests that the simulator detects violations.
     pub planted: Option<RaftFault>,
     /// The number of worker threads.
     pub threads: u64,
@@ -69,7 +72,7 @@ impl Campaign {
 
     /// Runs the campaign and prints the results.
     pub fn run_and_print(&self) -> ExitCode {
-        let result = self.run(10);
+        let result = self.run(MAX_FAILURES);
         println!("{} seeds: {:?}", result.seeds, result.stats);
         for failed in &result.failed {
             println!("{}", self.describe_failure(failed));
@@ -80,9 +83,10 @@ impl Campaign {
     /// Describes a failure, with the command that reproduces it.
     pub fn describe_failure(&self, failed: &FailedSeed) -> String {
         let FailedSeed { seed, violation } = failed;
-        let fault = self
-            .planted
-            .map_or(String::new(), |planted| format!(" --features planted-faults -- --fault {planted:?}"));
+        let fault = match self.planted {
+            Some(planted) => format!(" --features planted-faults -- --fault {planted:?}"),
+            None => String::new(),
+        };
         format!(
             "seed {seed} failed: {violation}\n  reproduce: SEED={seed} cargo run -p tollgate-jepsen --bin raft-sim{fault}"
         )

@@ -1,5 +1,5 @@
 //! Submits client proposals: picks a node, follows redirects to the leader, and retries until a response arrives. A
-//! retry carries the same ids, so the proposal counts once.
+//! retry can reach the log twice, but it carries the same ids, so the state machine counts the proposal once.
 
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::ClientWriteResponse;
@@ -11,6 +11,7 @@ use super::world::{World, sleep, with_timeout};
 
 /// The network address of clients. Client links are never partitioned, but they lose messages like any other link.
 const CLIENT: u64 = 0;
+/// The timeout of one attempt.
 const TIMEOUT_MS: u64 = 1_500;
 
 /// The result of one attempt.
@@ -30,6 +31,7 @@ pub(super) async fn propose(
 ) -> Option<(u64, Applied)> {
     let mut leader = None;
     while !world.has_failed() {
+        // Follow the last redirect, or else try any node. If all nodes are down, wait for one to restart.
         let Some(node) = leader.take().or_else(|| random_node(world)) else {
             sleep(100).await;
             continue;
@@ -37,7 +39,9 @@ pub(super) async fn propose(
         let request = proposal(world.clock(node));
         match submit(world, node, request.clone()).await {
             Attempt::Committed(response) => {
-                world.check(world.with(|world| world.observer.check_acknowledged(response.log_id, &request)));
+                // The log must have this very proposal at the position that the response names.
+                let in_log = world.with(|world| world.observer.check_acknowledged(response.log_id, &request));
+                world.check(in_log);
                 return Some((response.log_id.index, response.data));
             }
             Attempt::NotLeader(known) => {
@@ -53,6 +57,7 @@ pub(super) async fn propose(
     None
 }
 
+/// The id of a random running node, or `None` if all are down.
 fn random_node(world: &World) -> Option<u64> {
     let up = world.all_running();
     if up.is_empty() {
@@ -62,13 +67,16 @@ fn random_node(world: &World) -> Option<u64> {
     Some(node)
 }
 
+/// Sends a proposal to a node once. `World::transmit` waits for a message's latency and returns whether it arrived.
 async fn submit(world: &World, node: u64, proposal: Proposal) -> Attempt {
     let attempt = with_timeout(TIMEOUT_MS, async {
         if !world.transmit(CLIENT, node).await {
             return Attempt::Unknown;
         }
+        // A node that is down refuses the proposal, so the client knows that it was not applied.
         let Some(running) = world.running(node) else { return Attempt::NotLeader(None) };
         let result = running.raft.client_write(proposal).await;
+        // The client gets no response if the node has crashed in the meantime, or if the network loses it.
         if !world.is_running(node, running.run) || !world.transmit(node, CLIENT).await {
             return Attempt::Unknown;
         }

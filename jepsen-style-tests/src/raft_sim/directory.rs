@@ -15,16 +15,20 @@ pub(super) struct MemoryDirectory {
     files: Arc<Mutex<Files>>,
 }
 
+/// The state of the directory. As with inodes, a file has a number, and a name refers to that number.
 #[derive(Default)]
 struct Files {
     /// The file number of each name.
     names: BTreeMap<String, u64>,
     /// `names` as of the last directory sync.
     durable_names: BTreeMap<String, u64>,
+    /// The contents of each file, by number. They outlive a removal, because a crash can undo the removal.
     contents: BTreeMap<u64, Contents>,
     /// The number of the next file.
     next: u64,
+    /// The number of crashes so far.
     crashes: u64,
+    /// Whether syncs report success without making anything durable.
     ignores_syncs: bool,
 }
 
@@ -35,36 +39,41 @@ struct Contents {
     durable: usize,
 }
 
-/// The directory as one run of a machine sees it. After a crash, every operation fails.
+/// The directory as a process sees it. After the next crash, every operation fails, so that the tasks that are left of
+/// the crashed process cannot change anything.
 #[derive(Clone)]
 struct Mounted {
     directory: MemoryDirectory,
     /// The value of `Files::crashes` when the directory was mounted.
-    boot: u64,
+    crashes_at_mount: u64,
 }
 
 impl MemoryDirectory {
+    /// Returns a handle that works until the next crash.
     pub(super) fn mount(&self) -> Arc<dyn Directory> {
-        let boot = self.files().crashes;
-        Arc::new(Mounted { directory: self.clone(), boot })
+        let crashes_at_mount = self.files().crashes;
+        Arc::new(Mounted { directory: self.clone(), crashes_at_mount })
     }
 
-    /// Plants a fault: every sync is ignored.
+    /// Enables a deliberate bug that the simulator must detect: every sync is ignored.
     pub(super) fn ignore_syncs(&self) {
         self.files().ignores_syncs = true;
     }
 
+    /// Simulates a power failure. Whatever survives it is durable afterwards.
     pub(super) fn crash(&self, rng: &mut Rng) {
         let mut files = self.files();
         files.crashes += 1;
-        if rng.chance(1, 2) {
+        let loses_unsynced_names = rng.chance(1, 2);
+        if loses_unsynced_names {
             files.names = files.durable_names.clone();
         } else {
             files.durable_names = files.names.clone();
         }
         for contents in files.contents.values_mut() {
-            let lost = contents.bytes.len() - contents.durable;
-            contents.bytes.truncate(contents.durable + rng.index(lost + 1));
+            let unsynced = contents.bytes.len() - contents.durable;
+            let surviving = rng.index(unsynced + 1);
+            contents.bytes.truncate(contents.durable + surviving);
             contents.durable = contents.bytes.len();
         }
     }
@@ -75,9 +84,10 @@ impl MemoryDirectory {
 }
 
 impl Mounted {
+    /// Locks the directory's state. Fails if the machine has crashed since the mount.
     fn files(&self) -> io::Result<MutexGuard<'_, Files>> {
         let files = self.directory.files();
-        if files.crashes == self.boot {
+        if files.crashes == self.crashes_at_mount {
             return Ok(files);
         }
         Err(io::Error::new(ErrorKind::BrokenPipe, "this machine has crashed"))

@@ -10,6 +10,7 @@ use super::runtime::SimRuntime;
 use super::world::{World, sleep};
 
 const POLL_INTERVAL_MS: u64 = 10;
+/// The longest wait for a new leader. A failover that does not finish is reported with this duration.
 const TIMEOUT_MS: u64 = 60_000;
 
 /// The measurements of one run.
@@ -29,6 +30,7 @@ pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Fa
         bootstrap(&world, voters).await?;
         let (first_term, _) = leader(&world)?;
         world.with(|world| world.network.latency_ms = one_way_ms);
+        // Up to a second of extra time varies the moment of the crash relative to the heartbeats.
         sleep(idle_ms + world.with_rng(|rng| rng.below(1_000))).await;
         let (term, node) = leader(&world)?;
         crash(&world, node);
@@ -37,11 +39,13 @@ pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Fa
             sleep(POLL_INTERVAL_MS).await;
             duration_ms += POLL_INTERVAL_MS;
         }
+        // Every election increments the Raft term.
         Some(Failover { spurious_elections: term - first_term, duration_ms })
     })
 }
 
-/// The highest term in which a node considers itself the leader, and that node.
+/// The Raft term and the id of the current leader. If several nodes consider themselves the leader, the one with the
+/// highest term counts.
 fn leader(world: &World) -> Option<(u64, u64)> {
     let leading = world.all_running().into_iter().filter_map(|(node, running)| {
         let metrics = running.raft.metrics().borrow_watched().clone();

@@ -12,9 +12,11 @@ use crate::properties::Violation;
 use crate::real::history::{LimitChange, Read, ReadKind};
 use crate::real::properties::linearizability;
 
+/// The timeout of a linearizable read.
 const TIMEOUT_MS: u64 = 1_000;
 
-/// Edits the named resource until the run ends.
+/// Increments the named counter until the run ends. An edit applies only if the resource still has the revision that
+/// was read before it.
 pub(super) async fn run(world: World, name: &'static str) {
     let key = key(name);
     while world.is_open() {
@@ -27,35 +29,46 @@ pub(super) async fn run(world: World, name: &'static str) {
         let Some((index, applied)) = propose(&world, |_| Proposal::Edit(vec![edit.clone()])).await else {
             return;
         };
+        // A successful edit's revision is the index of its log entry.
         if applied == (Applied::ResourcesEdited { revision: index }) {
-            world.check(world.with(|world| {
+            let is_unique = world.with(|world| {
                 world.stats.edits += 1;
+                // The linearizability checker is shared with the tests of real nodes, whose writes change a budget's
+                // limit. Here, the counter takes the place of the limit.
                 let change =
                     LimitChange { from_ms, until_ms: now_ms(), limit: count + 1, revision: Some(index) };
                 world.history.changes.push(change);
+                // This fails if another edit has set the counter to the same value.
                 world.truth.edit(name, count + 1)
-            }));
+            });
+            world.check(is_unique);
             continue;
         }
-        // Another editor won, or this edit was applied and its response was lost.
+        // The only valid refusal is a conflict. Either another editor was faster, or this edit was applied, lost its
+        // response, and was retried.
         if !matches!(applied, Applied::Refused(Refused::Conflict { .. })) {
             world.fail(Violation::new("an edit succeeds or conflicts", format!("{edit:?}: {applied:?}")));
         }
     }
 }
 
-/// Performs a linearizable read. Returns the leader, whose state must include every acknowledged entry.
+/// Performs a linearizable read, and checks that it includes every entry that was acknowledged before it began. Returns
+/// the leader, so that the caller can read its state, or `None` if no leader confirmed the read in time.
 pub(super) async fn linearizable_read(world: &World) -> Option<RunningNode> {
     let up = world.all_running();
-    let (_, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
+    let (_, any_node) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
     let from_ms = now_ms();
     let acknowledged = world.with(|world| world.observer.last_acknowledged);
-    let leader = running.raft.metrics().borrow_watched().current_leader;
-    let running = world.running(leader?)?;
-    let current = running.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-    with_timeout(TIMEOUT_MS, current).await?.ok()?;
-    let reached = running.replica.position().0.map_or(0, |last| last.index);
-    let node = usize::try_from(leader?).ok()?;
+
+    // Ask a random node who the leader is, and have that leader confirm with a quorum that it still leads.
+    let leader_id = any_node.raft.metrics().borrow_watched().current_leader?;
+    let leader = world.running(leader_id)?;
+    let confirmation = leader.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+    with_timeout(TIMEOUT_MS, confirmation).await?.ok()?;
+
+    // The result of the read is the index of the last entry that the leader has applied.
+    let reached = leader.replica.position().0.map_or(0, |last| last.index);
+    let node = usize::try_from(leader_id).ok()?;
     world.with(|world| {
         world.stats.reads += 1;
         let read = Read { from_ms, until_ms: now_ms(), node, about: ReadKind::Revision, value: reached };
@@ -66,7 +79,7 @@ pub(super) async fn linearizable_read(world: &World) -> Option<RunningNode> {
             format!("entry {acknowledged} was acknowledged, but a later read saw only entry {reached}");
         world.fail(Violation::new("no stale read", detail));
     }
-    Some(running)
+    Some(leader)
 }
 
 /// Checks at the end that the history is linearizable and that no counter is below its last acknowledged value.
@@ -74,10 +87,10 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
     if let Some(stale) = world.with(|world| linearizability::check(&world.history)).pop() {
         return Err(Violation::new("current means current", stale));
     }
-    let acknowledged = world.with(|world| world.truth.edits.clone());
-    for (name, acknowledged) in acknowledged {
+    let edits = world.with(|world| world.truth.edits.clone());
+    for (name, sorted_values) in edits {
         let (_, count) = read_counter(state, &key(name));
-        let acknowledged = acknowledged.last().copied().unwrap_or_default();
+        let acknowledged = sorted_values.last().copied().unwrap_or_default();
         if count < acknowledged {
             let detail = format!("{name} is {count}, but an edit to {acknowledged} was acknowledged");
             return Err(Violation::new("acknowledged edits are durable", detail));
@@ -86,6 +99,7 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Returns the revision that an edit of the counter must expect, and the counter's value. A missing counter is 0.
 fn read_counter(state: &State, key: &ResourceKey) -> (Expected, u64) {
     let Some(resource) = state.resources().resource(key) else { return (Expected::Absent, 0) };
     let count = match &resource.manifest {
@@ -99,6 +113,7 @@ fn counter_manifest(count: u64) -> Manifest {
     Manifest::Plain(count.to_string().into_bytes())
 }
 
+/// The key under which a counter is stored. It poses as a `Consumer` resource whose manifest is just the number.
 fn key(name: &str) -> ResourceKey {
     let [group, kind, namespace] = ["tollgate.dev", "Consumer", "default"].map(str::to_owned);
     ResourceKey { group, kind, namespace, name: name.to_owned() }

@@ -1,4 +1,6 @@
 //! The ground truth: what clients spent, reported and edited. The replicated state is checked against it.
+//!
+//! Clients report their usage to the quota state in *batches*. A batch has *rows*, which count requests and tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,16 +18,18 @@ use crate::properties::Violation;
 pub(super) struct GroundTruth {
     /// The limit of each budget.
     pub(super) limits: BTreeMap<BudgetId, Amount>,
-    /// The spend per budget and window.
+    /// The spend per bucket, which is identified by its budget and the start of its window.
     spent: BTreeMap<(BudgetId, Timestamp), Amount>,
     /// The sum of the rows that each client reported.
     reported: BTreeMap<String, Row>,
-    /// The values of the acknowledged edits of each resource.
+    /// For each resource, the values that acknowledged edits have set. A resource is a counter that each edit
+    /// increments.
     pub(super) edits: BTreeMap<&'static str, BTreeSet<u64>>,
     /// The segments that were closed, in order.
     pub(super) segments: Vec<Segment>,
+    /// The segments that were later replaced by another file.
     pub(super) replacements: Vec<Replacement>,
-    /// The rows of those segments.
+    /// The rows that were moved from the quota state into segments.
     archived: Rows,
 }
 
@@ -34,7 +38,8 @@ impl GroundTruth {
     pub(super) fn spend(&mut self, bucket: (BudgetId, Timestamp), amount: Amount) -> Result<(), Violation> {
         let spent = self.spent.entry(bucket).or_default();
         *spent += amount;
-        let limit = self.limits.get(&bucket.0).copied().unwrap_or_default();
+        let (budget, _window_start) = bucket;
+        let limit = self.limits.get(&budget).copied().unwrap_or_default();
         if *spent <= limit {
             return Ok(());
         }
@@ -48,7 +53,8 @@ impl GroundTruth {
         sum.usage = sum.usage.plus(row.usage);
     }
 
-    /// Records an acknowledged edit that set a resource to `number`.
+    /// Records an acknowledged edit that set a counter to `number`. If an earlier edit set the same number, both
+    /// started from the same value, and one increment was lost.
     pub(super) fn edit(&mut self, name: &'static str, number: u64) -> Result<(), Violation> {
         if self.edits.entry(name).or_default().insert(number) {
             return Ok(());
@@ -67,6 +73,8 @@ impl GroundTruth {
         quota_state
             .check()
             .map_err(|violation| Violation::new("the quota state's invariants hold", violation.0))?;
+
+        // Each client's rows, in the quota state and in segments, must add up to what the client reported.
         let mut rows: BTreeMap<String, Row> = BTreeMap::new();
         for (key, row) in quota_state.rows().rows().chain(self.archived.rows()) {
             rows.entry(key.consumer).or_default().merge(row);
@@ -78,9 +86,11 @@ impl GroundTruth {
                 return Err(Violation::new("each batch counts once", detail));
             }
         }
+
+        // Each budget must have counted exactly what clients spent from it.
         for budget in self.limits.keys() {
-            let actual = self.spent.range((*budget, Timestamp(0))..=(*budget, Timestamp::NEVER));
-            let actual: Amount = actual.map(|(_, amount)| amount).sum();
+            let all_windows = self.spent.range((*budget, Timestamp(0))..=(*budget, Timestamp::NEVER));
+            let actual: Amount = all_windows.map(|(_, amount)| amount).sum();
             let counted = quota_state.total_spent(*budget);
             if actual != counted {
                 let detail = format!("clients spent {actual} from {budget:?}, the quota state has {counted}");

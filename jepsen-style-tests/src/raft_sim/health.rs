@@ -10,12 +10,14 @@ use super::{archiver, editor};
 use crate::properties::Violation;
 
 const POLL_INTERVAL_MS: u64 = 50;
+/// Nodes have this many polls, or a minute, to converge.
 const MAX_POLLS: u64 = 1_200;
 
 /// Checks that no node has stopped with a fatal error.
 pub(super) fn check(world: &World) -> Result<(), Violation> {
     for (node, running) in world.all_running() {
         let state = running.raft.metrics().borrow_watched().running_state.clone();
+        // An error after a simulated crash is expected, because the crashed process has lost access to its disk.
         if let Err(fatal) = state
             && world.is_running(node, running.run)
         {
@@ -25,7 +27,8 @@ pub(super) fn check(world: &World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Ends all faults and restarts the crashed nodes.
+/// Ends all faults, tells the clients to finish, and restarts the crashed nodes. A machine that is `gone` has lost its
+/// disk and stays down.
 pub(super) async fn heal(world: &World) {
     world.with(|world| {
         world.network.blocked.clear();
@@ -44,24 +47,28 @@ pub(super) async fn heal(world: &World) {
 
 /// Commits a final entry, waits until every member has applied it, and compares their states.
 pub(super) async fn converge(world: &World) -> Result<(), Violation> {
-    let Some((last, _)) = propose(world, |at| Proposal::Quota { at, commands: Vec::new() }).await else {
+    let empty_entry = |at| Proposal::Quota { at, commands: Vec::new() };
+    let Some((final_index, _)) = propose(world, empty_entry).await else {
+        // The run has already recorded a violation.
         return Ok(());
     };
     for _ in 0..MAX_POLLS {
         check(world)?;
         let reached = applied_indexes(world);
-        let first = reached.first().map_or(0, |(_, index)| *index);
-        if first >= last && reached.iter().all(|(_, index)| *index == first) {
+        // States are comparable only at the same index, which may be later than the final entry.
+        let first_index = reached.first().map_or(0, |(_, index)| *index);
+        let all_equal = reached.iter().all(|(_, index)| *index == first_index);
+        if all_equal && first_index >= final_index {
             return compare(world);
         }
         sleep(POLL_INTERVAL_MS).await;
     }
     let detail =
-        format!("expected all nodes to reach entry {last}, they reached {:?}", applied_indexes(world));
+        format!("expected all nodes to reach entry {final_index}, they reached {:?}", applied_indexes(world));
     Err(Violation::new("all nodes converge", detail))
 }
 
-/// The last entry that each node has applied.
+/// The id of each member, and the index of the last entry that it has applied. The index is 0 if the node is down.
 fn applied_indexes(world: &World) -> Vec<(u64, u64)> {
     let applied = |machine: &Machine| machine.up.as_ref()?.replica.position().0.map(|last| last.index);
     world.with(|world| {
@@ -70,6 +77,7 @@ fn applied_indexes(world: &World) -> Vec<(u64, u64)> {
     })
 }
 
+/// Checks that all nodes have byte-identical state, and that this state matches what the clients did.
 fn compare(world: &World) -> Result<(), Violation> {
     let serialize = |state: &State| state.write(Vec::new(), Vec::new()).expect("a Vec cannot fail");
     let mut all = world.all_running().into_iter();

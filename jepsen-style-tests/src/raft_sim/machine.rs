@@ -1,5 +1,8 @@
 //! Simulated machines that start, crash and lose their disks. Each runs a node's real log writer, log store, state
 //! machine and snapshot store.
+//!
+//! A machine's `run` number identifies its current process, and every start and crash increments it. The tasks of a
+//! crashed process are not cancelled. They find out through `World::is_running` that their run is over.
 
 use std::io;
 use std::sync::Arc;
@@ -27,10 +30,12 @@ const IDLE_MS: u64 = 500;
 pub(super) fn provision(world: &World, node: u64) {
     world.with(|world| {
         let machine = Machine {
+            // The clock is off by up to 2 s, and a sync takes at most 1 to 8 ms.
             skew_ms: world.rng.pick(&[-2_000, -300, 0, 0, 0, 300, 2_000]),
             sync_ms: world.rng.between(1, 8),
             ..Machine::default()
         };
+        // Two of the deliberate bugs that the simulator must detect are in the disk.
         match world.planted {
             Some(RaftFault::AcknowledgeBeforeDurable) => {
                 crate::planted::acknowledge_before_durable(&machine.log);
@@ -44,13 +49,12 @@ pub(super) fn provision(world: &World, node: u64) {
 
 /// Starts a node from its disk. A failure is a violation, unless the machine crashed during startup.
 pub(super) async fn start(world: &World, node: u64) {
-    let Some(run) = world.with(|world| {
+    let next_run = world.with(|world| {
         let machine = world.machines.get_mut(&node)?;
         machine.run += 1;
         Some(machine.run)
-    }) else {
-        return;
-    };
+    });
+    let Some(run) = next_run else { return };
     let endpoint = NetworkEndpoint { world: world.clone(), node, run };
     match boot(endpoint).await {
         Ok(running) if world.is_running(node, run) => world.with(|world| {
@@ -59,33 +63,42 @@ pub(super) async fn start(world: &World, node: u64) {
                 machine.up = Some(running);
             }
         }),
+        // The run ended during startup, so its Raft instance is shut down in the background.
         Ok(running) => _ = SimRuntime::spawn(async move { running.raft.shutdown().await }),
         Err(error) if world.is_running(node, run) => {
             world.fail(Violation::new("a node can restart", format!("node {node}, run {run}: {error}")));
         }
+        // The run ended during startup, which explains the error.
         Err(_) => {}
     }
 }
 
+/// Opens the machine's log and snapshots, and starts Raft on them.
 async fn boot(endpoint: NetworkEndpoint) -> io::Result<RunningNode> {
     let NetworkEndpoint { world, node, run } = endpoint.clone();
     let (disk, snapshots) = world.with(|world| {
         let machine = world.machines.get(&node).ok_or(io::ErrorKind::NotFound)?;
         io::Result::Ok((machine.log.clone(), machine.snapshots.mount()))
     })?;
+
+    // A simulated task takes the place of the log's writer thread.
     let (log, writer) = writer::without_thread(disk.open())?;
     SimRuntime::spawn(run_writer(endpoint.clone(), log.clone(), writer));
     let store = LogStore::<SimTypes>::open(log).await?;
+
+    // The state machine's events are ignored, and it writes snapshots inline instead of on another thread.
     let setup = Setup { seed: node, listener: Arc::new(|_| {}), offload: Offload::Inline };
-    let (machine, damaged) = StateMachine::open(SnapshotStore::open(snapshots)?, setup)?;
+    let (state_machine, damaged) = StateMachine::open(SnapshotStore::open(snapshots)?, setup)?;
     if let Some(damaged) = damaged.first() {
         return Err(io::Error::other(format!("a published snapshot is incomplete: {}", damaged.error)));
     }
-    let replica = machine.replica();
-    let snapshots = machine.snapshots();
-    let observed = ObservedStateMachine { machine, world: world.clone(), node, run };
+    let replica = state_machine.replica();
+    let snapshots = state_machine.snapshots();
+    let observed = ObservedStateMachine { machine: state_machine, world: world.clone(), node, run };
+
     let config = Arc::new(config(&world)?);
     let raft = SimRaft::new(node, config, endpoint, store, observed).await.map_err(io::Error::other)?;
+    // Tollgate schedules heartbeats and elections itself. The default `Abstention` lets the node vote at once.
     SimRuntime::spawn(timing::run(raft.clone(), node, Abstention::default(), move || world.round_trip()));
     Ok(RunningNode { raft, replica, snapshots, run })
 }
@@ -107,15 +120,14 @@ fn config(world: &World) -> io::Result<Config> {
 async fn run_writer(endpoint: NetworkEndpoint, log: Log, mut writer: Writer) {
     let NetworkEndpoint { world, node, run } = endpoint;
     while world.is_running(node, run) {
-        if with_timeout(IDLE_MS, log.wait_for_jobs()).await.is_none() {
+        let is_idle = with_timeout(IDLE_MS, log.wait_for_jobs()).await.is_none();
+        if is_idle {
             writer.flush_idle();
             continue;
         }
         let sync_ms = world.with(|world| {
-            let machine = world.machines.get(&node);
-            let (max_ms, slowdown_ms) =
-                machine.map_or((1, 0), |machine| (machine.sync_ms, machine.slowdown_ms));
-            world.rng.between(0, max_ms) + slowdown_ms
+            let machine = world.machines.get(&node).expect("machines are never removed");
+            world.rng.between(0, machine.sync_ms) + machine.slowdown_ms
         });
         sleep(sync_ms).await;
         if world.is_running(node, run) {
@@ -131,7 +143,8 @@ pub(super) fn crash(world: &World, node: u64) {
         let running = machine.up.take()?;
         machine.run += 1;
         let unsynced = machine.log.unsynced();
-        machine.log.crash(world.rng.index(unsynced + 1));
+        let surviving = world.rng.index(unsynced + 1);
+        machine.log.crash(surviving);
         machine.snapshots.crash(&mut world.rng);
         world.stats.crashes += 1;
         Some(running)

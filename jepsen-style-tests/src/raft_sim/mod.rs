@@ -1,7 +1,7 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires quota state
-//! segments.
+//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires ledger
+//! segments. The *nemesis* injects the faults, and the *observer* checks every entry that a node applies.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -13,7 +13,7 @@
 //!
 //! Checked during a run: all nodes have the same entry and state at each index, acknowledged writes are in the log, no
 //! budget is exceeded, linearizable reads are never stale, and no node fails fatally. Checked after the faults end: all
-//! nodes have identical state, and the quota state has each batch exactly once.
+//! nodes have identical state, and the quota state has counted each of the spenders' usage reports exactly once.
 
 mod archiver;
 pub mod campaign;
@@ -106,9 +106,9 @@ pub struct RunStats {
 
 /// Runs a seed to completion or to the first violation. A panic counts as a violation.
 pub fn run(seed: u64, planted: Option<RaftFault>) -> Report {
-    crate::planted::plant(
-        (planted == Some(RaftFault::NoDeduplication)).then_some(PlantedFault::SequenceUnchecked),
-    );
+    // This bug is in the quota state's code, which has its own switch. The other bugs are in the simulated machines.
+    let skips_deduplication = planted == Some(RaftFault::NoDeduplication);
+    crate::planted::plant(skips_deduplication.then_some(PlantedFault::SequenceUnchecked));
     let world = World::new(seed, planted);
     let mut runtime = SimRuntime::with_seed(seed);
     let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(drive(&world))));
@@ -122,18 +122,26 @@ pub fn run(seed: u64, planted: Option<RaftFault>) -> Report {
     })
 }
 
+/// Bootstraps a cluster, runs the clients while faults are injected, and then heals and checks the cluster.
 async fn drive(world: &World) {
+    // One run in four has five voters.
     let voters = world.with_rng(|rng| rng.pick(&[3, 3, 3, 5]));
     if operator::bootstrap(world, voters).await.is_none() {
         return world.fail(Violation::new("bootstrap succeeds", "a bootstrap step failed".to_owned()));
     }
+
     let spenders = (1..=4).map(|number| SimRuntime::spawn(spender::run(world.clone(), number)));
+    // Two editors compete for the resource "one", and a third has a resource to itself.
     let editors = ["one", "one", "two"].map(|name| SimRuntime::spawn(editor::run(world.clone(), name)));
     let archiver = SimRuntime::spawn(archiver::run(world.clone()));
     let clients: Vec<_> = spenders.chain(editors).chain([archiver]).collect();
+
+    // If the nemesis destroys a disk, it returns the task in which the operator replaces that node.
     let replacement = nemesis::run(world, LENGTH_MS).await;
     health::heal(world).await;
-    if let Some(Err(error)) = futures_util::future::OptionFuture::from(replacement).await {
+    if let Some(replacement) = replacement
+        && let Err(error) = replacement.await
+    {
         world.fail(Violation::new("no operator panics", error.to_string()));
     }
     for client in clients {

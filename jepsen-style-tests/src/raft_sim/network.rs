@@ -24,6 +24,13 @@ use super::world::{RunningNode, World, sleep, with_timeout};
 
 type CallError = RPCError<SimTypes>;
 
+/// How much longer than a round trip `append_entries` waits for its response.
+const RETRANSMIT_MARGIN: Duration = Duration::from_millis(75);
+/// Snapshots are transferred at 10 MB/s.
+const SNAPSHOT_BYTES_PER_MS: u64 = 10_000;
+/// The longest time that the transfer and installation of a snapshot may take.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The network endpoint of one run of a node.
 #[derive(Clone)]
 pub(super) struct NetworkEndpoint {
@@ -47,7 +54,8 @@ impl RaftNetworkFactory<SimTypes> for NetworkEndpoint {
 }
 
 impl Link {
-    /// Performs an RPC on the other node, with a timeout.
+    /// Performs an RPC: transmits the request, runs `handler` on the target node, and transmits the response. A lost
+    /// message makes the call wait until `timeout`.
     async fn call<T: Send, E: Error, F>(
         &self,
         timeout: Duration,
@@ -98,9 +106,10 @@ impl RaftNetworkV2<SimTypes> for Link {
         rpc: AppendEntriesRequest<SimTypes>,
         option: RPCOption,
     ) -> Result<AppendResult<SimTypes>, CallError> {
-        // TCP would have retransmitted a lost message by this time.
-        let timeout = option.soft_ttl().min(self.endpoint.world.round_trip() + Duration::from_millis(75));
-        self.call(timeout, |to| async move { to.raft.append_entries(rpc).await }).await
+        // `soft_ttl` is the timeout that openraft suggests. On a real network, TCP would retransmit a lost message much
+        // sooner. The simulated network does not, so the call fails early and Raft sends the entries again.
+        let timeout = option.soft_ttl().min(self.endpoint.world.round_trip() + RETRANSMIT_MARGIN);
+        self.call(timeout, |target| async move { target.raft.append_entries(rpc).await }).await
     }
 
     async fn vote(
@@ -108,7 +117,7 @@ impl RaftNetworkV2<SimTypes> for Link {
         rpc: VoteRequest<SimTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<SimTypes>, CallError> {
-        self.call(option.soft_ttl(), |to| async move { to.raft.vote(rpc).await }).await
+        self.call(option.soft_ttl(), |target| async move { target.raft.vote(rpc).await }).await
     }
 
     async fn pre_vote(
@@ -116,7 +125,7 @@ impl RaftNetworkV2<SimTypes> for Link {
         rpc: VoteRequest<SimTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<SimTypes>, CallError> {
-        self.call(option.soft_ttl(), |to| async move { to.raft.pre_vote(rpc).await }).await
+        self.call(option.soft_ttl(), |target| async move { target.raft.pre_vote(rpc).await }).await
     }
 
     async fn full_snapshot(
@@ -129,17 +138,18 @@ impl RaftNetworkV2<SimTypes> for Link {
         let Snapshot { meta, snapshot: mut file } = snapshot;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).map_err(|error| network_error(&error))?;
-        let handler = |to: RunningNode| async move {
-            sleep(bytes.len() as u64 / 10_000).await; // Transfer time at 10 MB/s.
-            let received = to.snapshots.begin().and_then(|mut part| {
-                part.write_all(&bytes)?;
-                part.finish()
+        let handler = |target: RunningNode| async move {
+            sleep(bytes.len() as u64 / SNAPSHOT_BYTES_PER_MS).await;
+            // The target writes the bytes to a new file in its snapshot store, and then installs that file.
+            let received = target.snapshots.begin().and_then(|mut partial_file| {
+                partial_file.write_all(&bytes)?;
+                partial_file.finish()
             });
             let snapshot = received.map_err(|error| network_error(&error))?;
-            let installed = to.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+            let installed = target.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
             installed.map_err(|error| network_error(&error))
         };
-        Ok(self.call(option.soft_ttl().min(Duration::from_secs(10)), handler).await?)
+        Ok(self.call(option.soft_ttl().min(SNAPSHOT_TIMEOUT), handler).await?)
     }
 
     async fn transfer_leader(
@@ -147,6 +157,7 @@ impl RaftNetworkV2<SimTypes> for Link {
         rpc: TransferLeaderRequest<SimTypes>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<SimTypes>, CallError> {
-        self.call(option.soft_ttl(), |to| async move { to.raft.handle_transfer_leader(rpc).await }).await
+        self.call(option.soft_ttl(), |target| async move { target.raft.handle_transfer_leader(rpc).await })
+            .await
     }
 }

@@ -41,6 +41,7 @@ impl Observer {
         crc32fast::hash(&postcard::to_allocvec(&self.entries).expect("a Vec cannot fail"))
     }
 
+    /// Records the checksum of the first entry that any node applies at `index`, and compares later ones with it.
     fn check_entry(&mut self, index: u64, checksum: u32) -> Result<(), Violation> {
         let expected = *self.entries.entry(index).or_insert(checksum);
         if expected == checksum {
@@ -49,6 +50,7 @@ impl Observer {
         Err(Violation::new("one entry per index", format!("index {index} has two different entries")))
     }
 
+    /// Like `check_entry`, for the state after the entry at `index`.
     fn check_state(&mut self, index: u64, checksum: u32) -> Result<(), Violation> {
         let expected = *self.states.entry(index).or_insert(checksum);
         if expected == checksum {
@@ -65,7 +67,8 @@ impl Observer {
     ) -> Result<(), Violation> {
         self.acknowledged += 1;
         self.last_acknowledged = self.last_acknowledged.max(at.index);
-        if self.entries.get(&at.index) == Some(&entry_checksum(at, &EntryPayload::Normal(proposal.clone()))) {
+        let expected = entry_checksum(at, &EntryPayload::Normal(proposal.clone()));
+        if self.entries.get(&at.index) == Some(&expected) {
             return Ok(());
         }
         let detail =
@@ -87,6 +90,7 @@ pub(super) struct ObservedStateMachine {
     pub(super) machine: StateMachine,
     pub(super) world: World,
     pub(super) node: u64,
+    /// Identifies the process on the node's machine. A crash ends the run, but does not cancel its tasks.
     pub(super) run: u64,
 }
 
@@ -99,9 +103,11 @@ impl ObservedStateMachine {
         Err(io::Error::new(io::ErrorKind::BrokenPipe, "this machine has crashed"))
     }
 
+    /// Checks this node's state against that of the other nodes after the same entry.
     fn compare_state(&self) {
         let replica = self.machine.replica();
-        let index = replica.position().0.map_or(0, |last| last.index);
+        let (last_applied, _membership) = replica.position();
+        let index = last_applied.map_or(0, |last| last.index);
         let checksum = replica.with_state(state_checksum);
         self.world.check(self.world.with(|world| world.observer.check_state(index, checksum)));
     }
@@ -124,8 +130,9 @@ impl RaftStateMachine<SimTypes> for ObservedStateMachine {
             let at = entry.log_id;
             let checksum = entry_checksum(entry.log_id, &entry.payload);
             self.world.check(self.world.with(|world| world.observer.check_entry(at.index, checksum)));
-            let one = stream::iter([Ok((entry, responder))]);
-            RaftStateMachine::<SimTypes>::apply(&mut self.machine, one).await?;
+            // Entries are applied one at a time, so that the state can be compared between any two.
+            let single_entry = stream::iter([Ok((entry, responder))]);
+            RaftStateMachine::<SimTypes>::apply(&mut self.machine, single_entry).await?;
             if at.index.is_multiple_of(COMPARE_INTERVAL) {
                 self.compare_state();
             }

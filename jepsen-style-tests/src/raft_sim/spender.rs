@@ -1,5 +1,8 @@
 //! A client with a minimal wallet. It opens a session and sends one batch at a time. If a batch gets no response, the
 //! client resends it unchanged. Occasionally it also resends a batch that did get a response.
+//!
+//! A *batch* is a numbered message to the quota state. It has one *item* per budget, which requests or updates a lease,
+//! and a *row* with the usage since the last batch. The async methods return `None` once the run has found a violation.
 
 use std::collections::BTreeMap;
 
@@ -27,18 +30,23 @@ pub(super) struct Spender {
     world: World,
     name: String,
     session: SessionId,
+    /// The sequence number of the last batch.
     sequence: u64,
     leases: BTreeMap<BudgetId, LocalLease>,
     /// Usage since the last batch.
     row: Row,
+    /// Cluster time, as of the last response. The client has no clock of its own.
     now: Timestamp,
 }
 
 /// The client's lease for one budget.
 #[derive(Clone, Copy)]
 struct LocalLease {
-    lease: LeaseState,
+    /// The lease as the quota state last described it.
+    state: LeaseState,
+    /// The total that was spent from the lease.
     settled: u64,
+    /// The total that was given back unspent.
     returned: u64,
 }
 
@@ -59,6 +67,8 @@ pub(super) async fn run(world: World, number: u8) {
 }
 
 impl Spender {
+    /// Registers the client as a node of the cluster, and opens its session. `number` makes its name and its
+    /// registration unique.
     async fn register(world: World, number: u8) -> Option<Self> {
         let name = format!("client {number}");
         let member = Member { name: name.clone(), address: name.clone(), ..Member::default() };
@@ -80,37 +90,43 @@ impl Spender {
     /// Simulates up to one request for each lease.
     fn spend(&mut self) {
         for (budget, local) in &mut self.leases {
-            let remaining = local.lease.granted - local.settled - local.returned;
+            let remaining = local.state.granted - local.settled - local.returned;
             let tokens = self.world.with_rng(|rng| rng.between(0, MAX_TOKENS.min(remaining)));
-            if tokens == 0 || !local.lease.window.contains(self.now) {
+            if tokens == 0 || !local.state.window.contains(self.now) {
                 continue;
             }
             local.settled += tokens;
             self.row.requests += 1;
             self.row.usage.total += tokens;
-            let bucket = (*budget, local.lease.window.start);
-            self.world.check(self.world.with(|world| {
+            let bucket = (*budget, local.state.window.start);
+            let within_limit = self.world.with(|world| {
                 world.stats.requests += 1;
                 world.truth.spend(bucket, tokens)
-            }));
+            });
+            self.world.check(within_limit);
         }
     }
 
-    /// Builds the next batch.
+    /// Builds the next batch. `keep` is `Keep::Close` for the last one, which closes all leases.
     fn batch(&mut self, keep: Keep) -> Batch {
         let budgets: Vec<BudgetId> = self.world.with(|world| world.truth.limits.keys().copied().collect());
-        let items = budgets.into_iter().filter_map(|budget| {
+        let mut items = Vec::new();
+        for budget in budgets {
+            // Ask for up to three requests' worth of tokens.
             let want = self.world.with_rng(|rng| rng.between(0, 3 * MAX_TOKENS));
-            let Some(local) = self.leases.get_mut(&budget) else {
+            if let Some(local) = self.leases.get_mut(&budget) {
+                // A lease whose window has ended is closed, and the next batch requests a new one.
+                let keep = if local.state.window.contains(self.now) { keep } else { Keep::Close };
+                items.push(local.next_item(want, keep));
+            } else if keep == Keep::Open {
                 let target = Target::Current(BucketName { budget, key: Key::default() });
-                return (keep == Keep::Open).then(|| item(target, want));
-            };
-            let keep = if local.lease.window.contains(self.now) { keep } else { Keep::Close };
-            Some(local.next_item(want, keep))
-        });
-        let items = items.collect();
+                items.push(item(target, want));
+            }
+        }
+
         let row = std::mem::take(&mut self.row);
         self.world.with(|world| world.truth.report(&self.name, &row));
+        // No machine has the id 0, so this clock has no skew.
         let hour = self.world.clock(0).hour();
         let [consumer, model, backend] = [self.name.as_str(), "model", "backend"].map(str::to_owned);
         self.sequence += 1;
@@ -136,6 +152,7 @@ impl Spender {
         Some(())
     }
 
+    /// Proposes a batch and returns its response. Anything other than "applied" for this very batch is a violation.
     async fn submit(&self, batch: &Batch) -> Option<BatchResponse> {
         let commands = || vec![Command::Batches(vec![batch.clone()])];
         let (_, applied) = propose(&self.world, |at| Proposal::Quota { at, commands: commands() }).await?;
@@ -156,18 +173,21 @@ impl Spender {
         }
     }
 
+    /// Updates the client's lease from the response to one item.
     fn apply_response(&mut self, item: &Item, response: &ItemResponse) {
         let budget = match &item.target {
             Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. } => name.budget,
             Target::Lease(id) | Target::Share { lease: id, .. } => {
-                let known = self.leases.iter().find(|(_, local)| local.lease.lease == *id);
+                let known = self.leases.iter().find(|(_, local)| local.state.lease == *id);
                 *known.expect("batches name only known leases").0
             }
         };
         match response {
             ItemResponse::Lease(lease) => {
-                let new = LocalLease { lease: *lease, settled: 0, returned: 0 };
-                self.leases.entry(budget).or_insert(new).lease = *lease;
+                // A known lease keeps its totals, and only its state is updated.
+                let new = LocalLease { state: *lease, settled: 0, returned: 0 };
+                let local = self.leases.entry(budget).or_insert(new);
+                local.state = *lease;
             }
             ItemResponse::Closed => _ = self.leases.remove(&budget),
             ItemResponse::Rejected(reason) => {
@@ -181,18 +201,19 @@ impl LocalLease {
     /// Builds the lease's batch item. The item gives back half of the unspent amount if the quota state has recalled
     /// the lease, and all of it when the lease closes.
     fn next_item(&mut self, want: u64, keep: Keep) -> Item {
-        let remaining = self.lease.granted - self.settled - self.returned;
+        let remaining = self.state.granted - self.settled - self.returned;
         match keep {
             Keep::Close => self.returned += remaining,
-            Keep::Open if self.lease.recalled => self.returned += remaining / 2,
+            Keep::Open if self.state.recalled => self.returned += remaining / 2,
             Keep::Open => {}
         }
         let settled = self.settled;
         let returned = self.returned;
-        Item { settled, returned, keep, ..item(Target::Lease(self.lease.lease), want) }
+        Item { settled, returned, keep, ..item(Target::Lease(self.state.lease), want) }
     }
 }
 
+/// An item that asks for `want` more tokens, and accepts any grant of at least one token.
 fn item(target: Target, want: u64) -> Item {
     Item { want, need: want.min(1), ..empty_item(target) }
 }
@@ -201,6 +222,7 @@ fn quota_outcome(applied: &Applied) -> Option<&Outcome> {
     if let Applied::Quota(outcomes) = applied { outcomes.first() } else { None }
 }
 
+/// Records a violation for a result of the wrong kind, and returns `None`.
 fn unexpected<T>(world: &World, applied: &Applied) -> Option<T> {
     world.fail(Violation::new("the result matches the proposal", format!("{applied:?}")));
     None

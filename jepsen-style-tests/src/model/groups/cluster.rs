@@ -1,4 +1,11 @@
-//! The modelled cluster: a global and a regional quota state, two nodes, and the actual spend by true time.
+//! The cluster that the model check explores: a global quota state, the quota state of one regional group, and two
+//! nodes. The *member* leases from the group, and the *direct* node leases from the global quota state.
+//!
+//! The group sends numbered *reports* of its spend to the global quota state. That sends back *notices*, which carry
+//! budgets, advances and confirmations of reports. The cluster also records what the nodes really spent, by *true
+//! time*, which is the time on a correct clock.
+//!
+//! A budget that is removed from the configuration is first *retired*: it matches no request, but keeps its spend.
 
 use std::sync::Arc;
 
@@ -15,10 +22,11 @@ use tollgate_ratelimit::{Command, Outcome, QuotaState};
 use super::scopes::{Event, LIMIT};
 use crate::fixtures::{empty_item, strict_budget};
 
+/// The name of the only budget, which has a daily limit.
 const BUDGET: &str = "b";
 /// The regions of the member and of the direct node.
 const REGIONS: [&str; 2] = ["eu", "us"];
-/// The group is the global quota state's first session.
+/// The group's ID. A group has a session with the global quota state, like a node, and this one is opened first.
 const GROUP: SessionId = SessionId(1);
 /// The group's clock advances by this much with each batch of notices, so that its next report is due.
 const RELAY_MS: u64 = 1_000;
@@ -54,6 +62,7 @@ pub enum ReleasedBug {
     EarlyDeletion,
 }
 
+/// One of the two quota states.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
 enum Level {
     #[default]
@@ -67,31 +76,38 @@ struct Node {
     /// The quota state that it leases from.
     level: Level,
     session: SessionId,
+    /// The sequence number of its last batch.
     sequence: u64,
-    /// The lease of its last request, until it is settled. If that request was denied, the quota state sees it as
-    /// waiting.
+    /// The lease that its last request opened, until the node settles it. A denied request also opens a lease, with
+    /// nothing granted, and the quota state then treats the node as waiting for budget.
     lease: Option<LeaseState>,
+    /// Its total spend on all days.
     spent: Amount,
 }
 
+/// The state of the cluster. The search clones it at every step, so clones share a quota state until it changes.
 #[derive(Clone, Serialize)]
 pub(super) struct Cluster {
     #[serde(serialize_with = "as_snapshot")]
     global: Arc<QuotaState>,
     #[serde(serialize_with = "as_snapshot")]
     regional: Arc<QuotaState>,
+    /// Indexed by `Role`.
     nodes: [Node; 2],
     /// The true time, which is also the global leader's.
     now: Timestamp,
-    /// How far the clock of the group's leader is ahead.
+    /// How far the clock of the group's leader is ahead of true time. It is the sum of whole days from
+    /// `Event::ClockAhead` and of `RELAY_MS` for each delivery of notices.
     ahead_ms: u64,
+    /// The budget's configured limit.
     limit: Amount,
+    /// The reserve of the group's region.
     reserve: Amount,
     /// The actual spend of the current day.
     spent_today: Amount,
     /// The most that may be spent in a day. A lowered limit applies only once the cluster has healed.
-    ceiling: Amount,
-    /// The group was given up on purpose.
+    allowed_spend: Amount,
+    /// Whether the global quota state has abandoned the group, through `Event::GiveUp`.
     pub(super) is_lost: bool,
 }
 
@@ -113,15 +129,17 @@ impl Cluster {
             limit: LIMIT,
             reserve: 0,
             spent_today: 0,
-            ceiling: LIMIT,
+            allowed_spend: LIMIT,
             is_lost: false,
         };
+        // Until the first `Configure`, a quota state follows the rules of data format 3, which have this bug.
         if bug != Some(ReleasedBug::UnboundedGroupTime) {
             cluster.apply(Level::Global, RegionCommand::Configure(Rules::default()));
         }
         cluster.reconcile(vec![daily_budget(LIMIT)]);
         let region = REGIONS[0].to_owned();
         cluster.apply(Level::Global, RegionCommand::CreateGroup { region, first_voter: NodeId(0) });
+        // The first notices that a quota state gets, even empty ones, make it a regional one.
         cluster.apply(Level::Regional, RegionCommand::ApplyNotices(Notices::none(0)));
         for message in [Message::Report, Message::Notices, Message::Report] {
             cluster.relay(message);
@@ -134,14 +152,15 @@ impl Cluster {
 
     /// Settles a node's previous lease and requests `need`. Returns whether that was granted, and so spent.
     pub(super) fn request(&mut self, role: Role, need: Amount) -> bool {
-        // A node's configuration is as old as that of its quota state.
+        // A node knows the budgets that its own quota state knows. If that has none, the node only settles.
         let quota_state = self.quota_state(self.nodes[role as usize].level);
         let budget = quota_state.budgets().find(|(_, budget)| !budget.is_retired()).map(|(id, _)| id);
-        let bucket = budget.map(|budget| BucketName { budget, key: Key::default() });
-        self.send(
-            role,
-            bucket.map(|bucket| Item { want: need, need, ..empty_item(Target::Current(bucket)) }),
-        );
+        let lease_request = budget.map(|budget| {
+            let bucket = BucketName { budget, key: Key::default() };
+            Item { want: need, need, ..empty_item(Target::Current(bucket)) }
+        });
+        self.send(role, lease_request);
+
         let node = &mut self.nodes[role as usize];
         let granted = node.lease.map_or(0, |lease| lease.granted);
         node.spent += granted;
@@ -156,11 +175,19 @@ impl Cluster {
 
     /// The message of this kind that its receiver has not applied yet, if any.
     pub(super) fn pending(&self, message: Message) -> Option<RegionCommand> {
-        let group = self.global.groups().get(&GROUP).filter(|group| group.phase != Phase::Lost)?;
+        let group = self.global.groups().get(&GROUP)?;
+        if group.phase == Phase::Lost {
+            return None;
+        }
+        // `group` is the global quota state's record of the group, and `group_state` is the group's own.
         let group_state = self.regional.group_state()?;
         match message {
             Message::Report => {
-                let report = group_state.report.as_ref().filter(|report| report.sequence > group.reports)?;
+                let report = group_state.report.as_ref()?;
+                let is_applied = report.sequence <= group.reports;
+                if is_applied {
+                    return None;
+                }
                 Some(RegionCommand::Report { group: GROUP, voters: Vec::new(), report: report.clone() })
             }
             Message::Notices => {
@@ -177,6 +204,7 @@ impl Cluster {
         }
     }
 
+    /// Delivers a message to its receiver. The message may be a late copy of an earlier one.
     pub(super) fn deliver(&mut self, message: Message, command: RegionCommand) {
         let receiver = match message {
             Message::Report => Level::Global,
@@ -188,6 +216,7 @@ impl Cluster {
         self.apply(receiver, command);
     }
 
+    /// Makes an event happen. With `ReleasedBug::EarlyDeletion`, a retired budget is deleted too early.
     pub(super) fn apply_event(&mut self, event: Event, bug: Option<ReleasedBug>) {
         match event {
             Event::Wait(ms) => self.wait(ms),
@@ -197,7 +226,7 @@ impl Cluster {
             }
             Event::Apply(limit) => {
                 self.limit = limit;
-                self.ceiling = self.ceiling.max(limit);
+                self.allowed_spend = self.allowed_spend.max(limit);
                 self.reconcile(vec![daily_budget(limit)]);
             }
             Event::Remove if bug == Some(ReleasedBug::EarlyDeletion) && self.is_retired_without_buckets() => {
@@ -220,10 +249,11 @@ impl Cluster {
         }
     }
 
-    /// Corrects the group's clock, settles all leases and delivers all messages. As on real nodes, a group whose time
-    /// is far ahead is closed.
+    /// Brings the cluster to rest: corrects the group's clock, settles all leases and delivers all messages.
     pub(super) fn heal(&mut self) {
         self.align_clocks();
+        // A quota state's time never runs backwards, so correcting the clock does not repair a group whose time is far
+        // ahead. Real nodes close such a group.
         if self.regional.is_ahead_of(self.now) {
             self.apply(Level::Global, RegionCommand::Close { group: GROUP });
         }
@@ -236,11 +266,13 @@ impl Cluster {
         for _ in 0..HEAL_ROUNDS {
             self.round_trip();
         }
-        self.ceiling = self.limit.max(self.spent_today);
+        // A lowered limit is in force from now on, but cannot undo what was already spent.
+        self.allowed_spend = self.limit.max(self.spent_today);
     }
 
-    /// The unspent amount that a node is entitled to. The whole reserve is withheld from the direct node, because
-    /// spend before the reserve was created does not count against it.
+    /// The node's *room*: the unspent amount that it must be able to get. The direct node's room excludes the whole
+    /// reserve, even if the member has spent something, because spend from before the reserve existed does not use it
+    /// up.
     pub(super) fn room(&self, role: Role) -> Amount {
         let withheld = if role == Role::Direct { self.reserve } else { 0 };
         self.limit.saturating_sub(self.spent_today + withheld)
@@ -262,9 +294,14 @@ impl Cluster {
     pub(super) fn cannot_overspend(&self) -> bool {
         let mut greedy = self.clone();
         for role in Role::ALL {
-            while greedy.spent_today <= greedy.ceiling && greedy.request(role, 1) {}
+            while greedy.spent_today <= greedy.allowed_spend {
+                let is_granted = greedy.request(role, 1);
+                if !is_granted {
+                    break;
+                }
+            }
         }
-        greedy.spent_today <= greedy.ceiling
+        greedy.spent_today <= greedy.allowed_spend
     }
 
     pub(super) fn invariants_hold(&self) -> bool {
@@ -273,6 +310,7 @@ impl Cluster {
 
     /// Whether the global quota state has exactly the actual spend, over all windows and deleted budgets.
     pub(super) fn has_all_spend(&self) -> bool {
+        // Budget IDs count up from 1. A budget that is deleted and applied again has a new ID.
         let budgets = (1..=u32::MAX).map(BudgetId).take_while(|id| self.global.budget_by_id(*id).is_some());
         let recorded: Amount = budgets.map(|id| self.global.total_spent(id)).sum();
         recorded == self.nodes.iter().map(|node| node.spent).sum::<Amount>()
@@ -286,18 +324,21 @@ impl Cluster {
         self.spent_today >= self.limit
     }
 
+    /// Delivers the pending notices, and then the group's report.
     fn round_trip(&mut self) {
         self.align_clocks();
         self.relay(Message::Notices);
         self.relay(Message::Report);
     }
 
-    /// Sets the group's clock to true time, which first catches up with the seconds that the relays took.
+    /// Makes the group's clock equal to true time. The whole days by which it is ahead are a clock error, and are
+    /// dropped. The remainder is the time that deliveries of notices took, so true time advances by that much.
     fn align_clocks(&mut self) {
         let relayed_ms = std::mem::take(&mut self.ahead_ms) % DAY_MS;
         self.wait(relayed_ms);
     }
 
+    /// Advances true time, and tells both quota states.
     fn wait(&mut self, ms: u64) {
         let later = self.now.plus(ms);
         if later.day() > self.now.day() {
@@ -308,6 +349,7 @@ impl Cluster {
         self.apply(Level::Regional, Command::Tick);
     }
 
+    /// Applies a configuration with the `desired` budgets, as the global leader would.
     fn reconcile(&mut self, desired: Vec<Budget>) {
         for command in self.global.reconcile(desired, self.now) {
             self.apply(Level::Global, command);
@@ -324,6 +366,7 @@ impl Cluster {
         self.global.groups().get(&GROUP).is_some_and(|group| group.phase == Phase::Open)
     }
 
+    /// Makes the member leave its group and lease from the global quota state, unless it already does.
     fn move_member(&mut self) {
         let Node { level, session, .. } = self.nodes[Role::Member as usize];
         if level == Level::Regional {
@@ -359,6 +402,7 @@ impl Cluster {
         let batch = Batch { session, sequence, items, rows: Vec::new() };
         let outcome = self.apply(level, Command::Batches(vec![batch]));
         let Outcome::Answers(responses) = outcome else { panic!("no response: {outcome:?}") };
+        // The response has one item for the lease that was closed, if any, and then one for the request, if any.
         self.nodes[role as usize].lease = match responses[0].items[..] {
             [ItemResponse::Closed] => None,
             [ItemResponse::Lease(lease)] | [ItemResponse::Closed, ItemResponse::Lease(lease)] => Some(lease),
@@ -373,6 +417,7 @@ impl Cluster {
         }
     }
 
+    /// Applies a command to a quota state, at the time that the clock of its leader shows.
     fn apply(&mut self, level: Level, command: impl Into<Command>) -> Outcome {
         let (quota_state, stamp) = match level {
             Level::Global => (&mut self.global, self.now),
@@ -383,11 +428,13 @@ impl Cluster {
 }
 
 fn daily_budget(limit: Amount) -> Budget {
+    // The calendar has four days, which is more than any search reaches.
     let boundaries = (0..=4).map(|day| Timestamp(day * DAY_MS)).collect();
     let calendar = Fixed { every: Period::Day, zone: "UTC".to_owned(), boundaries };
     strict_budget(BUDGET, limit, Window::Fixed(calendar))
 }
 
+/// Serializes a quota state as its snapshot. The search compares states by their serialized bytes.
 fn as_snapshot<S: serde::Serializer>(quota_state: &QuotaState, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(&crate::fixtures::snapshot(quota_state))
 }

@@ -5,11 +5,16 @@
 //!                                        ◀── notices ──
 //! ```
 //!
-//! A batch and its response are one step, because the parent module's model covers that protocol. Reports and notices
-//! are delivered at any time or never, and a delayed copy can arrive late or as a duplicate.
+//! The *member* is a node that leases from a regional group, and the *direct node* leases from the global quota state.
+//! The group sends *reports* of its spend, and gets *notices* with budgets and advances. A *scope* lists the requests
+//! and events of one search, which tries them in every possible order.
 //!
-//! Once all steps of a scope have happened, the cluster may heal, and either node then requests all the room that is
-//! left. This states liveness as a safety property: the request is granted within a fixed number of round trips.
+//! A node's batch of lease requests and its response are one step, because the parent module's model covers that
+//! protocol. Reports and notices are delivered at any time or never, and a copy can arrive late or as a duplicate.
+//!
+//! The model also checks that no budget gets stuck. After the scope's last request and event, the cluster may *heal*:
+//! all faults end and all messages are delivered. One of the nodes then requests its *room*, which is all the unspent
+//! budget that it is entitled to. That request must be granted within a fixed number of round trips.
 
 mod cluster;
 pub mod scopes;
@@ -47,16 +52,19 @@ pub struct GroupWorld {
 /// How many steps of each kind have happened.
 #[derive(Clone, Copy, Default, Serialize)]
 struct StepCounts {
-    /// By role.
+    /// The requests of each node, indexed by `Role`.
     requests: [usize; 2],
     events: usize,
     messages: usize,
     delays: usize,
 }
 
+/// How far a path of the search has come. It goes from `Running` to `Healed`, and then to `Granted` or `Refused`.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 enum Stage {
+    /// The scope's requests, events and messages are happening.
     Running,
+    /// The cluster is at rest, and a node may now request its room.
     Healed,
     /// The request for all the room was granted.
     Granted,
@@ -111,6 +119,7 @@ impl Model for GroupModel {
 
     fn next_state(&self, last: &GroupState, action: GroupAction) -> Option<GroupState> {
         let mut world = GroupWorld::clone(&last.world);
+        // A panic may leave the copy half changed, so record it on a fresh copy. A property then reports it.
         if catch_unwind(AssertUnwindSafe(|| self.step(&mut world, action))).is_err() {
             world = GroupWorld { stage: Stage::Panicked, ..GroupWorld::clone(&last.world) };
         }
@@ -129,12 +138,14 @@ impl Model for GroupModel {
             Property::always("at rest, a request that has room is granted", |_, state: &GroupState| {
                 state.world.stage != Stage::Refused
             }),
+            // A `sometimes` property must hold in at least one state. It shows that the scope is not trivial.
             Property::sometimes("both nodes spend before the cluster heals", |_, state: &GroupState| {
                 let GroupWorld { cluster, stage, .. } = &*state.world;
                 *stage == Stage::Running && Role::ALL.into_iter().all(|role| cluster.has_spent(role))
             }),
             Property::sometimes("a full limit is spent in the end", |_, state: &GroupState| {
                 let GroupWorld { cluster, stage, .. } = &*state.world;
+                // A cluster whose group was given up never heals, so it cannot reach `Granted`.
                 cluster.is_exhausted() && (*stage == Stage::Granted || cluster.is_lost)
             }),
         ]
@@ -142,20 +153,32 @@ impl Model for GroupModel {
 }
 
 impl GroupModel {
+    /// Adds the actions that are possible before the cluster heals.
     fn running_actions(&self, world: &GroupWorld, actions: &mut Vec<GroupAction>) {
         let scope = &self.scope;
         let counts = &world.counts;
-        let requests = Role::ALL.into_iter().zip([scope.member, scope.direct]).filter_map(|(role, all)| {
-            all.get(counts.requests[role as usize]).map(|need| GroupAction::Request(role, *need))
-        });
-        let event = scope.events.get(counts.events).copied().map(GroupAction::Event);
-        let delayed = world.delayed.is_some().then_some(GroupAction::DeliverDelayed);
-        let remaining: Vec<GroupAction> = requests.chain(event).chain(delayed).collect();
-        // A lost group strands its advance and never reports its spend, so only the limit is promised.
+
+        // These steps must all happen before the cluster may heal.
+        let mut remaining = Vec::new();
+        for (role, requests) in [(Role::Member, scope.member), (Role::Direct, scope.direct)] {
+            if let Some(need) = requests.get(counts.requests[role as usize]) {
+                remaining.push(GroupAction::Request(role, *need));
+            }
+        }
+        if let Some(event) = scope.events.get(counts.events) {
+            remaining.push(GroupAction::Event(*event));
+        }
+        if world.delayed.is_some() {
+            remaining.push(GroupAction::DeliverDelayed);
+        }
+
+        // A group that was given up keeps its advance and never reports its spend. The properties of a healed cluster
+        // cannot hold then, so such a cluster does not heal.
         if remaining.is_empty() && !world.cluster.is_lost {
             actions.push(GroupAction::Heal);
         }
         actions.extend(remaining);
+
         for message in [Message::Report, Message::Notices] {
             if world.cluster.pending(message).is_none() {
                 continue;
@@ -174,7 +197,8 @@ impl GroupModel {
         match action {
             GroupAction::Request(role, need) => {
                 counts.requests[role as usize] += 1;
-                if cluster.request(role, need) && self.scope.settlement == Settlement::AtOnce {
+                let is_granted = cluster.request(role, need);
+                if is_granted && self.scope.settlement == Settlement::AtOnce {
                     cluster.settle(role);
                 }
             }
@@ -197,6 +221,7 @@ impl GroupModel {
             }
             GroupAction::Heal => {
                 cluster.heal();
+                // The counts no longer matter. Resetting them merges states that differ in nothing else.
                 *counts = StepCounts::default();
                 *stage = Stage::Healed;
             }

@@ -1,8 +1,11 @@
-//! The scopes of the model with a regional group. Each names the steps of both nodes and the events, and the search
-//! interleaves them with the group's messages in every possible order.
+//! The scopes of the model check with a regional group. A scope lists the requests of two nodes and some events. The
+//! search interleaves them, in every possible order, with the messages between the group and the global quota state.
+//! The group sends *reports* of its spend, and gets *notices* with budgets and advances.
 //!
-//! States rarely merge, because the quota states number their messages. One more message doubles the number of states,
-//! and one more request or event multiplies it by three to five. In every scope, both nodes must be able to spend.
+//! Scopes must be small. The quota states number their messages, so different orders rarely lead to the same state. One
+//! more message doubles the number of states, and one more request or event multiplies it by three to five.
+//!
+//! In every scope, both nodes must be able to spend, or the check fails.
 
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS, Timestamp};
 use tollgate_ratelimit::unit::Amount;
@@ -16,11 +19,11 @@ pub(super) const LIMIT: Amount = 8;
 /// The bounds of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupScope {
-    /// The true time at the start.
+    /// The time at the start, on a correct clock.
     pub start: Timestamp,
-    /// The requests of the node that leases from the group, in order.
+    /// The amounts that the node in the group's region requests from the group, in order.
     pub member: &'static [Amount],
-    /// The requests of the node that leases from the global quota state, in order.
+    /// The amounts that the other node requests from the global quota state, in order.
     pub direct: &'static [Amount],
     /// When the nodes report what they have spent.
     pub settlement: Settlement,
@@ -50,8 +53,8 @@ pub enum Event {
     ClockAhead,
     /// The leader reconciles a configuration that has the budget with this limit.
     Apply(Amount),
-    /// The leader reconciles a configuration without the budget. The first pass retires it, and a later one may delete
-    /// it.
+    /// The leader reconciles a configuration without the budget. The first `Remove` retires the budget, which then
+    /// matches no request but keeps its spend. A second one may delete it.
     Remove,
     /// The group's region gets this reserve.
     Reserve(Amount),
@@ -59,18 +62,23 @@ pub enum Event {
     Close,
     /// The member learns that its group is closing, and leases from the global quota state from then on.
     Move,
-    /// The group is abandoned, but keeps running.
+    /// The global quota state abandons the group as lost, but the group keeps running.
     GiveUp,
 }
 
 const NOON: Timestamp = Timestamp(12 * HOUR_MS);
-/// So close to midnight that no session is fenced by `TO_MIDNIGHT`.
+/// A start 25 s before midnight. A node that is silent for over 30 s may no longer spend, so the wait must be shorter.
 const EVE: Timestamp = Timestamp(DAY_MS - 25_000);
+/// Leads from `EVE` into the next day's window.
 const TO_MIDNIGHT: Event = Wait(26_000);
-/// So early that the grant permit ends before midnight.
+/// A start two hours before midnight. The group's *grant permit*, which is its right to use its advances, lasts 75
+/// minutes unless it is renewed. From this start, it does not cover the next day.
 const DUSK: Timestamp = Timestamp(DAY_MS - 2 * HOUR_MS);
+/// Leads from `DUSK` past the end of the grant permit, and into the next day.
 const PAST_GRANT_PERMIT: Event = Wait(3 * HOUR_MS);
 
+/// All scopes, by name. In the first, the member requests 1 and then 3, and the direct node 3 and then 4. Both settle
+/// at once, up to six messages are delivered, and none is delayed.
 #[rustfmt::skip]
 const TABLE: [(&str, GroupScope); 13] = [
     // name                  start  member   direct   settlement, messages, delays   events

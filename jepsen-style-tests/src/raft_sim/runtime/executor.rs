@@ -1,7 +1,8 @@
 //! A single-threaded executor. When no task is ready, the clock jumps to the next timer.
 //!
-//! Tasks run in rounds, and within a round in the order in which they were spawned. The order in which they were woken
-//! has no effect, because Tokio's watch channel randomizes it.
+//! Tasks run in rounds. A round polls the tasks that were woken before it began, in the order in which they were
+//! spawned. The executor ignores the order in which they were woken, because Tokio's watch channel wakes tasks in a
+//! random order, and a run must depend only on its seed.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,17 +27,20 @@ thread_local! {
 pub(super) struct State {
     /// Simulated time since the start of the run.
     pub(super) elapsed: Duration,
-    /// By the value of `elapsed` at which they fire, and by id.
+    /// The pending timers. A key is the value of `elapsed` at which the timer fires, and a unique id that breaks ties.
     pub(super) timers: BTreeMap<(Duration, u64), Waker>,
     pub(super) rng: SmallRng,
+    /// The unfinished tasks by id, except for the main future and the task that is being polled.
     tasks: BTreeMap<u64, (BoxFuture<'static, ()>, Waker)>,
     ready: Ready,
+    /// The last id that was given to a task or a timer.
     last_id: u64,
 }
 
 /// The ids of the tasks for the next round.
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
 
+/// Wakes a task by adding its id to the next round.
 struct TaskWaker {
     id: u64,
     ready: Ready,
@@ -47,6 +51,7 @@ struct Cleanup;
 
 /// Runs `future` and the tasks that it spawns, until `future` completes. Panics on a deadlock.
 pub(super) fn run<T>(seed: u64, future: impl Future<Output = T>) -> T {
+    // Each run starts with a new clock and random generator, and discards the state of the thread's previous run.
     drop(STATE.replace(State::new(seed)));
     let _cleanup = Cleanup;
     let mut future = pin!(future);
@@ -54,7 +59,9 @@ pub(super) fn run<T>(seed: u64, future: impl Future<Output = T>) -> T {
     loop {
         let round = with(|state| take(&mut *state.ready.lock().unwrap_or_else(PoisonError::into_inner)));
         if round.is_empty() {
-            with(State::advance).into_iter().for_each(Waker::wake);
+            // Nothing is ready, so time passes. The tasks whose timers fire make up the next round.
+            let due = with(State::advance);
+            due.into_iter().for_each(Waker::wake);
         }
         for id in round {
             if id != MAIN {
@@ -66,6 +73,7 @@ pub(super) fn run<T>(seed: u64, future: impl Future<Output = T>) -> T {
     }
 }
 
+/// Adds a task, which is first polled in the next round.
 pub(super) fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     with(|state| {
         let id = state.next_id();
@@ -74,13 +82,15 @@ pub(super) fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     });
 }
 
-/// `change` must not poll or drop a future, because those use the state too.
+/// Runs `change` on this thread's state. `change` must not poll or drop a future, because that would borrow the state a
+/// second time and panic.
 pub(super) fn with<T>(change: impl FnOnce(&mut State) -> T) -> T {
     STATE.with_borrow_mut(change)
 }
 
+/// Polls a task once. The task is taken out of the state meanwhile, so that it can use the state itself.
 fn poll_task(id: u64) {
-    // A waker can outlive its task.
+    // A waker can outlive its task, so the task may have finished already.
     let Some((mut future, waker)) = with(|state| state.tasks.remove(&id)) else { return };
     if future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
         with(|state| state.tasks.insert(id, (future, waker)));
@@ -112,10 +122,13 @@ impl State {
         waker
     }
 
-    /// Moves the clock to the next timer, and removes all timers of that moment.
+    /// Moves the clock to the next timer. Removes all timers of that moment, and returns their wakers.
     fn advance(&mut self) -> Vec<Waker> {
-        self.elapsed = self.timers.keys().next().expect("deadlock: no task is ready and no timer is set").0;
-        self.timers.extract_if(..=(self.elapsed, u64::MAX), |_, _| true).map(|(_, waker)| waker).collect()
+        let (deadline, _id) =
+            *self.timers.keys().next().expect("deadlock: no task is ready and no timer is set");
+        self.elapsed = deadline;
+        let due = self.timers.extract_if(..=(deadline, u64::MAX), |_, _| true);
+        due.map(|(_, waker)| waker).collect()
     }
 }
 
@@ -127,7 +140,7 @@ impl Wake for TaskWaker {
 
 impl Drop for Cleanup {
     fn drop(&mut self) {
-        // A destructor may spawn another task.
+        // A task's destructor may use the state, even to spawn another task. So each task is dropped outside `with`.
         while let Some(task) = with(|state| state.tasks.pop_first()) {
             drop(task);
         }

@@ -1,12 +1,13 @@
 //! An async runtime for openraft with simulated time and seeded randomness, so that a seed repeats a run exactly.
 //!
-//! openraft's own `openraft-rt-sim` has no release that compiles with openraft 0.10.2. Tokio's paused clock needs the
-//! feature `test-util`, which Cargo would unify into the `tollgate` binary, and its watch channel wakes tasks in random
-//! order.
+//! Two existing runtimes do not fit. openraft's own `openraft-rt-sim` has no release that compiles with openraft
+//! 0.10.2. Tokio's paused clock needs the feature `test-util`, which Cargo would then also enable in the `tollgate`
+//! binary. Besides, Tokio's watch channel wakes tasks in random order, so runs on its scheduler would not repeat.
 
 mod executor;
 mod time;
 
+use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -23,7 +24,7 @@ use tollgate_cluster::raft::types::Types;
 pub(super) use self::time::SimInstant;
 use self::time::{Elapsed, Sleep, Timeout};
 
-/// The channels are those of a real node. They need no Tokio runtime.
+/// The runtime of a real node. The simulation reuses its channels and mutex, which work without a Tokio runtime.
 type Production = AsyncRuntimeOf<Types>;
 
 /// Runs all tasks on the calling thread. Each `block_on` starts with a new clock and drops the tasks that remain.
@@ -39,6 +40,17 @@ pub struct SimJoinHandle<T>(oneshot::Receiver<Result<T, Panicked>>);
 #[derive(Debug, thiserror::Error)]
 #[error("a task panicked: {0}")]
 pub struct Panicked(String);
+
+impl Panicked {
+    /// Extracts the message of a panic, whose payload is a `String` or a `&str`. Any other payload gives no message.
+    fn from_payload(payload: &(dyn Any + Send)) -> Self {
+        if let Some(message) = payload.downcast_ref::<String>() {
+            return Self(message.clone());
+        }
+        let message = payload.downcast_ref::<&str>().copied().unwrap_or_default();
+        Self(message.to_owned())
+    }
+}
 
 impl SimRuntime {
     pub(super) const fn with_seed(seed: u64) -> Self {
@@ -69,22 +81,23 @@ impl AsyncRuntime for SimRuntime {
 
     fn spawn<T: Future<Output: Send + 'static> + Send + 'static>(future: T) -> SimJoinHandle<T::Output> {
         let (sender, receiver) = oneshot::channel();
-        executor::spawn(AssertUnwindSafe(future).catch_unwind().map(|result| {
-            let _detached = sender.send(result.map_err(|panic| {
-                let message = panic.downcast_ref::<String>().map(String::as_str);
-                Panicked(message.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default().to_owned())
-            }));
-        }));
+        let task = AssertUnwindSafe(future).catch_unwind().map(|result| {
+            let result = result.map_err(|payload| Panicked::from_payload(&*payload));
+            // Sending fails if the handle was dropped, in which case nobody wants the result.
+            let _detached = sender.send(result);
+        });
+        executor::spawn(task);
         SimJoinHandle(receiver)
     }
 
-    /// The default would start a thread, whose timing no seed controls.
+    /// Runs `work` as an ordinary task. The trait's default would start a thread, whose timing no seed controls.
     fn spawn_blocking<F: FnOnce() -> T + Send + 'static, T: Send + 'static>(
         work: F,
     ) -> impl Future<Output = std::io::Result<T>> + Send {
         Self::spawn(async { work() }).map(|result| result.map_err(std::io::Error::other))
     }
 
+    /// Tasks cannot be cancelled, so a panic is the only way for one to fail.
     fn is_panic(_: &Panicked) -> bool {
         true
     }

@@ -19,7 +19,7 @@ pub struct SimInstant(Duration);
 
 /// Completes at its deadline.
 pub struct Sleep {
-    /// The key of its timer in the executor.
+    /// The key of its timer in the executor: the deadline, as the time since the start of the run, and a unique id.
     timer: (Duration, u64),
 }
 
@@ -97,7 +97,8 @@ impl SubAssign<Duration> for SimInstant {
 
 impl Sleep {
     pub(super) fn until(deadline: SimInstant) -> Self {
-        Self { timer: (deadline.elapsed_since_start(), executor::with(executor::State::next_id)) }
+        let id = executor::with(executor::State::next_id);
+        Self { timer: (deadline.elapsed_since_start(), id) }
     }
 }
 
@@ -106,7 +107,8 @@ impl Future for Sleep {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         executor::with(|state| {
-            if state.elapsed >= self.timer.0 {
+            let (deadline, _id) = self.timer;
+            if state.elapsed >= deadline {
                 return Poll::Ready(());
             }
             state.timers.insert(self.timer, context.waker().clone());
@@ -115,6 +117,7 @@ impl Future for Sleep {
     }
 }
 
+/// Cancels the timer, so that the clock does not jump to a deadline that nothing waits for.
 impl Drop for Sleep {
     fn drop(&mut self) {
         executor::with(|state| state.timers.remove(&self.timer));
