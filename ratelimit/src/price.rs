@@ -3,6 +3,8 @@
 //!
 //! Each token is billed once. Cache reads and writes are part of the input, reasoning is part of the output, and audio
 //! and images may be part of either. The remaining tokens use the base price.
+//!
+//! Tokens times a price per million gives *millionths* of a nano-dollar, the unit of all intermediate sums.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +24,7 @@ pub type Factor = u64;
 
 const MILLION: u128 = 1_000_000;
 /// The factor 1.0.
-const ONE: u128 = 1_000_000_000;
+const FACTOR_ONE: u128 = 1_000_000_000;
 /// The highest valid price: a million dollars per million tokens, or per thousand searches. This keeps sums far from
 /// overflow.
 pub(crate) const MAX_PRICE: PerMillion = 1_000_000 * NANO_USD;
@@ -101,11 +103,11 @@ impl Prices {
         let tokens = self.rates_for(usage.input).millionths(usage, extra);
         let millionths = tokens.saturating_add(self.searches.millionths(extra.searches));
 
-        let whole = millionths / MILLION;
-        let part = millionths % MILLION;
+        let nano_usd = millionths / MILLION;
+        let remainder = millionths % MILLION;
         let half = MILLION / 2;
-        let rounds_up = part > half || (part == half && whole % 2 == 1);
-        self.with_request(whole + u128::from(rounds_up))
+        let rounds_up = remainder > half || (remainder == half && nano_usd % 2 == 1);
+        self.plus_request_fee(if rounds_up { nano_usd + 1 } else { nano_usd })
     }
 
     /// The amount to reserve before sending a request. It is at least the `cost` of any usage within `bounds`, for any
@@ -119,7 +121,7 @@ impl Prices {
             }
         }
         let millionths = tokens.saturating_add(self.searches.millionths(bounds.searches));
-        self.with_request(millionths.div_ceil(MILLION))
+        self.plus_request_fee(millionths.div_ceil(MILLION))
     }
 
     /// Multiplies all token prices by `factor`. Request and search prices do not change.
@@ -168,7 +170,7 @@ impl Prices {
     }
 
     /// Adds the fee per request, and caps the sum at `MAX_AMOUNT`.
-    fn with_request(&self, tokens_nano_usd: u128) -> Amount {
+    fn plus_request_fee(&self, tokens_nano_usd: u128) -> Amount {
         let cost = tokens_nano_usd.saturating_add(u128::from(self.request));
         Amount::try_from(cost).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
     }
@@ -178,7 +180,7 @@ impl Rates {
     fn times(&self, factor: Factor) -> Self {
         // Round up, so that too little is never reserved.
         let times = |price: PerMillion| {
-            let product = (u128::from(price) * u128::from(factor)).div_ceil(ONE);
+            let product = (u128::from(price) * u128::from(factor)).div_ceil(FACTOR_ONE);
             PerMillion::try_from(product).unwrap_or(MAX_PRICE).min(MAX_PRICE)
         };
         Self {
@@ -195,21 +197,23 @@ impl Rates {
     /// The cost in millionths of a nano-dollar. Each token is counted once, so validated prices cannot overflow.
     fn millionths(&self, usage: &Usage, extra: &ExtraUsage) -> u128 {
         // If a provider reports a part that exceeds its total, the part is capped at the total.
-        let cached = usage.cached_input.min(usage.input);
-        let created = usage.cache_creation_input.min(usage.input - cached);
-        let hour = extra.hour_cache_input.min(created);
+        let cache_reads = usage.cached_input.min(usage.input);
+        let cache_writes = usage.cache_creation_input.min(usage.input - cache_reads);
+        let hour_cache_writes = extra.hour_cache_input.min(cache_writes);
         let reasoning = usage.reasoning.min(usage.output);
         let mut text = UnpricedTokens {
-            input: usage.input - cached - created,
-            cached_input: cached,
+            input: usage.input - cache_reads - cache_writes,
+            cached_input: cache_reads,
             output: usage.output - reasoning,
         };
+        // This prices the audio and image tokens and subtracts them from `text`, which leaves the tokens at text
+        // prices.
         let media = self.modalities.millionths(&extra.modalities, &mut text);
         let parts = [
             (text.input, self.input),
             (text.cached_input, self.cached_input.unwrap_or(self.input)),
-            (created - hour, self.minutes_cache_input()),
-            (hour, self.hour_cache_input.unwrap_or(self.minutes_cache_input())),
+            (cache_writes - hour_cache_writes, self.minutes_cache_input()),
+            (hour_cache_writes, self.hour_cache_input.unwrap_or(self.minutes_cache_input())),
             (text.output, self.output),
             (reasoning, self.reasoning.unwrap_or(self.output)),
         ];
@@ -232,12 +236,14 @@ impl Rates {
         self.cache_creation_input.unwrap_or(self.input)
     }
 
+    /// The highest price that an input token can have.
     fn max_input_price(&self, has_media: bool) -> PerMillion {
         let others = [self.cached_input, self.cache_creation_input, self.hour_cache_input];
         let media = if has_media { self.modalities.max_input_price() } else { 0 };
         others.into_iter().flatten().fold(self.input.max(media), PerMillion::max)
     }
 
+    /// The highest price that an output token can have.
     fn max_output_price(&self) -> PerMillion {
         self.output.max(self.reasoning.unwrap_or(0)).max(self.modalities.max_output_price())
     }

@@ -3,7 +3,7 @@
 //! A meter is something that the provider limits per minute, such as tokens. A request is charged the time in which
 //! that limit refills what it uses: at 60,000 tokens per minute, 500 tokens cost 500 ms. Charges make the balance
 //! negative, which is a debt. A *draw* spends from the node's leases to repay it, and a *step* is the max size of one
-//! draw.
+//! draw. The leases come from a budget whose bucket holds at most one *burst*: the amount that may be sent at once.
 
 use super::{MINUTE_MS, Meter, UNITS_PER_MS, real, whole};
 use crate::time::NodeTime;
@@ -14,11 +14,15 @@ use crate::wallet::{RefusalReason, Refused};
 const MIN_STEP_MS: f64 = 100.0;
 /// The pause after a denial. The wallet caches denials, so a retry rarely reaches the leader.
 const RETRY_MS: u64 = 20;
-/// The largest draw that only empties the budget's bucket after a 429 (see `discard_burst`). Its denial shows that less
-/// than this is left.
+/// The largest draw while a burst is being discarded (see `discard_burst`). Discarding stops at the first denial, so up
+/// to this much may stay in the bucket.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
-/// How often the size of a draw may double.
+/// How often the step may double.
 const MAX_DOUBLINGS: u8 = 6;
+/// A failed draw cuts the step to a quarter.
+const DOUBLINGS_LOST_ON_FAILURE: u8 = 2;
+/// The part of a draw's timeout that allows for a leader election.
+const ELECTION_MS: u64 = 1_000;
 /// The credit that an idle node keeps. It offsets the requests that use more than they were charged.
 const IDLE_CREDIT_MS: f64 = 2_000.0;
 
@@ -43,14 +47,16 @@ pub enum DrawResult {
 }
 
 impl Draw {
-    /// How long a draw waits for the leader, which is long enough for an election.
+    /// How long a draw waits for the leader: long enough for an election and three round trips. `latency_ms` is how
+    /// long a lease normally takes to arrive.
     pub const fn timeout_ms(latency_ms: u64) -> u64 {
-        1_000 + 3 * latency_ms
+        ELECTION_MS + 3 * latency_ms
     }
 }
 
 impl DrawResult {
-    /// The result for a wallet's response.
+    /// Classifies the wallet's response to a draw. A refusal that waiting for a refill cannot cure, such as a missing
+    /// bucket, is treated like an unreachable leader.
     pub const fn of<T>(result: &Result<T, Refused>) -> Self {
         use RefusalReason::{
             Contended, Draining, Exhausted, NeedsLease, NoBucket, QueueFull, TooLarge, Unreachable,
@@ -73,15 +79,15 @@ impl DrawResult {
 pub(super) struct Balance {
     /// The balance. It is negative for a debt, and positive after a request has used less than it was charged.
     pub(super) ms: f64,
-    /// The step doubles with each grant, and shrinks with each denial.
+    /// How often the step has doubled. It grows with each grant, and shrinks with each failed draw.
     doublings: u8,
     /// Whether a draw is in flight.
     is_drawing: bool,
-    /// How much more may be drawn only to empty the bucket.
+    /// How much is still to be drawn and thrown away. See [`Balance::discard_burst`].
     discard_ms: f64,
     /// No draw starts before this time, because the last one failed.
     retry_at: NodeTime,
-    /// What is left of the debt for a large request. A higher priority does not wait for it.
+    /// The part of the debt that large requests have caused. Requests with a higher priority ignore this part.
     pub(super) large_ms: f64,
     /// Whether the last draw got no decision from the leader.
     pub(super) is_unreachable: bool,
@@ -90,25 +96,27 @@ pub(super) struct Balance {
 impl Balance {
     /// Adds a payment, or a charge if `ms` is negative. A payment repays the debt for large requests first.
     pub(super) fn add(&mut self, ms: f64) {
+        // The provider's limits are per minute, so neither a debt nor a credit counts for more than that.
         self.ms = (self.ms + ms).clamp(-real(MINUTE_MS), real(MINUTE_MS));
 
         let repaid_ms = ms.max(0.0);
         let debt_ms = -self.ms;
+        // `large_ms` is a part of the debt, so it stays between 0 and the whole debt.
         self.large_ms = (self.large_ms - repaid_ms).min(debt_ms).max(0.0);
     }
 
     /// Lets time pass. While the leader is unreachable, time repays the debt, at the fraction `usable` of the
-    /// provider's rate. A large credit expires while no request is waiting.
-    pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting: usize) {
+    /// provider's rate. While no request is waiting, a credit above `IDLE_CREDIT_MS` runs down.
+    pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting_requests: usize) {
         if self.is_unreachable && self.ms < 0.0 {
             self.add((elapsed_ms * usable).min(-self.ms));
-        } else if waiting == 0 && self.ms > IDLE_CREDIT_MS {
+        } else if waiting_requests == 0 && self.ms > IDLE_CREDIT_MS {
             self.ms = (self.ms - elapsed_ms).max(IDLE_CREDIT_MS);
         }
     }
 
-    /// Gives up the next burst, because the provider's own bucket is empty. The following draws empty the budget's
-    /// bucket too, and repay nothing.
+    /// Reacts to a 429, which shows that the provider has no burst left, whatever the budget's bucket holds. The node
+    /// drops its credit, and throws away the next `burst_ms` that it draws, so that the bucket is empty too.
     pub(super) const fn discard_burst(&mut self, burst_ms: u64) {
         self.ms = self.ms.min(0.0);
         self.discard_ms = real(burst_ms);
@@ -132,17 +140,20 @@ impl Balance {
         }
         self.is_drawing = true;
 
-        // A step must last while the next lease is on its way.
+        // One draw must pay for the requests that are admitted until the next lease arrives. The first step therefore
+        // covers the latency twice over.
         let first_step_ms = MIN_STEP_MS.max(2.0 * real(latency_ms));
         let step_ms = first_step_ms * f64::from(1_u32 << self.doublings);
         let wanted_ms = if self.discard_ms > 0.0 {
             self.discard_ms.min(MAX_DISCARD_STEP_MS)
         } else {
+            // The balance is negative here, so this is the waiting cost plus the debt.
             waiting_ms - self.ms
         };
-        // The bucket holds at most one burst, so a draw stays well below that.
-        let ms = wanted_ms.clamp(MIN_STEP_MS, step_ms).min(real(burst_ms) / 2.0);
-        Some(whole(ms * real(UNITS_PER_MS)))
+        // The bucket holds at most one burst, so a draw takes at most half of that.
+        let draw_ms = wanted_ms.clamp(MIN_STEP_MS, step_ms).min(real(burst_ms) / 2.0);
+        // `real` converts to a float, and `whole` rounds up to an integer.
+        Some(whole(draw_ms * real(UNITS_PER_MS)))
     }
 
     /// Records the result of a draw. Only the fraction `usable` of it repays the debt. The rest is left to other users
@@ -151,14 +162,15 @@ impl Balance {
         self.is_drawing = false;
         self.is_unreachable = result == DrawResult::Unreachable;
         if result == DrawResult::Granted {
-            let ms = real(amount) / real(UNITS_PER_MS);
-            let kept_ms = (ms - self.discard_ms).max(0.0);
+            let drawn_ms = real(amount) / real(UNITS_PER_MS);
+            let kept_ms = (drawn_ms - self.discard_ms).max(0.0);
             self.add(kept_ms * usable);
-            self.discard_ms = (self.discard_ms - ms).max(0.0);
+            self.discard_ms = (self.discard_ms - drawn_ms).max(0.0);
             self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
         } else {
+            // The bucket is empty or out of reach, so there is nothing more to discard.
             self.discard_ms = 0.0;
-            self.doublings = self.doublings.saturating_sub(2);
+            self.doublings = self.doublings.saturating_sub(DOUBLINGS_LOST_ON_FAILURE);
             self.retry_at = now.plus(RETRY_MS);
         }
     }

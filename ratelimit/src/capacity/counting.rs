@@ -1,9 +1,12 @@
 //! What a request counts toward a provider's rate limits. Each provider has its own rule.
+//!
+//! A request's *output cap* is the max output tokens that it asks for, such as `max_tokens`. Amounts are floats because
+//! they are estimates, and `real` converts a count to a float.
 
 use super::{Source, real};
 use crate::usage::Usage;
 
-/// The output that is assumed until responses have been seen.
+/// The output tokens that are assumed until responses have been seen.
 const DEFAULT_OUTPUT: f64 = 256.0;
 /// The weight of the newest response in the averages.
 const SMOOTHING: f64 = 0.05;
@@ -21,7 +24,7 @@ pub enum Meter {
     OutputTokens,
 }
 
-/// An amount for each [`Meter`].
+/// An amount for each [`Meter`], in the order of [`Meter::ALL`].
 pub(super) type Amounts = [f64; Meter::ALL.len()];
 
 /// A provider's rule for counting tokens.
@@ -41,7 +44,7 @@ pub enum Counting {
     /// Reserves input plus the output cap, and settles input without cache reads plus a multiple of the output.
     /// <https://docs.aws.amazon.com/bedrock/latest/userguide/quotas-token-burndown.html>
     Bedrock {
-        /// The model's burndown rate.
+        /// How many tokens each output token counts as. AWS calls this the model's burndown rate.
         output_rate: u8,
     },
     /// Input tokens only. <https://ai.google.dev/gemini-api/docs/rate-limits>
@@ -55,7 +58,7 @@ pub enum Counting {
 pub struct Size {
     /// The input tokens, estimated from characters.
     pub input: u64,
-    /// The output cap of all choices together.
+    /// The output cap, if the request has one. If it asks for several completions, this is their total.
     pub max_output: Option<u64>,
 }
 
@@ -76,6 +79,7 @@ pub enum Ending {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tokens {
     input: f64,
+    /// The part of `input` that was read from the provider's cache.
     cached: f64,
     output: f64,
 }
@@ -90,10 +94,10 @@ pub(super) struct Typical {
 }
 
 impl Meter {
-    /// All meters, in the order of their numbers.
+    /// All meters. `meter as usize` is a meter's index in this array.
     pub const ALL: [Self; 4] = [Self::Requests, Self::Tokens, Self::InputTokens, Self::OutputTokens];
 
-    /// The name of its limit in a Capacity.
+    /// The field of the `Capacity` resource that sets this meter's limit.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Requests => "requestsPerMinute",
@@ -103,18 +107,18 @@ impl Meter {
         }
     }
 
-    /// The budget that it is leased from.
+    /// The budget that enforces this meter. The three token meters are buckets of the same budget.
     pub const fn source(self) -> Source {
         if matches!(self, Self::Requests) { Source::Requests } else { Source::Tokens }
     }
 }
 
 impl Counting {
-    /// The default of [`super::Settings::burst_ms`].
+    /// The default burst: how many milliseconds' worth of the limit may be sent at once.
     ///
-    /// Most providers have a token bucket that holds a minute. The burst takes half of it, and the other half is left
-    /// for what nodes admit before they have paid for it. Azure and Gemini count tokens in windows, where a burst comes
-    /// on top of the window's rate and so must be small.
+    /// Most providers have a token bucket that holds a minute's worth. The burst takes half of it. The other half is a
+    /// margin, because nodes admit requests before they have paid for them from their leases. Azure and Gemini count
+    /// tokens in fixed windows instead. A burst there adds to a full window of steady traffic, so it must be small.
     pub const fn default_burst_ms(self) -> u64 {
         if matches!(self, Self::Azure | Self::Gemini) { 2_000 } else { 30_000 }
     }
@@ -124,8 +128,9 @@ impl Counting {
         let estimate = real(size.input);
         let uncached = (input - cached).max(0.0);
         // The amounts on the meters `Tokens` and `InputTokens`. The variants of `Counting` explain each rule.
-        let (tokens, input) = match self {
+        let (counted_total, counted_input) = match self {
             Self::OpenAi => (estimate.max(size.max_output.map_or(0.0, real)), estimate),
+            // Without an output cap, the output itself stands in for it.
             Self::Azure => (estimate + size.max_output.map_or(output, real), estimate),
             Self::AzureProvisioned | Self::Anthropic => (uncached + output, uncached),
             Self::Bedrock { output_rate } => (uncached + output * f64::from(output_rate), uncached),
@@ -133,13 +138,15 @@ impl Counting {
             Self::Usage => (input + output, input),
         };
         let requests = 1.0;
-        [requests, tokens, input, output]
+        [requests, counted_total, counted_input, output]
     }
 
-    /// The tokens that the provider sets aside while the request runs.
+    /// The tokens that the provider sets aside while the request runs. Most providers set none aside.
     pub(super) fn reserves(self, size: Size) -> f64 {
-        let reserves = matches!(self, Self::AzureProvisioned | Self::Bedrock { .. });
-        if reserves { real(size.input.saturating_add(size.max_output.unwrap_or(0))) } else { 0.0 }
+        if !matches!(self, Self::AzureProvisioned | Self::Bedrock { .. }) {
+            return 0.0;
+        }
+        real(size.input.saturating_add(size.max_output.unwrap_or(0)))
     }
 }
 
@@ -151,15 +158,21 @@ impl From<Usage> for Tokens {
 
 impl Default for Typical {
     fn default() -> Self {
+        // Only the ratio of used to estimated input matters. It starts at 1, so the first estimate is taken as it is.
         Self { estimated: 1.0, used: Tokens { input: 1.0, cached: 0.0, output: DEFAULT_OUTPUT } }
     }
 }
 
 impl Typical {
-    /// Predicts a request's usage. Its estimated input is corrected by the error of earlier estimates.
+    /// Predicts a request's usage by scaling the average input to this request's estimate. For example, if requests
+    /// estimated at 1,000 tokens have used 1,100, one estimated at 2,000 is predicted to use 2,200. The predicted
+    /// output is the average output, up to the request's cap.
     pub(super) fn predict(&self, size: Size) -> Tokens {
         let scale = real(size.input) / self.estimated.max(1.0);
-        let output = self.used.output.min(size.max_output.map_or(f64::MAX, real));
+        let output = match size.max_output {
+            Some(cap) => self.used.output.min(real(cap)),
+            None => self.used.output,
+        };
         Tokens { input: self.used.input * scale, cached: self.used.cached * scale, output }
     }
 

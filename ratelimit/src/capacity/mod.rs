@@ -7,12 +7,16 @@
 //!          other nodes                                      Balance ◀─ Draw ─ leases on a rolling budget
 //! ```
 //!
-//! The limit is an ordinary rolling budget in the quota state, and nodes lease from it. Its unit is a microsecond of
-//! the provider's rate, so a limit that nodes learn needs no change of the budget. A request is charged to its node's
-//! balance when it is admitted, and the node then repays the balance from its leases. A request therefore waits for a
-//! lease only if the node's debt is too large, and one that ranks ahead of others may cause a larger debt.
+//! A provider's limit is enforced by an ordinary rolling budget in the quota state, from which nodes lease. The budget
+//! counts time instead of tokens: it refills one minute per minute, and a request costs the time in which the provider
+//! refills its tokens. At 60,000 tokens per minute, 500 tokens cost 500 ms. If nodes learn a new limit from the
+//! provider's responses, only the costs change, and the budget stays the same.
 //!
-//! Reports decide only who gets the capacity. If they are lost, the limit still holds.
+//! A node admits a request first, and pays for it from its leases afterwards. A request waits for a lease only if
+//! the node's unpaid cost is too large. One that ranks ahead of others is allowed a larger one, and so passes them.
+//!
+//! Nodes send each other reports about their queues. These decide only who gets the capacity. If they are lost, the
+//! limit still holds.
 //!
 //! # Terms
 //!
@@ -24,6 +28,7 @@
 //! | overdraft | the debt up to which a request is still admitted |
 //! | draw | a payment from the node's leases that repays its debt |
 //! | slot | the right to run one request, where concurrency is limited |
+//! | class | a configured group of requests with a priority, a weight and a minimum share |
 //! | flow | the requests of one class and owner |
 //! | service | the tokens that a flow has recently received |
 
@@ -53,9 +58,10 @@ use crate::unit::{Amount, Unit};
 use crate::window::{Rolling, Window};
 
 const MINUTE_MS: u64 = 60_000;
-/// Providers check requests over intervals as short as a second, so they are paced more evenly than tokens.
+/// The burst of the request limit. It is small, because providers check request rates over intervals as short as a
+/// second.
 const REQUEST_BURST_MS: u64 = 2_000;
-/// The unit of the rate budgets is a microsecond of the provider's rate.
+/// The request and token budgets count in microseconds.
 const UNITS_PER_MS: Amount = 1_000;
 
 /// How one queue is limited and shared.
@@ -80,13 +86,13 @@ pub struct Class {
     pub name: Arc<str>,
     /// Requests with a higher priority go first.
     pub priority: i32,
-    /// The weight of each of its flows.
+    /// The weight of each of its flows. Among equal priorities, flows get tokens in proportion to their weights.
     pub weight: u32,
     /// The fraction of all service that the class gets whatever its priority.
     pub min_share: f64,
 }
 
-/// The requests that share one service counter.
+/// The requests of one class and owner. Capacity is shared fairly between flows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Flow {
     /// The index of the class.
@@ -117,11 +123,11 @@ pub struct Ticket(u64);
 /// The budgets in the quota state that enforce a capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Has one bucket per queue.
+    /// The budget for the request rate. It has one bucket per queue.
     Requests,
-    /// Has one bucket per queue and token meter.
+    /// The budget for the token rates. It has one bucket per queue and token meter.
     Tokens,
-    /// Has one bucket per queue. A request holds one unit until it ends.
+    /// The budget for concurrency. It has one bucket per queue, and a request holds one unit until it ends.
     Slots,
 }
 
@@ -139,18 +145,21 @@ impl Source {
         format!("Capacity/{capacity}/{suffix}")
     }
 
-    /// The budget. `None` if the capacity has no such limit.
+    /// The budget's definition. `None` for [`Source::Slots`] if concurrency is not limited. The rate budgets always
+    /// exist, because their limits may be learned later.
     pub fn budget(self, capacity: &str, settings: &Settings) -> Option<Budget> {
         let (limit, burst) = match self {
             Self::Requests => (MINUTE_MS * UNITS_PER_MS, REQUEST_BURST_MS * UNITS_PER_MS),
             Self::Tokens => (MINUTE_MS * UNITS_PER_MS, settings.burst_ms * UNITS_PER_MS),
-            // The refill only recovers the slots of a crashed node.
+            // A slot is normally given back, not spent. The slots of a crashed node count as spent, and the rolling
+            // window's refill recovers them.
             Self::Slots => (settings.concurrency?, settings.concurrency?),
         };
         Some(Budget {
             name: self.budget_name(capacity),
             covers: BudgetSelector::default(),
             per: vec![Dimension::Capacity],
+            // There is no unit for time, so the rate budgets are labeled as tokens. Users never see these budgets.
             unit: if self == Self::Slots { Unit::Requests } else { Unit::TotalTokens },
             limit,
             window: Window::Rolling(Rolling { period_ms: MINUTE_MS, burst }),
@@ -161,7 +170,8 @@ impl Source {
 }
 
 impl Settings {
-    /// The class of a flow. A flow from another version of the configuration gets the last class.
+    /// The class of a flow. A node with another version of the configuration may report an index that is out of range.
+    /// Such a flow gets the last class.
     pub fn class(&self, flow: &Flow) -> &Class {
         &self.classes[flow.class.min(self.classes.len() - 1)]
     }
@@ -170,7 +180,7 @@ impl Settings {
         if meter == Meter::Requests { REQUEST_BURST_MS } else { self.burst_ms }
     }
 
-    /// Whether the limits are learned from the provider.
+    /// Whether the limits are learned from the provider's responses, which is the case if none is configured.
     pub fn is_learned(&self) -> bool {
         self.concurrency.is_none() && self.per_minute.iter().all(Option::is_none)
     }

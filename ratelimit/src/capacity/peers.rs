@@ -25,11 +25,12 @@ const REPORT_TTL_MS: u64 = 2_000;
 /// One node's view of a queue. Nodes of different releases exchange it as JSON, so no field in it may be renamed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// When the report was made, on the sender's clock. Reports can overtake each other.
+    /// When the report was made, on the sender's clock. It orders reports that arrive out of order.
     pub(super) at: NodeTime,
     /// The request that is next on the sender, if it has to wait.
     pub(super) first: Option<FirstWaiter>,
-    /// The lowest rank that has recently had to wait on the sender.
+    /// The rank of the request that was recently last in the sender's order. A request elsewhere that ranks ahead of it
+    /// may run up a larger debt, and so passes it.
     pub(super) last: Option<Rank>,
     /// The sender's waiting requests, by priority.
     pub(super) backlog: Vec<Backlog>,
@@ -41,7 +42,8 @@ pub struct Report {
     pub(super) duration_ms: f64,
     /// How long the sender's oldest running request has run.
     pub(super) oldest_ms: u64,
-    /// The tokens that the provider has set aside for the sender's running requests.
+    /// The tokens that the provider has set aside for the sender's running requests. Some providers hold a request's
+    /// max output against the limit until it ends.
     pub(super) reserved_tokens: f64,
     /// The tokens that the sender has admitted within the last minute.
     pub(super) volume: f64,
@@ -72,6 +74,7 @@ pub(super) struct Backlog {
 /// The latest report of each other node.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
+    /// The reports by node ID.
     reports: BTreeMap<u64, Received>,
     /// When a node's report last expired.
     lost_at: Option<NodeTime>,

@@ -3,16 +3,20 @@
 //!
 //! A meter is something that the provider limits per minute, such as requests or tokens. Its *status* comes from the
 //! rate limit headers. For a provider without such headers, a *ceiling* on tokens is learned from its 429s.
+//!
+//! The *usable* fraction of a limit is the part that the cluster allows itself. It drops when the headers show that
+//! little is left, which happens if others use the same account. `real` converts a count to a float.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Counting, MINUTE_MS, Meter, Settings, real};
 
-/// A provider's clock and estimates differ from ours, so a little of its rate is left unused.
+/// The max usable fraction. A provider's clock and estimates differ from ours, so a little of its rate is left unused.
 const MAX_USABLE: f64 = 0.98;
-/// Requests must go on, because only responses show that the account has recovered.
+/// The min usable fraction. Some requests must go on, because only responses show that the account has recovered.
 const MIN_USABLE: f64 = 0.05;
-/// Below this part of a token bucket, the rate is lowered in proportion. It then settles at what others leave.
+/// When the provider's token bucket is less full than this, the usable fraction drops in proportion: a bucket that is
+/// 10 % full gives 0.1 / 0.25 = 40 %. The cluster's rate thus settles at what other users of the account leave.
 const LOW_WATER: f64 = 0.25;
 /// A status is taken as current for this long. After that, the provider's bucket is assumed to refill.
 const STATUS_FRESH_MS: u64 = 5_000;
@@ -74,7 +78,8 @@ impl<T: Copy> From<Observed<T>> for (T, u64) {
 }
 
 impl RateLimitStatus {
-    /// Builds a status from a response's headers: the limit, what remains of it, and the time until its reset.
+    /// Builds a status from a response's headers: the limit, what remains of it, and the time until its reset. Only
+    /// Azure's token limits are treated as fixed windows. All others are token buckets, for which the reset is ignored.
     pub fn new(
         counting: Counting,
         meter: Meter,
@@ -82,7 +87,7 @@ impl RateLimitStatus {
         reset_ms: Option<u64>,
     ) -> Self {
         match (counting, meter) {
-            // What remains of Azure's requests is for an interval that it does not state.
+            // Azure's remaining requests refer to an interval that it does not state, so that number is ignored.
             (Counting::Azure, Meter::Requests) => Self { limit, remaining: limit, window_ends_in_ms: None },
             (Counting::Azure, _) => {
                 Self { limit, remaining, window_ends_in_ms: reset_ms.map(|ms| ms.min(MINUTE_MS)) }
@@ -131,9 +136,11 @@ impl Provider {
         }
     }
 
-    /// Records a 429. Whether a provider counts in windows or with a token bucket, it refuses only after it has
-    /// accepted at least its limit within a minute. `accepted`, the tokens of the last minute, is therefore an upper
-    /// bound. It is `None` if the tokens of some node are unknown.
+    /// Records a 429, which pauses all requests and may lower the ceiling.
+    ///
+    /// `accepted` is the tokens that the cluster sent in the last minute, or `None` if some node's part is unknown. A
+    /// provider refuses only after it has accepted at least its limit within a minute, so the limit is at most
+    /// `accepted`.
     pub(super) fn record_throttle(&mut self, retry_after_ms: Option<u64>, accepted: Option<f64>) {
         let is_repeated = self.throttled_ms.is_some_and(|since_ms| since_ms < REPEAT_MS);
         self.throttled_ms = Some(0);
@@ -149,6 +156,7 @@ impl Provider {
         let pause_ms = retry_after_ms.unwrap_or(self.backoff_ms).min(MINUTE_MS);
         self.pause_ms = self.pause_ms.max(pause_ms);
 
+        // Guess a ceiling only if the provider does not state its limits, and only if it has accepted something.
         let has_headers = self.statuses.iter().flatten().any(|status| status.age_ms < MINUTE_MS);
         if is_repeated
             && !has_headers
@@ -160,8 +168,8 @@ impl Provider {
         }
     }
 
-    /// The limit per minute, if one is known. Once any limit is declared, none is learned: a 429 may be passing
-    /// contention, and does not say which unit it is about.
+    /// The limit per minute, if one is known. If the configuration sets any limit, only configured limits apply. A 429
+    /// is weaker evidence: it may come from brief contention, and does not say which meter it is about.
     pub(super) fn limit(&self, meter: Meter, settings: &Settings) -> Option<f64> {
         if !settings.is_learned() {
             return settings.per_minute[meter as usize].map(real);
@@ -185,9 +193,11 @@ impl Provider {
         let usable = match status.window_ends_in_ms {
             // The provider's window has ended, and its count is reset.
             Some(ends_in_ms) if ends_in_ms <= age_ms => MAX_USABLE,
-            // What is left must last until the window ends.
+            // The fraction that is left must last until the window ends. With 10 % left for 30 s, a rate of 20 % of the
+            // limit per minute uses it up just in time.
             Some(ends_in_ms) => left * real(MINUTE_MS) / real(ends_in_ms) * MAX_USABLE,
-            // The provider has a token bucket, which refills within a minute.
+            // The provider has a token bucket, which refills within a minute. Once the status is no longer fresh,
+            // assume that the bucket has been refilling.
             None => {
                 let refilled = real(age_ms.saturating_sub(STATUS_FRESH_MS)) / real(MINUTE_MS);
                 (left + refilled) / LOW_WATER
@@ -196,7 +206,9 @@ impl Provider {
         usable.clamp(MIN_USABLE, MAX_USABLE)
     }
 
-    /// What the provider has just stated as remaining, if that is enough for ordinary requests.
+    /// The amount that the provider has just stated as remaining. After a 429, a request larger than this was merely
+    /// too large, and others need not pause. `None` if the status is stale, or if so little remains that the account is
+    /// really exhausted.
     pub(super) fn room(&self, meter: Meter) -> Option<f64> {
         let Observed { value: status, age_ms } = self.statuses[meter as usize]?;
         let remaining = real(status.remaining);

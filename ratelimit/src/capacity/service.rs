@@ -4,7 +4,9 @@
 //! counters that decay. Decayed counters of different nodes can be added, and those of idle flows vanish.
 //!
 //! A flow is the requests of one class and one owner, such as a team. Among equal priorities, the flow with the least
-//! service goes first.
+//! service goes first. A class may also have a minimum share of all service, and is *starved* while it has less.
+//!
+//! A request's *cost* is the time in which the provider's limit refills what the request uses.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +14,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{Flow, Settings, real};
 
-/// The time constant of a flow's counter. It is long compared with the time that one request is worth.
+/// A flow's counter decays by the factor e in this time. It is long compared with the cost of one request.
 const FLOW_DECAY_MS: f64 = 30_000.0;
-/// The time constant of a class's counter. It is shorter, because an idle class must not save up its minimum share.
+/// The same for a class's counter. It is shorter, because an idle class must not save up its minimum share.
 const CLASS_DECAY_MS: f64 = 10_000.0;
 /// Counters of other nodes arrive late, so a flow is ahead only if its counter is below this fraction of another.
 const CLEAR_LEAD: f64 = 0.97;
-/// A flow that starts to wait gets at least this fraction of the lowest counter, so idleness earns no credit. The
-/// remaining lead keeps a light flow ahead of backlogged ones.
+/// When a flow starts to wait, its counter is raised ("lifted") to this fraction of the lowest waiting flow's. An idle
+/// flow therefore cannot save up a long turn. The fraction is below 1, so that a light flow still goes first.
 const LIFT: f64 = 0.9;
 /// A smaller counter is dropped.
 const MIN_TOKENS: f64 = 0.5;
-/// The max flows that a node counts, and that it reports. Those with the least service are dropped.
+/// The max flows that a node counts. Those with the least service are dropped.
 const MAX_FLOWS: usize = 4_096;
+/// The max flows in a report. Those with the most service are reported.
 const MAX_REPORTED_FLOWS: usize = 256;
 
 /// A place in the order of requests.
@@ -52,7 +55,7 @@ pub(super) struct Counters {
     flows: Vec<(Flow, Counter)>,
     /// The tokens of each class, by index.
     classes: Vec<f64>,
-    /// The cost of the requests that the node has recently admitted.
+    /// The total cost of the requests that the node has admitted. It decays like the flows' counters.
     busy_ms: f64,
 }
 
@@ -92,7 +95,8 @@ impl Rank {
         starved_first.then(higher_priority_first).then(least_service_first)
     }
 
-    /// Whether this rank is ahead of `other` by priority, or by more service than delays can explain.
+    /// Whether this rank is clearly ahead of `other`: it has a higher priority, or so much less service that late
+    /// reports cannot explain the difference.
     pub(super) fn leads(&self, other: &Self) -> bool {
         if self.priority == other.priority {
             self.service < other.service * CLEAR_LEAD
@@ -116,7 +120,8 @@ impl Counters {
             Served {
                 flow: flow.clone(),
                 tokens: counter.served,
-                // At a steady load, `busy_ms / FLOW_DECAY_MS` is the fraction of the rate that the whole node takes.
+                // The flow's part of the node's tokens, times the node's part of the provider's rate. If the node
+                // steadily takes half of the rate, the decaying `busy_ms` settles at half of `FLOW_DECAY_MS`.
                 share: counter.served / total * self.busy_ms / FLOW_DECAY_MS,
             }
         })
@@ -124,7 +129,7 @@ impl Counters {
 }
 
 impl Service {
-    /// The flow's counter on this node and those that report.
+    /// The tokens that the flow has received on all nodes, without any lift.
     pub(super) fn tokens(&self, flow: &Flow) -> f64 {
         self.own.counter(flow).served + self.others.counter(flow).served
     }
@@ -134,6 +139,7 @@ impl Service {
         let class = settings.class(flow);
         let own = self.own.counter(flow);
         let others = self.others.counter(flow);
+        // Several nodes may have lifted the flow for the same reason, so only the largest lift counts.
         let tokens = own.served + others.served + own.lifted.max(others.lifted);
         Rank {
             is_starved: class.min_share > 0.0 && self.has_less_than(class.min_share, flow.class),
@@ -149,7 +155,7 @@ impl Service {
         of_class < share * total
     }
 
-    /// Counts a request's tokens and cost. Both are negative for a correction.
+    /// Counts a request's tokens and cost. A correction after the request has ended may be negative.
     pub(super) fn add(&mut self, flow: &Flow, tokens: f64, busy_ms: f64) {
         self.busy_ms = (self.busy_ms + busy_ms).max(0.0);
         let served = &mut self.own.flows.entry(flow.clone()).or_default().served;
@@ -162,9 +168,12 @@ impl Service {
         // Only the rank's service is used, so any priority will do.
         let missing = lowest * LIFT - self.rank(flow, 0, settings).service;
         if missing > 0.0 {
-            let elsewhere = self.others.flows.get(flow).map_or(0.0, |counter| counter.lifted);
-            let lifted = &mut self.own.flows.entry(flow.clone()).or_default().lifted;
-            *lifted = lifted.max(elsewhere) + missing * f64::from(settings.class(flow).weight);
+            // `missing` already allows for the largest lift on any node, so it is added to that lift. The weight
+            // converts it from service back to tokens.
+            let lifted_elsewhere = self.others.counter(flow).lifted;
+            let counter = self.own.flows.entry(flow.clone()).or_default();
+            counter.lifted =
+                counter.lifted.max(lifted_elsewhere) + missing * f64::from(settings.class(flow).weight);
         }
     }
 
@@ -186,7 +195,7 @@ impl Service {
         }
     }
 
-    /// The flow with the most service on one node.
+    /// The flow that has received the most tokens, either on this node or on the other nodes together.
     pub(super) fn heaviest(&self) -> Option<&Flow> {
         let all = self.own.flows.iter().chain(&self.others.flows);
         all.max_by(|(_, one), (_, other)| one.served.total_cmp(&other.served)).map(|(flow, _)| flow)
@@ -231,7 +240,7 @@ impl Table {
         self.classes[class] = (self.classes[class] + tokens).max(0.0);
     }
 
-    /// A value that at most `count` counters exceed.
+    /// The threshold for keeping only the `count` largest counters: keep those above it. It is 0 if all fit.
     fn cutoff(&self, count: usize) -> f64 {
         if self.flows.len() <= count {
             return 0.0;

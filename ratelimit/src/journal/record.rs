@@ -1,4 +1,8 @@
 //! Journal record types. Append new variants at the end, because a variant's position is its encoded tag.
+//!
+//! A *session* is a node session. A *row* is a usage total for the ledger, and its *key* names the consumer, model,
+//! backend and hour. A *batch* is a numbered message in which the node reports rows and lease totals to the quota
+//! state. A *checkpoint* restates all that earlier journal files still contribute, so that they can be deleted.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,8 +15,8 @@ use crate::quota_state::rows::{Row, RowKey};
 use crate::unit::Amount;
 use crate::usage::Usage;
 
-/// Identifies one boot of the machine. If it changes, unflushed data may be lost. On a machine without boot IDs, a
-/// fresh random value has the same effect.
+/// Identifies one boot of the machine. If it has changed since a journal was written, unflushed records may be lost. A
+/// machine without boot IDs uses a new random value at each start, so that it always assumes such a loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootId(pub [u8; 16]);
 
@@ -47,7 +51,7 @@ pub enum Record<'a> {
         hold: u64,
         /// The amount spent from each source.
         parts: Cow<'a, [Part]>,
-        /// The row key, if it differs from the intent's: it has what the response said about the bill.
+        /// The row key, if the response showed that the usage belongs in another row than the intent's.
         key: Option<Arc<RowKey>>,
         /// The usage to record in the ledger.
         row: Row,
@@ -69,8 +73,8 @@ pub enum Record<'a> {
         /// The lease.
         lease: LeaseId,
     },
-    /// A batch is about to be sent. If the previous batch had the same number, the quota state refused that batch.
-    /// Otherwise the quota state applied it.
+    /// A batch is about to be sent. This also tells the fate of the previous batch: if it had the same number, it was
+    /// refused, and if it had a lower number, it was applied.
     Sent {
         /// The batch's sequence number.
         sequence: u64,
@@ -98,7 +102,7 @@ pub enum Record<'a> {
 pub struct Opened {
     /// The session ID that the quota state assigned.
     pub session: SessionId,
-    /// The incarnation of the node's process.
+    /// A number that increases with each start of the node's process.
     pub incarnation: u64,
     /// The node.
     pub node: NodeId,
@@ -111,8 +115,9 @@ pub struct Opened {
 pub enum FundingSource {
     /// A lease.
     Lease(LeaseId),
-    /// A bucket for which the session has no lease yet, because bounded and shadow budgets do not wait for one. Records
-    /// after `Leased` name the lease instead.
+    /// A bucket for which the session has no lease yet. A bounded budget, which allows some overspend, and a shadow
+    /// budget, which only counts, admit requests without waiting for one. Records after `Leased` name the lease
+    /// instead.
     Bucket(BucketName),
 }
 
@@ -134,7 +139,7 @@ pub struct Spent {
     pub overrun: Amount,
 }
 
-/// A request's row key and its maximum usage.
+/// What a request is expected to use at most. The ledger records this if the node crashes before the request settles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
     /// The row that the request is expected to be recorded in.

@@ -1,4 +1,12 @@
 //! Rebuilds the journal state from a file. Replay stops at the first damaged frame and reports where and why.
+//!
+//! ```text
+//! header  magic (8 bytes) · version (2) · file number (8) · checksum (4)
+//! frame   length (4) · checksum (4) · one record
+//! ```
+//!
+//! Frames follow the header, and zeros fill the rest of the file. Each checksum continues from the previous one, which
+//! forms a *chain*. A file starts with an `Opened` record or with a *checkpoint*, a copy of the state so far.
 
 use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MAX_FRAME_BYTES, VERSION};
 use super::record::{BootId, Opened, Record};
@@ -11,7 +19,7 @@ use crate::wire::bytes::{self, DecodeError, checksum};
 pub struct Replayed {
     /// The accumulated state.
     pub state: JournalState,
-    /// The file number.
+    /// The file's number. Later files have higher numbers.
     pub file: u64,
     /// Whether no record can be missing from the end: the journal was closed cleanly, or it is undamaged and the
     /// machine has not rebooted.
@@ -97,11 +105,11 @@ pub enum JournalError {
 /// Replays the journal of an earlier session. `boot` is the current boot ID. If the journal was written during another
 /// boot, unflushed records may be missing without any sign of damage.
 pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
-    let Header { file, mut chain } = header(input)?;
+    let Header { file, mut chain } = decode_header(input)?;
     let mut state = JournalState::default();
     let mut at_byte = HEADER_BYTES;
     let truncation = loop {
-        match frame(&input[at_byte..], chain) {
+        match decode_frame(&input[at_byte..], chain) {
             Ok(None) => break None,
             Ok(Some(frame)) => {
                 if let Err(error) = state.apply(frame.record) {
@@ -114,12 +122,14 @@ pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
         }
     };
 
+    // A deliberate bug, which only the simulator switches on to prove that it detects lost reservations.
     if fault::planted(fault::PlantedFault::JournalForgotten) {
         state.open.clear();
         state.unleased.clear();
     }
 
     let complete = match state.phase {
+        // The file ends before its first record, or in the middle of its checkpoint.
         Phase::Empty | Phase::Restoring(_) => return Err(JournalError::NotStarted { cut: truncation }),
         Phase::Clean => true,
         Phase::Open => truncation.is_none() && state.opened.boot == boot,
@@ -147,8 +157,8 @@ struct Header {
     chain: u32,
 }
 
-/// Decodes the header at the start of `input`. See `frame.rs` for the layout.
-fn header(input: &[u8]) -> Result<Header, JournalError> {
+/// Decodes the header at the start of `input`.
+fn decode_header(input: &[u8]) -> Result<Header, JournalError> {
     let Some(header) = input.first_chunk::<HEADER_BYTES>() else {
         return Err(JournalError::TooShort { bytes: input.len() });
     };
@@ -178,31 +188,34 @@ struct Frame {
 }
 
 /// Decodes the frame at the start of `input`. `None` at the end of the journal.
-fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, FrameError> {
+fn decode_frame(input: &[u8], previous_chain: u32) -> Result<Option<Frame>, FrameError> {
     // A frame header of zeros marks the end. The rest is preallocated space, and must be zero too.
     if input.iter().take(FRAME_HEADER_BYTES).all(|byte| *byte == 0) {
         return if input.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(FrameError::NotEmpty) };
     }
 
     let torn = |expected| FrameError::Torn { expected, got: input.len() };
-    let Some((prefix, rest)) = input.split_first_chunk::<FRAME_HEADER_BYTES>() else {
+    let Some((frame_header, rest)) = input.split_first_chunk::<FRAME_HEADER_BYTES>() else {
         return Err(torn(FRAME_HEADER_BYTES));
     };
-    let length = u32::from_le_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]) as usize;
+    let length =
+        u32::from_le_bytes([frame_header[0], frame_header[1], frame_header[2], frame_header[3]]) as usize;
     if length > MAX_FRAME_BYTES {
         return Err(FrameError::TooLong { bytes: length });
     }
 
     let bytes = FRAME_HEADER_BYTES + length;
     let body = rest.get(..length).ok_or_else(|| torn(bytes))?;
-    let chain = checksum(chain, &[&prefix[..4], body]);
-    if chain.to_le_bytes() != prefix[4..] {
+    // The checksum covers the length and the body.
+    let chain = checksum(previous_chain, &[&frame_header[..4], body]);
+    if chain.to_le_bytes() != frame_header[4..] {
         return Err(FrameError::Checksum);
     }
     let record = bytes::read(body).map_err(FrameError::Unreadable)?;
     Ok(Some(Frame { record, chain, bytes }))
 }
 
+/// Describes where replay stopped, for an error message.
 fn describe_end(cut: Option<&Truncation>) -> String {
     cut.map_or_else(|| "end of file".to_owned(), |cut| format!("{:?} at byte {}", cut.reason, cut.at_byte))
 }

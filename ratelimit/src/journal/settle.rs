@@ -6,15 +6,17 @@
 //! sequence number always has the same contents. If n is the last batch in the journal:
 //!
 //! ```text
-//! n      only its rows, if the quota state has not applied it
-//! n + 1  empty: stands in for a batch whose record may have been lost with the end of the journal
-//! n + 2… all other rows, and the spend without a lease; identical on every attempt
+//! n      the rows that it had, sent again only if the quota state has not applied it
+//! n + 1  empty, because the old session may have used this number in a record that the crash lost
+//! n + 2… all other rows, and the spend that had no lease
 //! ```
 //!
-//! Lease items depend on the quota state's view of the leases. They are added from batch n + 2 onward.
+//! Lease items are the exception: they depend on the quota state's view of the leases, and carry totals, which can be
+//! repeated safely. They are added from batch n + 2 onward.
 //!
 //! An *item* reports the totals of one lease, and a *row* is a usage total for the ledger. To *forfeit* an amount is to
-//! count it as spent.
+//! count it as spent. *Overrun* is spend beyond a lease. `fault::planted` guards a deliberate bug, which only the
+//! simulator switches on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,8 +56,9 @@ pub struct WrongSession {
     pub got: SessionId,
 }
 
-/// Returns the batches to send, in order and each until it gets a response, and the close that follows them. `replayed`
-/// is `None` if the journal is lost, in which case everything is forfeited.
+/// Returns the batches to send, and the close that follows them. Send them in order, and repeat each until it gets a
+/// response. `unfinished` is the quota state's view of the session. `replayed` is `None` if the journal is lost, in
+/// which case the balance of every lease is forfeited.
 ///
 /// If the item count of a response differs from that of its batch, the response is for a batch of the previous session
 /// that arrived first and may have changed leases. In that case, fetch the session's state again and repeat the call.
@@ -76,18 +79,18 @@ pub fn settle_previous_session(
     let next_sequence = unfinished.last_sequence.saturating_add(1);
     let mut contents = batch_contents(replayed, next_sequence);
     if replayed.truncation.is_some() && unfinished.last_sequence > replayed.state.sent {
-        // The quota state applied batches whose records were cut off. They carried the rows that the journal lists as
-        // unsent.
+        // The journal is damaged, and the quota state has applied batches whose records were cut off. Those batches
+        // carried the rows that the journal still lists as unsent, so sending them would count them twice.
         for content in &mut contents {
             content.rows.clear();
         }
     }
 
-    // The number of the last batch in `contents`, which begins with batch n.
-    let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
-    // The journal's end is missing if the quota state has applied more batches than the journal and an earlier recovery
-    // can account for.
-    let complete = replayed.complete && unfinished.last_sequence <= last;
+    // `contents` begins with batch n and has at least two entries.
+    let last_planned = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
+    // An earlier attempt at recovery can have sent batches up to `last_planned`. If the quota state has applied even
+    // later ones, the end of the journal must be missing.
+    let complete = replayed.complete && unfinished.last_sequence <= last_planned;
     let (items, forfeited) = lease_items(unfinished, replayed, complete);
 
     let numbered = (replayed.state.sent..).zip(contents);
@@ -97,16 +100,20 @@ pub fn settle_previous_session(
     Ok((batches, PendingClose { session, forfeited }))
 }
 
-/// The rows of a journal whose quota state no longer exists, in parts that are the same on every call. `last_applied`
-/// is the session's last batch according to a copy of that quota state. Without it, or if the copy is out of date, the
-/// batch that was in flight is left out, because it may have been applied.
+/// The unreported rows of a journal whose quota state no longer exists, as when a regional group is lost. They are
+/// split into parts that are the same on every call.
+///
+/// `last_applied` is the session's last batch according to a copy of that quota state. Without it, or if the copy is
+/// out of date, the batch that was in flight is left out, because it may have been applied.
 pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
     let opened = replayed.opened();
     let sent = replayed.state.sent;
     let last_sequence = match last_applied {
+        // Only the journal's last batch can be unapplied. A copy that lacks more than that is out of date.
         Some(last) if last.saturating_add(1) >= sent => last,
         Some(_) | None => sent,
     };
+    // Plan an ordinary recovery without leases, and keep only its rows. The session matches, so this cannot fail.
     let unfinished = UnfinishedSession {
         session: opened.session,
         incarnation: opened.incarnation,
@@ -136,18 +143,20 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
     let to_owned = |rows: Vec<(&Arc<RowKey>, &Row)>| {
         rows.into_iter().map(|(key, row)| ((**key).clone(), *row)).collect::<Vec<_>>()
     };
-    let in_flight = to_owned(sorted(&state.in_flight));
-    let mut contents = vec![BatchContent { rows: in_flight, unleased: Vec::new() }, BatchContent::default()];
+    let batch_n = BatchContent { rows: to_owned(sorted(&state.in_flight)), unleased: Vec::new() };
+    let empty_batch = BatchContent::default();
+    let mut contents = vec![batch_n, empty_batch];
 
     let mut rows = state.rows.clone();
     if next_sequence > state.sent && fault::planted(PlantedFault::RowsSentTwice) {
         merge(&mut rows, &state.in_flight);
     }
+    // A request that never settled is recorded with its max usage, and marked as unknown.
     for open in state.open.values() {
         merge(&mut rows, [(&open.intent.key, &open.intent.as_unknown())]);
     }
 
-    let mut spent = spent_by_source(replayed).into_iter().filter_map(|(source, spent)| match source {
+    let mut unleased = spent_by_source(replayed).into_iter().filter_map(|(source, spent)| match source {
         FundingSource::Bucket(bucket) => Some(without_lease(bucket, spent)),
         FundingSource::Lease(_) => None,
     });
@@ -155,7 +164,7 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
     loop {
         let content = BatchContent {
             rows: rows.by_ref().take(MAX_BATCH_SIZE).collect(),
-            unleased: spent.by_ref().take(MAX_BATCH_SIZE).collect(),
+            unleased: unleased.by_ref().take(MAX_BATCH_SIZE).collect(),
         };
         if content.rows.is_empty() && content.unleased.is_empty() {
             return contents;
@@ -164,22 +173,23 @@ fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> 
     }
 }
 
-/// Builds the remaining batches. Lease items go into those numbered `first` or later, and into extra batches if needed.
+/// Builds the unapplied batches. Lease items go into those numbered `first_with_leases` or later, and into extra
+/// batches if needed.
 fn build_batches(
     session: SessionId,
-    first: u64,
+    first_with_leases: u64,
     unapplied: Vec<(u64, BatchContent)>,
     leases: Vec<Item>,
 ) -> Vec<Batch> {
     let mut leases = leases.into_iter().peekable();
     let mut batches: Vec<Batch> = Vec::new();
     for (sequence, BatchContent { rows, unleased }) in unapplied {
-        // Lease items come first, so that an item that names a bucket gets a lease of its own.
-        let max = if sequence < first { 0 } else { MAX_BATCH_SIZE };
+        // The items for existing leases come first. Each item in `unleased` then opens and closes a lease of its own.
+        let max = if sequence < first_with_leases { 0 } else { MAX_BATCH_SIZE };
         let items = leases.by_ref().take(max).chain(unleased).collect();
         batches.push(Batch { session, sequence, items, rows });
     }
-    let mut sequence = batches.last().map_or(first, |batch| batch.sequence.saturating_add(1));
+    let mut sequence = batches.last().map_or(first_with_leases, |batch| batch.sequence.saturating_add(1));
     while leases.peek().is_some() {
         let items = leases.by_ref().take(MAX_BATCH_SIZE).collect();
         batches.push(Batch { session, sequence, items, rows: Vec::new() });
@@ -221,6 +231,7 @@ fn lease_items(
             let returned = record.granted.saturating_sub(known.settled);
             items.push(item(Target::Lease(record.lease), LeaseRecord { returned, ..known }, Keep::Close));
         } else {
+            // Report any spend that only the journal knows of. Closing the session then forfeits the rest.
             if (known.settled, known.overrun) != (record.settled, record.overrun) {
                 items.push(item(Target::Lease(record.lease), known, Keep::Open));
             }
@@ -234,9 +245,10 @@ fn lease_items(
 /// An item for spend that preceded the first lease. The quota state resolves the bucket name to a lease.
 fn without_lease(bucket: BucketName, spent: Spent) -> Item {
     // `item` reads only the totals, so the lease ID is a placeholder.
-    let none = LeaseId { slot: 0, generation: 0 };
+    let placeholder = LeaseId { slot: 0, generation: 0 };
+    // Without a lease, all of the spend is overrun.
     let overrun = spent.leased.saturating_add(spent.overrun);
-    let total = LeaseRecord { lease: none, granted: 0, settled: 0, overrun, returned: 0 };
+    let total = LeaseRecord { lease: placeholder, granted: 0, settled: 0, overrun, returned: 0 };
     item(Target::Current(bucket), total, Keep::Close)
 }
 
@@ -254,6 +266,7 @@ fn remainder(record: &LeaseRecord) -> Option<(LeaseId, Amount)> {
     (rest > 0).then_some((record.lease, rest))
 }
 
+/// An item that only reports a lease's totals, and asks for nothing.
 const fn item(target: Target, total: LeaseRecord, keep: Keep) -> Item {
     let LeaseRecord { settled, overrun, returned, .. } = total;
     Item { target, want: 0, need: 0, settled, overrun, returned, idle: 0, keep }

@@ -2,7 +2,8 @@
 //! maintain it, and a checkpoint is then a copy of it.
 //!
 //! `hold` is the ID of a reservation. A *row* is a usage total for the ledger, and a *funding source* is the lease or
-//! bucket that an amount was taken from.
+//! bucket that an amount was taken from. A reservation has one *part* per source. A *batch* is a numbered message that
+//! reports rows to the quota state. A *checkpoint* starts each later journal file, and is written in several *chunks*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,12 +22,15 @@ pub const MAX_PARTS: usize = 64;
 /// The accumulated state of a session's journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JournalState {
+    /// The session that owns the journal.
     pub(super) opened: Opened,
     pub(super) phase: Phase,
     /// Spend of finished requests.
     pub(super) spent: SpentBySource,
+    /// The reservations that are neither settled nor released.
     pub(super) open: OpenReservations,
-    /// The open reservations with a part that awaits its first lease, so that a new lease does not visit all others.
+    /// The IDs of the open reservations that have a part on a bucket without a lease yet. When that lease arrives, only
+    /// these reservations have to be updated.
     pub(super) unleased: BTreeSet<u64>,
     /// Settled rows that have not been sent in a batch.
     pub(super) rows: RowsByKey,
@@ -120,8 +124,10 @@ impl JournalState {
             Record::Reserved { hold, parts, intent } => {
                 self.reserve(hold, parts.into_owned(), intent.into_owned())?;
             }
+            // A deliberate bug, which only the simulator switches on.
             Record::Extended { .. } if fault::planted(PlantedFault::GrowthForgotten) => {}
             Record::Extended { hold, parts, usage, cost_nano_usd } => {
+                // Work on a copy, so that an error leaves the state unchanged.
                 let mut open =
                     self.open.get(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?.clone();
                 open.parts =
@@ -141,12 +147,12 @@ impl JournalState {
             Record::Released { hold } => {
                 self.remove(hold)?;
             }
-            Record::Leased { bucket, lease } => self.lease(bucket.into_owned(), lease),
+            Record::Leased { bucket, lease } => self.move_to_lease(bucket.into_owned(), lease),
             Record::Ended { lease } => {
                 self.spent.remove(&FundingSource::Lease(lease));
             }
             Record::Sent { sequence, rows } => self.send(sequence, &rows)?,
-            Record::Reported { sequence } => self.report(sequence)?,
+            Record::Reported { sequence } => self.acknowledge(sequence)?,
             Record::Checkpoint { chunks_left, entries } => {
                 for entry in entries {
                     self.restore(entry);
@@ -158,9 +164,8 @@ impl JournalState {
         Ok(())
     }
 
-    /// The initial checkpoint of a new session, for when the quota state has closed the old session of a running
-    /// process (`Wallet::resume`). Unreported rows and running requests move to the new session. The balance of the old
-    /// leases was counted as spent when they were closed.
+    /// The state with which a running process starts a new session, after the quota state has closed its old one
+    /// (`Wallet::resume`). Unreported rows and running requests move to the new session.
     ///
     /// After this call the old file must receive no more records, and it is never settled. The writer must create and
     /// flush the new file before the wallet resumes.
@@ -170,6 +175,7 @@ impl JournalState {
             LastBatch::Refused => self.unsent(),
             LastBatch::Unknown => self.rows.clone(),
         };
+        // Closing the old session counted its leases as fully spent. Only spend that had no lease is still to report.
         let mut spent = self.spent.clone();
         spent.retain(|source, _| matches!(source, FundingSource::Bucket(_)));
         let open = self.open.clone();
@@ -209,6 +215,7 @@ impl JournalState {
         match (self.phase, record) {
             (Phase::Empty, Record::Opened(_) | Record::Checkpoint { .. }) => Ok(()),
             (Phase::Empty, _) => Err(RecordOrderError::NotOpened),
+            // The chunks of a checkpoint must count down without a gap.
             (Phase::Restoring(chunks), Record::Checkpoint { chunks_left, .. })
                 if chunks.checked_sub(1) == Some(*chunks_left) =>
             {
@@ -227,9 +234,10 @@ impl JournalState {
         if self.open.contains_key(&hold) {
             return Err(RecordOrderError::DuplicateReservation { hold });
         }
-        // Most reservations use each source only once.
-        let is_unique = |at: usize| parts[..at].iter().all(|part| part.source != parts[at].source);
-        let parts = if parts.len() <= MAX_PARTS && (1..parts.len()).all(is_unique) {
+        // Parts with the same source must be merged. Most reservations have none, and keep their vector as it is.
+        let is_new_source =
+            |index: usize| parts[..index].iter().all(|earlier| earlier.source != parts[index].source);
+        let parts = if parts.len() <= MAX_PARTS && (1..parts.len()).all(is_new_source) {
             parts
         } else {
             merge_parts(Vec::new(), &parts).ok_or(RecordOrderError::TooManyParts { hold })?
@@ -251,12 +259,13 @@ impl JournalState {
     }
 
     /// Moves the amounts recorded under a bucket's name to its first lease.
-    fn lease(&mut self, bucket: BucketName, lease: LeaseId) {
+    fn move_to_lease(&mut self, bucket: BucketName, lease: LeaseId) {
         let from = FundingSource::Bucket(bucket);
         let to = FundingSource::Lease(lease);
         if let Some(spent) = self.spent.remove(&from) {
             self.spend(Part { source: to.clone(), spent });
         }
+        // Update the open reservations too. One stays in `unleased` only if another of its buckets still has no lease.
         self.unleased.retain(|hold| {
             let Some(open) = self.open.get_mut(hold) else { return false };
             for part in open.parts.iter_mut().filter(|part| part.source == from) {
@@ -283,6 +292,7 @@ impl JournalState {
 
         let mut batch = RowsByKey::default();
         for (key, row) in rows {
+            // Reuse the key's allocation if the row is known.
             let shared_key = match self.rows.get_key_value(key) {
                 Some((known, _)) => Arc::clone(known),
                 None => Arc::new(key.clone()),
@@ -290,7 +300,8 @@ impl JournalState {
             batch.entry(shared_key).or_default().merge(row);
         }
 
-        // A repeated number means that the previous batch was refused as too large. Its rows go into other batches.
+        // A repeated number means that the previous batch was refused as too large. Its rows count as unsent again, and
+        // this batch is taken from all unsent rows. `subtract` fails if the batch has more than those.
         let is_retry = sequence < next;
         let not_settled = RecordOrderError::NotSettled { sequence };
         if is_retry {
@@ -306,7 +317,7 @@ impl JournalState {
     }
 
     /// Records that the quota state has acknowledged the batches up to `sequence`.
-    fn report(&mut self, sequence: u64) -> Result<(), RecordOrderError> {
+    fn acknowledge(&mut self, sequence: u64) -> Result<(), RecordOrderError> {
         if sequence > self.sent {
             return Err(RecordOrderError::Sequence { expected: self.sent, got: sequence });
         }

@@ -2,7 +2,11 @@
 //! that is resent after a lost response or a leader change has no effect and gets the original response.
 //!
 //! A batch has one *item* per lease, with the lease's totals and a request for more, and *rows* of usage for the
-//! ledger. A slot is an index into the table of leases or of buckets.
+//! ledger. The totals count from the start of the lease: *settled* is spent within it, *overrun* is spent beyond it,
+//! and *returned* is given back. The holder of a share also reports what it has *refilled* by itself.
+//!
+//! A *slot* is an index into the table of leases or of buckets. `fault::planted` guards a deliberate bug, which only
+//! the simulator switches on.
 
 use super::QuotaState;
 use super::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
@@ -23,7 +27,7 @@ impl QuotaState {
         batch: &Batch,
         notifications: &mut Vec<LeaseNotification>,
     ) -> BatchResponse {
-        let response = |verdict, items| BatchResponse {
+        let respond = |verdict, items| BatchResponse {
             session: batch.session,
             sequence: batch.sequence,
             at: self.now,
@@ -31,20 +35,21 @@ impl QuotaState {
             items,
         };
         let Some(session) = self.sessions.get(&batch.session) else {
-            return response(BatchVerdict::NoSession, Vec::new());
+            return respond(BatchVerdict::NoSession, Vec::new());
         };
         if session.status == SessionStatus::Forgotten {
-            // The process is alive and will move its unreported usage to a new session. Remove this session, so that
-            // nothing more of it, such as a second copy of this batch, is applied as well.
+            // The session's node was declared gone, but its process is alive. After this response, it moves its
+            // unreported usage to a new session. Remove the old session, so that a second copy of this batch cannot
+            // count that usage again.
             self.sessions.remove(&batch.session);
-            return response(BatchVerdict::NoSession, Vec::new());
+            return respond(BatchVerdict::NoSession, Vec::new());
         }
 
         let expected = session.last_sequence + 1;
         if batch.sequence != expected && !fault::planted(PlantedFault::SequenceUnchecked) {
             return match &session.last_response {
                 Some(last) if last.sequence == batch.sequence => last.clone(),
-                Some(_) | None => response(BatchVerdict::OutOfSequence { expected }, Vec::new()),
+                Some(_) | None => respond(BatchVerdict::OutOfSequence { expected }, Vec::new()),
             };
         }
 
@@ -79,39 +84,41 @@ impl QuotaState {
         item: &Item,
         notifications: &mut Vec<LeaseNotification>,
     ) -> ItemResponse {
-        let slot = match self.resolve_lease(session, item) {
-            Ok(slot) => slot,
+        let lease_slot = match self.resolve_lease(session, item) {
+            Ok(lease_slot) => lease_slot,
             Err(rejected) => return ItemResponse::Rejected(rejected),
         };
-        self.apply_totals(slot, item);
-        // An item that wants a share makes the lease one. Any other item makes it an ordinary lease.
-        self.set_demand(slot, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
-        let bucket = self.leases[slot].bucket;
+        self.apply_totals(lease_slot, item);
+        // The lease becomes a share if the item wants a share size above 0, and an ordinary lease otherwise. The demand
+        // is that of one node.
+        self.set_demand(lease_slot, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
+        let bucket = self.leases[lease_slot].bucket;
         let response = match item.keep {
             Keep::Close => {
-                self.end_lease(slot);
+                self.end_lease(lease_slot);
                 ItemResponse::Closed
             }
             Keep::Open if item.target.wanted() > 0 => {
-                let verdict = self.grant_share(slot, notifications);
-                ItemResponse::Lease(self.lease_state(slot, verdict))
+                let verdict = self.grant_share(lease_slot, notifications);
+                ItemResponse::Lease(self.lease_state(lease_slot, verdict))
             }
             Keep::Open => {
                 let request = GrantRequest { want: item.want, need: item.need, idle: item.idle };
-                ItemResponse::Lease(self.grant(slot, request, notifications))
+                ItemResponse::Lease(self.grant(lease_slot, request, notifications))
             }
         };
+        // What the item has returned may be enough for a session that was denied earlier.
         self.notify_denied(bucket, notifications);
         response
     }
 
     /// Finds or creates the lease that an item refers to, and returns its slot. Nothing is created for an invalid item.
     fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
-        let bucket = match &item.target {
+        let bucket_slot = match &item.target {
             Target::Lease(lease) | Target::Share { lease, .. } => {
-                let slot = self.own_lease(session, *lease)?;
-                self.check_totals(slot, item)?;
-                return Ok(slot);
+                let lease_slot = self.own_lease(session, *lease)?;
+                self.check_totals(lease_slot, item)?;
+                return Ok(lease_slot);
             }
             Target::Current(_) | Target::Next(_) | Target::Ahead { .. }
                 if self.leases.len() >= MAX_LEASES =>
@@ -122,6 +129,8 @@ impl QuotaState {
                 check_new(item)?;
                 match item.keep {
                     Keep::Open => self.current_bucket(name)?,
+                    // The item only records spend and is sent once, so it needs a bucket even if the budget's calendar
+                    // has run out.
                     Keep::Close => self.bucket_to_charge(name)?,
                 }
             }
@@ -134,9 +143,11 @@ impl QuotaState {
                 self.bucket_ahead(bucket, *start)?
             }
         };
-        self.open_lease(bucket, session)
+        self.open_lease(bucket_slot, session)
     }
 
+    /// The slot of a lease, if it still exists and belongs to `session`. Slots are reused, so the generation must
+    /// match.
     fn own_lease(&self, session: SessionId, id: LeaseId) -> Result<u32, Rejected> {
         let lease = self.leases.get(id.slot).ok_or(Rejected::UnknownLease)?;
         if self.leases.generation(id.slot) != id.generation {
@@ -146,14 +157,15 @@ impl QuotaState {
     }
 
     /// Checks that totals only grow and do not exceed what was granted.
-    fn check_totals(&self, slot: u32, item: &Item) -> Result<(), Rejected> {
-        let lease = &self.leases[slot];
+    fn check_totals(&self, lease_slot: u32, item: &Item) -> Result<(), Rejected> {
+        let lease = &self.leases[lease_slot];
         let refilled = item.target.refilled();
         let granted = lease.granted.saturating_add(refilled);
         if refilled > 0 && (granted > MAX_AMOUNT || !self.is_rolling(lease.bucket)) {
             return Err(Rejected::invalid("refilled", "a part of a rolling bucket"));
         }
-        let min_settled = lease.settled + refilled; // Only spend is refilled.
+        // A holder may refill only what it has spent, so its spend must have grown by at least the refill.
+        let min_settled = lease.settled + refilled;
         for (field, got, before) in
             [(Field::Settled, item.settled, min_settled), (Field::Returned, item.returned, lease.returned)]
         {
@@ -161,34 +173,35 @@ impl QuotaState {
                 return Err(Rejected::Impossible { field, bound: before, got });
             }
         }
-        let ended = item.settled.saturating_add(item.returned);
-        if ended > granted {
+        let used_up = item.settled.saturating_add(item.returned);
+        if used_up > granted {
             let field = Field::SettledAndReturned;
-            return Err(Rejected::Impossible { field, bound: granted, got: ended });
+            return Err(Rejected::Impossible { field, bound: granted, got: used_up });
         }
         check_overrun(lease.overrun, item.overrun)
     }
 
     /// Records the increase of the item's totals over the stored ones.
-    fn apply_totals(&mut self, slot: u32, item: &Item) {
-        self.mint(self.leases[slot].bucket);
-        self.add_refilled(slot, item.target.refilled());
-        let lease = &self.leases[slot];
+    fn apply_totals(&mut self, lease_slot: u32, item: &Item) {
+        self.mint(self.leases[lease_slot].bucket);
+        self.add_refilled(lease_slot, item.target.refilled());
+        let lease = &self.leases[lease_slot];
         let returned = item.returned - lease.returned;
         let settled = item.settled - lease.settled;
         let overrun = item.overrun.saturating_sub(lease.overrun);
         if returned > 0 {
-            self.give_back(slot, returned);
+            self.give_back(lease_slot, returned);
         }
         if settled > 0 {
-            self.spend(slot, settled);
+            self.spend(lease_slot, settled);
         }
         if overrun > 0 {
-            self.record_overrun(slot, overrun);
+            self.record_overrun(lease_slot, overrun);
         }
-        self.cover_overrun(slot);
+        // Mark as covered the part of the lease's overrun that the bucket can pay for now.
+        self.cover_overrun(lease_slot);
         let now = self.now;
-        let lease = &mut self.leases[slot];
+        let lease = &mut self.leases[lease_slot];
         // Any item for the lease counts as the reply to a recall.
         if matches!(lease.recall, Recall::Requested(_)) {
             lease.recall = Recall::Acknowledged(now);
@@ -197,31 +210,32 @@ impl QuotaState {
 
     /// Refills ("mints") a rolling bucket up to now. Call this before recording spend, because a bucket that was full
     /// gained nothing in the meantime.
-    pub(super) fn mint(&mut self, bucket: u32) {
+    pub(super) fn mint(&mut self, bucket_slot: u32) {
         if self.group_state().is_some() {
-            return self.refill(bucket); // A regional group refills by its own rules.
+            return self.refill(bucket_slot); // A regional group refills by its own rules.
         }
-        self.mint_until(bucket, self.now);
+        self.mint_until(bucket_slot, self.now);
     }
 
     /// Refills a rolling bucket of the global quota state up to `at`.
-    pub(super) fn mint_until(&mut self, slot: u32, at: Timestamp) {
-        let elsewhere = self.refilled_elsewhere(slot);
-        let bucket = &mut self.buckets[slot];
+    pub(super) fn mint_until(&mut self, bucket_slot: u32, at: Timestamp) {
+        // Regional groups and the holders of shares refill their own parts, which must not be refilled twice.
+        let elsewhere = self.refilled_elsewhere(bucket_slot);
+        let bucket = &mut self.buckets[bucket_slot];
         if let Some(entry) = self.budgets.get(&bucket.budget) {
             bucket.mint(entry.rule(&bucket.key), elsewhere, at);
         }
     }
 
     /// The part of a bucket that is neither spent nor leased.
-    pub(super) fn free(&self, slot: u32) -> i128 {
-        let bucket = &self.buckets[slot];
+    pub(super) fn free(&self, bucket_slot: u32) -> i128 {
+        let bucket = &self.buckets[bucket_slot];
         self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(entry.rule(&bucket.key)))
     }
 
     /// Moves an unspent amount from a lease back to its bucket.
-    pub(super) fn give_back(&mut self, slot: u32, amount: Amount) {
-        let lease = &mut self.leases[slot];
+    pub(super) fn give_back(&mut self, lease_slot: u32, amount: Amount) {
+        let lease = &mut self.leases[lease_slot];
         lease.returned += amount;
         let bucket = &mut self.buckets[lease.bucket];
         bucket.outstanding -= amount;
@@ -230,14 +244,14 @@ impl QuotaState {
         }
     }
 
-    /// Moves a leased amount to spent.
-    pub(super) fn spend(&mut self, slot: u32, amount: Amount) {
-        let lease = &mut self.leases[slot];
+    /// Moves a leased amount to spent, and counts it against the reserve of the holder's region.
+    pub(super) fn spend(&mut self, lease_slot: u32, amount: Amount) {
+        let lease = &mut self.leases[lease_slot];
         lease.settled += amount;
         let bucket = &mut self.buckets[lease.bucket];
         bucket.outstanding -= amount;
         bucket.spent += amount;
-        self.spend_reserved(slot, amount);
+        self.spend_reserved(lease_slot, amount);
     }
 }
 

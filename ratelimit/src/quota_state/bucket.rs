@@ -1,6 +1,10 @@
 //! A bucket: the spent, leased and free amounts of one budget for one key in one window.
 //!
 //! A rolling bucket never resets `spent`. Instead, its allowed total grows with each refill, which is called minting.
+//! Its *content* is what is unspent, whether free or leased. Its *capacity*, or burst, is the most content that it
+//! holds. For example, a bucket that has minted 1,500 and spent 1,400 has a content of 100.
+//!
+//! Balances are `i128`, because they can be negative. `Amount::try_from(x).unwrap_or(0)` turns a negative one into 0.
 
 use serde::{Deserialize, Serialize};
 
@@ -43,15 +47,16 @@ pub(crate) struct Bucket {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Minted {
     pub(crate) total: Amount,
+    /// The time of the last refill, and the fraction of a unit that it left over.
     pub(crate) state: rolling::Minted,
 }
 
 /// The parts of a rolling bucket that others refill.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RefilledElsewhere {
-    /// The part of the rate that disconnected groups refill.
+    /// The part of the rate that is left to regional groups which have lost contact with the leader.
     pub(crate) ceded_rate: Amount,
-    /// The part of the capacity that holders refill.
+    /// The part of the capacity that its holders refill by themselves, such as the nodes' shares.
     pub(crate) delegated_capacity: Amount,
 }
 
@@ -108,17 +113,18 @@ impl Bucket {
         Amount::try_from(i128::from(base_capacity(rule)) + i128::from(adjusted)).unwrap_or(0)
     }
 
-    /// Removes what a rolling bucket holds beyond its burst, after the burst was lowered by `less`.
-    pub(crate) fn shrink(&mut self, rule: &Budget, less: Amount) {
+    /// Removes a rolling bucket's content beyond its capacity, after the capacity was lowered by `lowered_by`. No more
+    /// than that is removed, so an operator's credit above the capacity survives.
+    pub(crate) fn shrink(&mut self, rule: &Budget, lowered_by: Amount) {
         let unspent = self.free(rule) + i128::from(self.outstanding);
         let excess = Amount::try_from(unspent - i128::from(base_capacity(rule))).unwrap_or(0);
         if let Some(minted) = &mut self.minted {
-            minted.total = minted.total.saturating_sub(excess.min(less));
+            minted.total = minted.total.saturating_sub(excess.min(lowered_by));
         }
     }
 
-    /// Changes a rolling bucket's content along with its capacity, so that it lacks as much as before. A smaller bucket
-    /// is at most emptied.
+    /// Changes a rolling bucket's content by as much as its capacity has changed, but not to below 0. For example, a
+    /// bucket with 70 of 100 has 170 of 200 after a raise, or 20 of 50 after a cut.
     pub(crate) fn resize(&mut self, rule: &Budget, old_capacity: Amount) {
         let unspent = Amount::try_from(self.free(rule) + i128::from(self.outstanding)).unwrap_or(0);
         let Some(minted) = &mut self.minted else { return };
@@ -140,11 +146,11 @@ impl Bucket {
         // Leased amounts still count as content, so that the bucket and its leases together stay within the burst.
         let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
         let headroom = Amount::try_from(headroom).unwrap_or(0);
-        let own = BucketPart {
+        let own_part = BucketPart {
             limit: rule.limit.saturating_sub(elsewhere.ceded_rate),
             capacity: rolling.burst.saturating_sub(elsewhere.delegated_capacity),
         };
-        let fresh = rolling.mint_for(own, &mut minted.state, now, headroom);
+        let fresh = rolling.mint_for(own_part, &mut minted.state, now, headroom);
         minted.total = minted.total.saturating_add(fresh);
     }
 

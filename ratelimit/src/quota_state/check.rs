@@ -1,5 +1,9 @@
 //! Checks the quota state's invariants. Tests and the simulator check them after every command. Debug builds do so
 //! while the quota state is small.
+//!
+//! A *slot* is the index of a bucket or a lease. A lease's *outstanding* amount is neither spent nor returned.
+//! *Overrun* is spend beyond a lease, and is *covered* as far as the bucket could pay for it. A *forfeit* is the
+//! balance of a lost session's lease, which counts as spent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,19 +20,20 @@ pub struct Violation(pub String);
 impl QuotaState {
     /// Checks every bucket, lease and sum.
     pub fn check(&self) -> Result<(), Violation> {
-        let mut open: BTreeMap<_, u32> = BTreeMap::new();
+        let mut buckets_per_budget: BTreeMap<_, u32> = BTreeMap::new();
         let mut leases = 0;
         for (slot, bucket) in self.buckets.iter() {
-            *open.entry(bucket.budget).or_default() += 1;
+            *buckets_per_budget.entry(bucket.budget).or_default() += 1;
             leases += self.check_bucket_at(slot, bucket)?;
         }
         expect_equal("leases in buckets", leases, self.leases.len())?;
         self.check_session_leases()?;
         for (id, entry) in &self.budgets {
-            let counted = open.get(id).copied().unwrap_or_default();
+            let counted = buckets_per_budget.get(id).copied().unwrap_or_default();
             expect_equal("open buckets per budget", counted as usize, entry.open_buckets as usize)?;
         }
 
+        // Both tables record debts by bucket: spend beyond leases, and spend beyond a lowered limit.
         let mut indebted = self.overruns.keys().chain(self.excess.keys());
         if let Some(slot) = indebted.find(|slot| self.buckets.get(**slot).is_none()) {
             return Err(Violation(format!("debt recorded for missing bucket {slot}")));
@@ -69,8 +74,9 @@ impl QuotaState {
         let mut count = 0_usize;
         let mut denied = 0;
         for (lease_slot, lease) in self.bucket_leases(bucket) {
-            let ended = lease.settled.checked_add(lease.returned);
-            if ended.is_none_or(|ended| ended > lease.granted) || lease.covered > lease.overrun {
+            let used_up = lease.settled.checked_add(lease.returned);
+            let exceeds_grant = used_up.is_none_or(|used_up| used_up > lease.granted);
+            if exceeds_grant || lease.covered > lease.overrun {
                 return Err(Violation(format!("lease {lease_slot} has inconsistent totals: {lease:?}")));
             }
             if lease.bucket != slot {
@@ -79,8 +85,11 @@ impl QuotaState {
                 )));
             }
             outstanding = lease.outstanding().saturating_add(outstanding);
-            denied += usize::from(lease.denied_need > 0);
+            if lease.denied_need > 0 {
+                denied += 1;
+            }
             count += 1;
+            // A bucket's leases are a linked list. It can be longer than the whole table only if it has a cycle.
             if count > self.leases.len() {
                 return Err(Violation(format!("the lease list of bucket {slot} has a cycle")));
             }
@@ -114,8 +123,9 @@ impl QuotaState {
 
     /// Runs all checks if the quota state is small. Debug builds call this after each command.
     pub(super) fn check_if_small(&self) -> Result<(), Violation> {
-        const FEW: usize = 64;
-        if self.buckets.len().max(self.leases.len()) <= FEW { self.check() } else { Ok(()) }
+        // The checks visit every bucket and lease, which is too slow for a large quota state.
+        const MAX_CHECKED: usize = 64;
+        if self.buckets.len().max(self.leases.len()) <= MAX_CHECKED { self.check() } else { Ok(()) }
     }
 
     /// Total spend of a budget over all buckets and windows, including forfeits.
@@ -127,6 +137,7 @@ impl QuotaState {
             }
         }
         if let Some(entry) = self.budgets.get(&budget) {
+            // Recent closed windows are kept one by one, and `earlier` is the sum of all older ones.
             for closed in entry.closed.values() {
                 total = total.saturating_add(closed.spent);
             }

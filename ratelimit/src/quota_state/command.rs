@@ -1,4 +1,8 @@
 //! Commands of the replicated quota state. Each comes from an operator, a node or the clock.
+//!
+//! A *session* is a node session. A *row* is a usage total for the ledger. A *calendar* is the list of a budget's
+//! upcoming window boundaries, such as the first of each month. A *data format* is the version of the replicated data,
+//! and a command may be used only once the cluster has the format that introduced it.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +25,7 @@ pub struct SessionId(pub u32);
 /// Identifies a lease by slot and generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseId {
-    /// The lease's slot in the quota state.
+    /// The lease's index in the quota state's table. Slots are reused.
     pub slot: u32,
     /// Distinguishes the lease from earlier leases in the same slot.
     pub generation: u32,
@@ -30,7 +34,8 @@ pub struct LeaseId {
 /// One entry of the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Creates a budget, or updates the one with the same name. Its unit, `per` and kind of window cannot change.
+    /// Creates a budget, or updates the one with the same name. Its unit, `per` and kind of window cannot change. It
+    /// keeps its overrides, which are the limits of single buckets.
     SetBudget(Box<Budget>),
     /// Deletes a budget. Its leases end as they are returned, and its history is kept.
     DeleteBudget {
@@ -59,8 +64,8 @@ pub enum Command {
         /// The session.
         session: SessionId,
     },
-    /// Forfeits the leases of a node that is gone for good. If the node does return, its next process is told about
-    /// these sessions, so that the rows in their journals are not lost.
+    /// Forfeits the leases of a node that is gone for good. If the node does return, its next process is told about the
+    /// closed sessions, so that it can still report the rows in their journals.
     ForgetNode {
         /// The node.
         node: NodeId,
@@ -73,7 +78,7 @@ pub enum Command {
     Region(Box<RegionCommand>),
     /// A command for a job. Since data format 6.
     Job(Box<JobCommand>),
-    /// Like `SetBudget`, which keeps the budget's overrides, but also replaces them. Since data format 7.
+    /// Like `SetBudget`, but also replaces the budget's overrides. Since data format 7.
     Define(Box<Definition>),
 }
 
@@ -90,7 +95,8 @@ pub struct Batch {
     pub rows: Vec<(RowKey, Row)>,
 }
 
-/// A node's update for one lease. Amounts are totals since the lease began, so repeating them has no effect.
+/// A node's update for one lease. `settled`, `overrun` and `returned` are totals since the lease began, so repeating
+/// them has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
     /// The lease.
@@ -102,12 +108,13 @@ pub struct Item {
     pub need: Amount,
     /// Spent from the lease.
     pub settled: Amount,
-    /// Spent beyond the lease: by shadow or bounded budgets, or by responses that cost more than could be reserved.
+    /// Spent beyond the lease. Shadow budgets, which only count, and bounded budgets, which allow some overspend, do
+    /// this by design. It also happens if a response costs more than could be reserved.
     pub overrun: Amount,
     /// Returned unspent.
     pub returned: Amount,
-    /// The amount currently neither spent nor reserved. Not a total. It is only used to distinguish a request that is
-    /// larger than its bucket from one that has to wait.
+    /// The part of the lease that is now neither spent nor reserved. `idle + need` is the size of the waiting request,
+    /// which tells a request that can never fit into the bucket from one that only has to wait.
     pub idle: Amount,
     /// Whether the lease stays open.
     pub keep: Keep,
@@ -123,7 +130,7 @@ pub enum Target {
     Next(BucketName),
     /// An existing lease.
     Lease(LeaseId),
-    /// An existing lease that is, or was until now, a standing share (see `shares`). Since data format 4.
+    /// An existing lease that is a share, becomes one, or stops being one. Since data format 4.
     Share {
         /// The lease.
         lease: LeaseId,
@@ -132,7 +139,8 @@ pub enum Target {
         /// What the holder has refilled by itself since its last item. It is added to the lease.
         refilled: Amount,
     },
-    /// A new share of a window that has begun or begins within a few seconds. Since data format 4.
+    /// A new share in a specific window, which has begun or begins within a few seconds. One-second windows are too
+    /// short for a round trip, so nodes ask for them ahead of time. Since data format 4.
     Ahead {
         /// The bucket.
         bucket: BucketName,

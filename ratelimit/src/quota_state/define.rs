@@ -1,4 +1,8 @@
 //! Creates, updates and deletes budgets, including those with outstanding leases.
+//!
+//! An *override* is the limit of a single bucket, and a bucket's *rule* is its budget with that override applied. A
+//! *calendar* is the list of a budget's window boundaries. A *retired* budget is no longer configured, and is kept only
+//! for its spend. `slot` is the index of a bucket. `broadcast_terms` sends a changed budget to the regional groups.
 
 use super::command::SessionId;
 use super::limits::MAX_BUDGETS;
@@ -16,13 +20,14 @@ impl QuotaState {
         self.max_budgets.unwrap_or(MAX_BUDGETS)
     }
 
-    /// Sets the limit of the cluster's data format, because all members must refuse the same budgets. It is not stored.
+    /// Sets the max number of budgets. It depends on the cluster's data format, so that members of different releases
+    /// refuse the same budgets. Snapshots do not store it.
     pub const fn set_max_budgets(&mut self, max: usize) {
         self.max_budgets = Some(max);
     }
 
     /// Checks whether the budget with the same name can be updated to `new`. Always succeeds if that budget is absent
-    /// or retired.
+    /// or retired, because an incompatible retired budget is deleted first.
     pub fn check_update(&self, new: &Budget) -> Result<(), Rejected> {
         match self.budget(&new.name) {
             Some((_, old)) if !old.is_retired() => check_compatible(old, new),
@@ -57,6 +62,7 @@ impl QuotaState {
         if self.budgets.len() >= self.max_budgets() || self.next_budget == u32::MAX {
             return Outcome::Rejected(Rejected::full("budgets", self.max_budgets()));
         }
+        // `next_budget` holds the highest ID issued so far.
         self.next_budget += 1;
         let id = BudgetId(self.next_budget);
         let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
@@ -101,7 +107,8 @@ impl QuotaState {
         let buckets = self.buckets_of(id);
         let mut old_rule = old.clone();
 
-        // Bring the buckets' refills and debts up to date while the old limit applies.
+        // Bring the buckets up to date while the old limit applies. `mint` refills a rolling bucket. Adding a debt of 0
+        // stores the current debt, so that overspend which the old limit has paid for does not become debt again.
         for slot in &buckets {
             self.mint(*slot);
             self.add_debt(*slot, 0);
@@ -116,16 +123,20 @@ impl QuotaState {
 
         // Fit each bucket to its new limit.
         for slot in buckets {
+            // A deliberate bug, which only the simulator switches on.
             if raised && fault::planted(PlantedFault::RaiseGivesAll) {
                 self.buckets[slot].adjusted += i64::try_from(self.buckets[slot].outstanding).unwrap_or(0);
             }
             let old_override = old_overrides.get(&self.buckets[slot].key);
             let old_limit = old_override.copied().unwrap_or(old_default);
             if self.resizing == Resizing::KeepsSpend {
+                // A rolling bucket's content changes along with its capacity. `old_rule` is reused for every bucket,
+                // and is given this bucket's old limit here.
                 old_limit.apply_to(&mut old_rule);
                 self.resize(slot, &old_rule);
             } else if let Some(entry) = self.budgets.get(&id) {
-                // Up to data format 7, a bucket keeps its content unless its own override has changed.
+                // Up to data format 7, a rolling bucket keeps its content and only loses what exceeds a lower capacity.
+                // Its content follows the capacity only if its own override has changed.
                 let bucket = &mut self.buckets[slot];
                 let rule = entry.rule(&bucket.key);
                 let old_capacity = old_limit.capacity;
@@ -136,7 +147,8 @@ impl QuotaState {
                 }
             }
             self.limit_changed(slot, notifications);
-            self.close_if_over(slot); // An unleased rolling bucket is now full at a different time.
+            // A rolling bucket without leases closes when it is full, and that time has changed.
+            self.close_if_over(slot);
         }
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
@@ -149,11 +161,13 @@ impl QuotaState {
         if bucket.free(entry.rule(&bucket.key)) < 0 {
             self.recall(slot, None::<SessionId>, notifications);
         } else {
+            // The leases fit, but together with the regional groups' advances they may not.
             self.recall_owed(slot);
             self.notify_denied(slot, notifications);
         }
     }
 
+    /// Marks a budget as deleted and recalls its leases. Its buckets close as their leases end.
     pub(super) fn delete_budget(
         &mut self,
         name: &str,
@@ -171,6 +185,7 @@ impl QuotaState {
         Outcome::Done
     }
 
+    /// Appends window boundaries to a budget's calendar.
     pub(super) fn extend_calendar(&mut self, name: &str, boundaries: &[Timestamp]) -> Outcome {
         let Some(&id) = self.names.get(name) else { return Outcome::Rejected(Rejected::UnknownBudget) };
         let Some(entry) = self.budgets.get_mut(&id) else {
@@ -183,8 +198,10 @@ impl QuotaState {
             return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
         for slot in self.buckets_of(id) {
+            // A bucket that was opened after the calendar ran out now learns when its window ends. An expired bucket
+            // that stayed open for its debt can now pass the debt to the next window, and close.
             self.resolve_window_end(slot);
-            self.close_if_over(slot); // A debt may have been waiting for the next window.
+            self.close_if_over(slot);
         }
         self.broadcast_terms(id);
         Outcome::Done
@@ -202,7 +219,7 @@ impl QuotaState {
     }
 }
 
-/// The unit, `per` and kind of window cannot change, because existing spend was counted by them.
+/// Checks that an update keeps the unit, `per` and kind of window, because existing spend was counted by them.
 pub(super) fn check_compatible(old: &Budget, new: &Budget) -> Result<(), Rejected> {
     let expected = "the current value (to change it, create a budget with a different name)";
     if old.unit != new.unit {
@@ -219,7 +236,7 @@ pub(super) fn check_compatible(old: &Budget, new: &Budget) -> Result<(), Rejecte
     if same { Ok(()) } else { Err(Rejected::invalid("window", expected)) }
 }
 
-/// Keeps a calendar's known boundaries, because open buckets depend on them.
+/// The window of an updated budget. A calendar keeps its known boundaries, because open buckets depend on them.
 fn merge_window(old: &Window, new: &Window) -> Window {
     match old {
         Window::Fixed(_) => old.clone(),

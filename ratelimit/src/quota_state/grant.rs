@@ -1,8 +1,12 @@
 //! Decides how much a session is granted, or why it is denied. Grant sizes follow guided self-scheduling: the last part
 //! of a bucket is handed out in ever smaller leases, and finally only as needed.
 //!
-//! A session is *silent* if it has stopped responding, so that its leases cannot be recalled. `group_state` is set only
-//! in the quota state of a regional group.
+//! - A session is *silent* if it has stopped responding, so that its leases cannot be recalled.
+//! - A lease's *outstanding* amount is neither spent nor returned. Its *idle* part is not reserved by a request either.
+//! - A bucket's *free* amount is neither spent nor leased. Advances and other regions' reserves are *withheld* from it.
+//! - To *mint* is to refill a rolling bucket. A *slot* is the index of a lease or of a bucket.
+//!
+//! `group_state` is set only in the quota state of a regional group.
 
 use super::QuotaState;
 use super::bucket::Bucket;
@@ -14,10 +18,10 @@ use super::session::is_superseded;
 use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// One grant is at most a holder's equal share of the free amount, divided by this number. With 2, grants shrink as the
+/// One grant is at most a holder's equal part of the free amount, divided by this number. With 2, grants shrink as the
 /// bucket empties, so the last tokens do not sit unused on one node, yet no lease is so small that every request costs
 /// a round trip.
-const SHARES_PER_HOLDER: u64 = 2;
+const PORTIONS_PER_HOLDER: u64 = 2;
 /// Interval between recalls of a lease whose holder kept its balance or did not respond.
 pub(super) const RECALL_RETRY_MS: u64 = 500;
 /// Retry interval when an unresponsive node holds the missing amount, because the node may return.
@@ -55,7 +59,7 @@ pub(super) struct Shortfall {
 /// The amount to grant: `want`, capped at one holder's portion of `free` unless `need` is larger. Less than `need` is
 /// useless, so the result is then 0.
 pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> Amount {
-    let portion = free / (SHARES_PER_HOLDER * u64::from(holders.max(1)));
+    let portion = free / (PORTIONS_PER_HOLDER * u64::from(holders.max(1)));
     let asked = request.want.max(request.need);
     let cap = request.need.max(portion);
     let granted = asked.min(cap).min(free);
@@ -76,6 +80,7 @@ impl QuotaState {
         let verdict = match self.decide(slot, request) {
             Decision::Grant(amount) => {
                 if request.need > 0 {
+                    // The waiting request is served, so shares and groups no longer have to leave room for it.
                     self.set_need(slot, 0);
                 }
                 self.add_grant(slot, amount);
@@ -108,8 +113,9 @@ impl QuotaState {
         }
     }
 
+    /// Whether so little of a bucket is unspent that holders should report their spend promptly.
     fn is_scarce(&self, bucket: u32) -> bool {
-        // A group also counts what the global quota state could still lend it.
+        // A group also counts what the global quota state could still lend it. If that is unknown, it assumes enough.
         let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
 
@@ -130,7 +136,10 @@ impl QuotaState {
         let lease = &mut self.leases[slot];
         let bucket_slot = lease.bucket;
         let denied_before = lease.denied_need > 0;
+        // A lease's granted total must not exceed `MAX_AMOUNT`. The holder closes such a lease when it is idle, and
+        // opens another.
         let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
+        // A session is superseded once its node has restarted. It can then only settle.
         let is_superseded = is_superseded(self.sessions.get(&lease.session));
         lease.denied_need = 0;
         let bucket = &mut self.buckets[bucket_slot];
@@ -146,6 +155,7 @@ impl QuotaState {
         }
         let session = lease.session;
         let mut holders = bucket.leases;
+        // A regional group that has been cut off for too long must stop granting.
         if self.has_lost_grant_permit() {
             return Decision::Deny(Verdict::Unreachable);
         }
@@ -153,11 +163,10 @@ impl QuotaState {
         self.mint(bucket_slot);
         if self.group_state().is_some() {
             self.mark_used(bucket_slot);
-            // A group counts every session as a holder, which makes grants smaller. It has only a part of the bucket,
-            // so an idle lease is missed sooner, and another request within the region is cheap.
+            // A group counts every session as a holder, which makes grants smaller. The group has only a part of the
+            // bucket, so it can less afford unused leases, and asking again within the region is cheap.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
         }
-        // A lease's totals are capped like a bucket's. The holder closes the lease when idle and opens another.
         let granted = grant_size(request, self.grantable(bucket_slot, session).min(headroom), holders);
         if granted > 0 || request.need == 0 {
             return Decision::Grant(granted);
@@ -204,7 +213,9 @@ impl QuotaState {
         let mut is_held = own.outstanding() > idle;
         let mut may_recall = withheld.advanced > 0;
         let mut silent = withheld.silent;
-        // Start with the free amount that is not withheld for good, plus what the lease's own requests have reserved.
+        // `recoverable` is the most that could become available. It starts with the free amount, less what no recall
+        // can bring: the advances of silent groups and other regions' reserves. What this lease's running requests have
+        // reserved is added, because they may use less.
         let mut recoverable =
             self.free(own.bucket) - silent - withheld.reserved_unspent + i128::from(own.outstanding() - idle);
         for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
@@ -217,10 +228,12 @@ impl QuotaState {
             }
             recoverable += i128::from(lease.outstanding());
             if lease.session == own.session {
-                is_held = true; // A retired lease with requests still running.
+                // An older lease of the same session, which stays open for its running requests.
+                is_held = true;
                 continue;
             }
             match lease.recall {
+                // The holder has just replied to a recall, so it is using what it kept.
                 Recall::Acknowledged(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
                 Recall::No | Recall::Requested(_) | Recall::Acknowledged(_) => may_recall = true,
             }
@@ -244,16 +257,18 @@ impl QuotaState {
         }
     }
 
+    /// Adds `amount` to the lease at `slot`.
     pub(super) fn add_grant(&mut self, slot: u32, amount: Amount) {
         if amount == 0 {
             return;
         }
         let lease = &mut self.leases[slot];
         lease.granted += amount;
-        lease.recall = match lease.recall {
-            Recall::Acknowledged(_) | Recall::No => Recall::No,
-            requested @ Recall::Requested(_) => requested,
-        };
+        // A new grant may be recalled at once, even if the holder has just replied to a recall.
+        if matches!(lease.recall, Recall::Acknowledged(_)) {
+            lease.recall = Recall::No;
+        }
+        // A planted fault is a deliberate bug, which only the simulator switches on.
         if !fault::planted(PlantedFault::GrantUncounted) {
             self.buckets[lease.bucket].outstanding += amount;
         }
@@ -266,15 +281,17 @@ impl QuotaState {
         except: Option<SessionId>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        // `except` is the session that needs the amount. Without one, the recall is for the bucket itself.
+        // `except` is the session that needs the amount. Without one, the bucket itself needs it back, for example
+        // because it is overdrawn.
         let urgency = if except.is_some() { Urgency::Needed } else { Urgency::Owed };
         self.recall_groups(bucket, except, urgency);
 
         let now = self.now;
-        let mut at = self.buckets[bucket].first_lease;
-        while let Some(lease) = self.leases.get_mut(at) {
-            let slot = at;
-            at = lease.next;
+        // Walk the bucket's linked list of leases.
+        let mut next = self.buckets[bucket].first_lease;
+        while let Some(lease) = self.leases.get_mut(next) {
+            let slot = next;
+            next = lease.next;
             let due = match lease.recall {
                 Recall::No => true,
                 // The holder may not have received the last recall.
@@ -300,7 +317,8 @@ impl QuotaState {
         self.rebalance_shares(bucket, notifications);
     }
 
-    /// Notifies denied sessions whose need can now be met.
+    /// Passes on an amount that may have become free in a bucket: first to waiting groups, then to shares. Then it
+    /// notifies the denied sessions whose need can now be met. The bucket may have just been closed.
     pub(super) fn notify_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
         if self.buckets.get(bucket).is_none() {
             return;
@@ -319,6 +337,7 @@ impl QuotaState {
         }
         self.mint(bucket);
         let free = self.free(bucket);
+        // The first comparison is only a cheap filter. The second also allows for what is withheld from the session.
         self.notify_changed(bucket, notifications, |quota_state, lease| {
             i128::from(lease.denied_need) <= free
                 && lease.denied_need <= quota_state.grantable(bucket, lease.session)
@@ -337,10 +356,10 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
         helps: impl Fn(&Self, &Lease) -> bool,
     ) {
-        let mut at = self.buckets[bucket].first_lease;
-        while let Some(lease) = self.leases.get(at) {
-            let slot = at;
-            at = lease.next;
+        let mut next = self.buckets[bucket].first_lease;
+        while let Some(lease) = self.leases.get(next) {
+            let slot = next;
+            next = lease.next;
             if lease.denied_need > 0 && helps(self, lease) {
                 notifications.push(LeaseNotification {
                     session: lease.session,

@@ -1,4 +1,8 @@
 //! Results of quota state commands. A denial is a normal result, not a failure of the quota state.
+//!
+//! A *session* is a node session. It sends numbered *batches*, which have one *item* per lease and *rows* of usage for
+//! the ledger. An item reports the lease's totals, and may state a *need*: the amount that a request is waiting for.
+//! *Overrun* is spend beyond a lease. A *data format* is the version of the replicated data.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +49,7 @@ pub enum Outcome {
 pub struct UnfinishedSession {
     /// The session.
     pub session: SessionId,
-    /// The incarnation of the process that owned the session.
+    /// The incarnation of the process that owned the session: a number that increases with each start of the node.
     pub incarnation: u64,
     /// The sequence number of the last applied batch.
     pub last_sequence: u64,
@@ -88,7 +92,7 @@ pub struct BatchResponse {
 pub enum BatchVerdict {
     /// The batch was applied, now or earlier.
     Applied,
-    /// The session never existed or is permanently closed because its node was forgotten. Open a new one.
+    /// The session never existed or is permanently closed because its node was declared gone. Open a new one.
     NoSession,
     /// The sequence number skips ahead, or is older than the last batch.
     OutOfSequence {
@@ -119,8 +123,8 @@ pub struct LeaseState {
     pub window: Span,
     /// Total granted.
     pub granted: Amount,
-    /// The part of the reported overrun that the budget was able to pay for. For a bounded budget, the node may again
-    /// spend this much without a lease.
+    /// The part of the reported overrun that the bucket was able to pay for. A bounded budget lets each node overspend
+    /// by a fixed allowance, and this much of the allowance is available again.
     pub covered: Amount,
     /// The result of the grant request.
     pub verdict: Verdict,
@@ -135,9 +139,10 @@ pub struct LeaseState {
 pub enum Verdict {
     /// At least the need was granted, or nothing was needed.
     Granted,
-    /// Other sessions hold the remainder, and it is being recalled.
+    /// Other sessions hold the rest of the bucket. It is being recalled, so the request should wait.
     Wait,
-    /// Other sessions are using the remainder. Some of it returns as their requests end.
+    /// Running requests have reserved the rest of the bucket, so a recall would not help. Some of it returns as they
+    /// end.
     Held,
     /// The bucket is exhausted, and nothing is available before `until`.
     Exhausted {
@@ -154,7 +159,7 @@ pub enum Verdict {
     NotKept,
     /// A regional quota state has nothing left and cannot reach the global quota state.
     Unreachable,
-    /// The lease is a standing share. Since data format 4.
+    /// The lease is a share. Since data format 4.
     Share {
         /// The most that the holder may keep. It may have been granted less so far.
         size: Amount,
@@ -227,7 +232,7 @@ pub enum Rejected {
         /// Its size limit.
         max: u64,
     },
-    /// The calendar has no window for this time.
+    /// The budget's list of window boundaries does not cover this time.
     #[error("the budget has no window for this time")]
     NoWindow,
     /// The incarnation is not newer than the latest known one.
@@ -239,7 +244,7 @@ pub enum Rejected {
     /// A bucket cannot pay for a job. Since data format 6.
     #[error("a budget cannot pay for the job")]
     Unfunded {
-        /// The index of the job's part.
+        /// Which of the job's buckets cannot pay, as an index into the job's parts.
         part: u32,
         /// Leases hold the missing amount. They have been recalled, so a retry may succeed.
         is_leased: bool,

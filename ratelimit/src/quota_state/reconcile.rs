@@ -4,6 +4,9 @@
 //! the budget is configured again, even a day later, it keeps its spend, and nodes keep their leases. A retired budget
 //! is deleted when its windows have ended and no regional group can still spend from it. It is deleted earlier only if
 //! the quota state is running out of space, or if an incompatible budget takes its name.
+//!
+//! An *override* is the limit of a single bucket. A *calendar* is the list of a budget's upcoming window boundaries,
+//! such as the first of each month. It is finite, so it has to be extended from time to time.
 
 use std::collections::BTreeSet;
 
@@ -30,6 +33,7 @@ impl QuotaState {
 
     /// Like [`QuotaState::reconcile`], but for the overrides too. A budget and its overrides change in one command.
     pub fn reconcile_definitions(&self, desired: Vec<Definition>, now: Timestamp) -> Vec<Command> {
+        // `reconcile_all` takes the budgets by value and the overrides by reference, so they are separated first.
         let mut budgets = Vec::with_capacity(desired.len());
         let mut overrides = Vec::with_capacity(desired.len());
         for definition in desired {
@@ -40,7 +44,7 @@ impl QuotaState {
         self.reconcile_all(desired, now)
     }
 
-    /// Reconciles all budgets. A desired budget without overrides keeps those that it has.
+    /// Reconciles all budgets. A budget that is paired with `None` keeps its current overrides.
     fn reconcile_all(&self, desired: Vec<(Budget, Option<&Overrides>)>, now: Timestamp) -> Vec<Command> {
         let names: BTreeSet<&str> = desired.iter().map(|(budget, _)| budget.name.as_str()).collect();
         let obsolete: Vec<&str> = self
@@ -48,6 +52,7 @@ impl QuotaState {
             .map(|(_, budget)| budget.name.as_str())
             .filter(|name| !names.contains(name))
             .collect();
+        // The number of budgets that would not fit if all obsolete ones were kept.
         let mut surplus = (desired.len() + obsolete.len()).saturating_sub(self.max_budgets());
 
         // Removals come first, to free capacity for the desired budgets.
@@ -63,19 +68,21 @@ impl QuotaState {
     /// budgets that must go even if their windows have not ended, and is counted down.
     pub fn reconcile_obsolete(&self, name: &str, surplus: &mut usize) -> Option<Command> {
         let (id, budget) = self.budget(name)?;
-        let has_capacity = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;
+        let has_room = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;
         *surplus = surplus.saturating_sub(1);
 
         if !budget.is_retired() {
             return Some(Command::SetBudget(Box::new(budget.retired())));
         }
-        if has_capacity && (self.budgets[&id].open_buckets > 0 || self.is_advanced(id)) {
-            return None; // Its spend still matters, and there is room to keep it.
+        // Its spend matters while it has open buckets, or while a regional group has an advance on it.
+        let is_still_needed = self.budgets[&id].open_buckets > 0 || self.is_advanced(id);
+        if has_room && is_still_needed {
+            return None;
         }
         Some(Command::DeleteBudget { name: name.to_owned() })
     }
 
-    /// Adds the commands for one desired budget. Without `overrides`, it keeps those that it has.
+    /// Adds the commands for one desired budget. If `overrides` is `None`, the budget keeps its current ones.
     pub fn reconcile_desired(
         &self,
         budget: Budget,
@@ -83,6 +90,7 @@ impl QuotaState {
         now: Timestamp,
         commands: &mut Vec<Command>,
     ) {
+        // A `Define` command is needed only if the overrides change.
         let definition = match overrides {
             Some(overrides) if self.kept_overrides(&budget) != *overrides => {
                 Some(Definition { budget: budget.clone(), overrides: overrides.clone() })
@@ -124,6 +132,7 @@ fn reconcile_budget(known: Option<&Budget>, desired: Budget, now: Timestamp, com
         return;
     };
     if !is_equivalent(known, &desired) {
+        // A retired budget makes way for an incompatible one. For a budget in use, `SetBudget` is rejected instead.
         if known.is_retired() && check_compatible(known, &desired).is_err() {
             commands.push(Command::DeleteBudget { name: known.name.clone() });
         }

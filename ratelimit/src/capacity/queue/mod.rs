@@ -2,7 +2,9 @@
 //!
 //! A request is charged to the node's balance on each meter (a per-minute limit, such as tokens) when it is admitted.
 //! Charges are times: how long the provider's limit takes to refill the amount. A negative balance is a debt, which
-//! *draws* on the node's leases repay. A *slot* is the right to run one request. `capacity` defines the other terms.
+//! *draws* on the node's leases repay. A *slot* is the right to run one request. A *flow* is the requests of one class
+//! and owner, and its *service* is the tokens that it has recently received. Requests wait in one *line* per flow and
+//! priority. Their *rank* is by priority, and then by the least service. Nodes exchange *reports* about their queues.
 
 mod order;
 mod status;
@@ -28,9 +30,10 @@ use order::{Blocked, Outranking};
 
 /// The interval at which service counters decay.
 const DECAY_INTERVAL_MS: u64 = 100;
-/// An idle queue gets no reports, so their absence means something only for this long after a request.
+/// A queue is in use for this long after a request. Only then does a missing report mean that a node is unreachable,
+/// because nodes do not report on idle queues.
 const IN_USE_MS: u64 = 10_000;
-/// A request is large if it takes this much of the provider's rate.
+/// A request is large if it is charged more than this.
 const LARGE_MS: f64 = 500.0;
 /// The weight of the newest request in the average duration.
 const SMOOTHING: f64 = 0.1;
@@ -40,7 +43,7 @@ const SMOOTHING: f64 = 0.1;
 pub struct Supply {
     /// The slots that the caller has leased and not handed out. Each admission takes one, if concurrency is limited.
     pub slots: u64,
-    /// How many more requests a pool of model servers can take, if it tells.
+    /// How many more requests a pool of model servers can take, if it reports that.
     pub headroom: Option<u64>,
     /// How long a lease takes to arrive.
     pub latency_ms: u64,
@@ -67,7 +70,7 @@ pub struct Admission {
     charged: Amounts,
     /// What the charge took from each balance.
     charged_ms: Amounts,
-    /// The factor on the charge that leaves a share to unreachable nodes.
+    /// The factor by which the charge was raised, to leave a part of the limit to unreachable nodes. Normally 1.
     markup: f64,
     /// The tokens that the provider has set aside for the request, beyond the charge.
     reserved_tokens: f64,
@@ -83,25 +86,29 @@ pub struct Queue {
     service: Service,
     /// The tokens that this node has admitted within the last minute.
     volume: Volume,
+    /// What is known about the provider's limits.
     provider: Provider,
+    /// The latest reports of the other nodes.
     peers: Peers,
+    /// The nodes that have stopped reporting.
     unreachable: Unreachable,
     /// The average usage of recent requests, from which charges are predicted.
     typical: Typical,
-    /// The last failure to admit a request. It outlasts the request, because requests that spill over never wait.
+    /// The last failure to admit a request. It is kept after the request has left, because a request that goes to
+    /// another backend instead of waiting is demand too.
     blocked: Option<Blocked>,
     /// The last time that a request was allowed extra debt because it passed a lower priority.
     outranking: Option<Outranking>,
-    /// The rank of the large requests whose debt is being repaid.
+    /// The rank of the large requests whose debt is being repaid. Higher priorities do not wait for that debt.
     debtor: Option<Rank>,
     running: u64,
     /// How many of the running requests were admitted at each time.
     started: BTreeMap<NodeTime, u64>,
     /// Whether the last draw of a slot got no decision from the leader.
-    is_unreachable: bool,
+    is_leader_unreachable: bool,
     /// Since when slots have been denied although the reports show an unused one.
     unused_since: Option<NodeTime>,
-    /// Until this time, slots need no lease, because a node that is gone holds some.
+    /// Until this time, requests run without a leased slot, because a node that is gone still holds some of the slots.
     stranded_until: NodeTime,
     /// The sum of `reserved_tokens` over the running requests.
     reserved_tokens: f64,
@@ -144,7 +151,7 @@ impl Queue {
             debtor: None,
             running: 0,
             started: BTreeMap::new(),
-            is_unreachable: false,
+            is_leader_unreachable: false,
             unused_since: None,
             stranded_until: now,
             reserved_tokens: 0.0,
@@ -160,15 +167,18 @@ impl Queue {
         let old_unit_costs_ms = Meter::ALL.map(|meter| self.cost_ms(meter, 1.0));
         self.settings = settings;
 
-        // Balances are times, so they scale with the limits.
+        // Balances are times, so they scale with the limits: at half the limit, the same tokens take twice as long. A
+        // cost of 0 means that the meter had no limit.
         for (meter, old_ms) in Meter::ALL.into_iter().zip(old_unit_costs_ms) {
             if old_ms > 0.0 {
                 let factor = self.cost_ms(meter, 1.0) / old_ms;
                 let balance = &mut self.balances[meter as usize];
+                // This multiplies the balance by `factor`, within the bounds that `add` enforces.
                 balance.add(balance.ms * (factor - 1.0));
             }
         }
 
+        // The lines are moved out, because the closure borrows all of `self`.
         let mut lines = std::mem::take(&mut self.lines);
         lines.set_costs(|request| self.predict_ms(request));
         self.lines = lines;
@@ -178,6 +188,8 @@ impl Queue {
     pub fn enqueue(&mut self, request: Request, now: NodeTime) -> Ticket {
         self.advance(now);
         self.enqueued_at = now;
+        // A flow that starts to wait has its service raised to nearly that of the waiting flows. Otherwise a flow that
+        // was idle would hold back all others until it had caught up.
         if !self.lines.has_line(&request)
             && let Some(lowest) = self.lowest_service(request.priority)
         {
@@ -212,7 +224,7 @@ impl Queue {
 
         // Repay the debts. The meter that blocks the queue also draws for the requests that wait.
         let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
-        let backlog_ms = self.lines.iter().map(|(.., line)| line.cost_ms).sum();
+        let backlog_ms = self.lines.iter().map(|(_priority, _flow, line)| line.cost_ms).sum();
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
             let waiting_ms = if obstacle == Some(Obstacle::Rate(meter)) { backlog_ms } else { 0.0 };
             let burst_ms = self.settings.burst_ms(meter);
@@ -238,10 +250,12 @@ impl Queue {
         self.remove_running(at);
         self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
         if matches!(ending, Ending::Unknown | Ending::Used(_)) {
+            // Update the moving average. The first request sets it outright.
             let weight = if self.duration_ms > 0.0 { SMOOTHING } else { 1.0 };
             self.duration_ms += (real(now.since(at)) - self.duration_ms) * weight;
         }
 
+        // What the provider has really counted on each meter.
         let counted = match ending {
             Ending::NotSent => Amounts::default(),
             // Some providers count a failed request by its estimate.
@@ -252,6 +266,8 @@ impl Queue {
                 counting.count(size, usage.into())
             }
         };
+        // An unsent request gets back exactly what it was charged. Any other pays the difference from the prediction,
+        // which is negative if it used less.
         if ending == Ending::NotSent {
             for (balance, ms) in self.balances.iter_mut().zip(charged_ms) {
                 balance.add(ms);
@@ -269,16 +285,23 @@ impl Queue {
         self.volume.add(at, extra_tokens);
     }
 
-    /// Records the rate limit headers of a response.
-    pub fn record_status(&mut self, of: &Admission, meter: Meter, status: RateLimitStatus, now: NodeTime) {
+    /// Records the rate limit headers of the response to an admitted request.
+    pub fn record_status(
+        &mut self,
+        admission: &Admission,
+        meter: Meter,
+        status: RateLimitStatus,
+        now: NodeTime,
+    ) {
         self.advance(now);
-        self.provider.record_status(meter, status, now.since(of.at));
+        self.provider.record_status(meter, status, now.since(admission.at));
     }
 
-    /// Whether a 429 says only that this request is too large, and not that others must wait. Finish it as not sent
-    /// then.
+    /// Whether a 429 means only that this request is too large, so that other requests need not pause. If so, finish
+    /// the request with [`Ending::NotSent`].
     pub fn is_too_large(&self, admission: &Admission) -> bool {
         Meter::ALL.into_iter().any(|meter| {
+            // Compare with what the provider has just stated as remaining, or else with its whole limit.
             let room = self.provider.room(meter).or(self.provider.limit(meter, &self.settings));
             meter != Meter::Requests && room.is_some_and(|room| admission.charged[meter as usize] > room)
         })
@@ -298,6 +321,7 @@ impl Queue {
         };
         self.provider.record_throttle(retry_after_ms, accepted);
 
+        // The provider has no burst left, so the node must not send one either.
         for meter in Meter::ALL {
             if self.provider.limit(meter, &self.settings).is_some() {
                 self.balances[meter as usize].discard_burst(self.settings.burst_ms(meter));
@@ -350,14 +374,16 @@ impl Queue {
         let left_to_unreachable = self.unreachable.reserved(&request, &self.service, &self.settings);
         let markup = 1.0 / (1.0 - left_to_unreachable);
 
+        // Balances are capped, so measure what the charge really takes.
         let before = self.balances;
         self.charge(charged.map(|amount| amount * markup));
         let charged_ms: Amounts = std::array::from_fn(|meter| before[meter].ms - self.balances[meter].ms);
 
-        // Set the debt for a large request apart, so that higher priorities need not wait for it.
+        // Set the debt for a large request apart, so that higher priorities need not wait for it. Only one priority is
+        // tracked, so a request above the current debtor's priority causes ordinary debt.
         for (balance, ms) in self.balances.iter_mut().zip(charged_ms) {
-            let is_lowest = self.debtor.is_none_or(|debtor| request.priority <= debtor.priority);
-            if ms > LARGE_MS && is_lowest && balance.ms < 0.0 {
+            let is_lowest_priority = self.debtor.is_none_or(|debtor| request.priority <= debtor.priority);
+            if ms > LARGE_MS && is_lowest_priority && balance.ms < 0.0 {
                 balance.large_ms = (balance.large_ms + ms).min(-balance.ms);
                 self.debtor = Some(self.service.rank(&request.flow, request.priority, &self.settings));
             }
@@ -386,6 +412,7 @@ impl Queue {
         request.counting.count(request.size, self.typical.predict(request.size))
     }
 
+    /// The time that a request is expected to cost on its most limiting meter.
     fn predict_ms(&self, request: &Request) -> f64 {
         self.longest_ms(self.predict(request))
     }
@@ -395,6 +422,7 @@ impl Queue {
         Meter::ALL.into_iter().map(|meter| self.cost_ms(meter, amounts[meter as usize])).fold(0.0, f64::max)
     }
 
+    /// Takes the cost of `amounts` from the balances. A negative amount is a refund.
     fn charge(&mut self, amounts: Amounts) {
         for meter in Meter::ALL {
             let cost_ms = self.cost_ms(meter, amounts[meter as usize]);

@@ -7,6 +7,14 @@
 //! time in which the provider's limit refills it. The *overdraft* is the debt up to which a request is still admitted.
 //! A request that ranks ahead of waiting ones gets a larger overdraft, so it passes while they wait. A *slot* is the
 //! right to run one request where concurrency is limited.
+//!
+//! Every request gets the *ordinary* overdraft. On top of that, a new request gets:
+//!
+//! - the *full* overdraft if it *outranks* a waiting request, that is, has a higher priority;
+//! - half of that if it *leads* one, that is, has clearly less service. A starved class always gets this half.
+//!
+//! A *flow* is the requests of one class and owner, and a *line* is its waiting requests of one priority. A *meter* is
+//! something that the provider limits per minute. Each node reports the ranks of its first and last waiting request.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,20 +26,20 @@ use super::super::{DrawResult, MINUTE_MS, Meter, Ticket, real};
 use super::{Queue, Supply};
 use crate::time::NodeTime;
 
-/// Any request may be admitted up to this debt, plus the time that two leases take to arrive.
+/// The ordinary overdraft is this, plus the time that two leases take to arrive.
 const OVERDRAFT_MS: f64 = 200.0;
-/// The full overdraft on a token meter, unless half the burst is more. A request that outranks waiting ones gets it.
+/// The full overdraft on a token meter is this or half the burst, whichever is more.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
-/// After a priority has used the full overdraft, its extra overdraft shrinks by this many milliseconds per millisecond.
-/// The priority thus repays it with this part of the provider's rate, and keeps the rest.
+/// The full overdraft is withdrawn gradually, by this many milliseconds per millisecond: 5 s are gone after 20 s.
+/// Withdrawing it at once would block the priority that used it until the whole debt was repaid.
 const REPAYMENT: f64 = 0.25;
-/// A node whose debt exceeds the ordinary overdraft by this much is repaid before others admit their backlog.
+/// If a node's debt exceeds the ordinary overdraft by this much, other nodes hold back so that it can repay.
 const OVERDRAWN_MS: f64 = 500.0;
 /// A request that has waited longer is part of a backlog, and gets only the ordinary overdraft.
 const BACKLOG_MS: u64 = 500;
 /// How long a request that could not be admitted holds back other nodes.
 const HOLD_BACK_MS: u64 = 150;
-/// How long other requests can outrank a request that could not be admitted.
+/// How long a request that could not be admitted still counts as waiting, so that others can outrank it.
 const OUTRANK_MS: u64 = 2_000;
 /// Slots that are denied for this long, although no node uses them, are stranded: the node that holds them is gone.
 const STRANDED_AFTER_MS: u64 = 3_000;
@@ -39,6 +47,8 @@ const STRANDED_AFTER_MS: u64 = 3_000;
 const STRANDED_RECOVERY_MS: u64 = 90_000;
 /// The part of a minute's tokens that running requests may have reserved at the provider. The rest is for the burst.
 const MAX_RESERVED: f64 = 0.4;
+/// The same for a request with an extra overdraft, which may exceed that cap by half.
+const MAX_RESERVED_WITH_OVERDRAFT: f64 = 1.5 * MAX_RESERVED;
 
 /// What a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +71,7 @@ pub(super) struct Blocked {
     pub(super) obstacle: Obstacle,
     /// The request that was next.
     pub(super) first: FirstWaiter,
-    /// The rank of the request that was last.
+    /// The rank of the request that was last in this node's order.
     last: Rank,
     at: NodeTime,
     /// Whether a request of the same flow as `first` has been admitted since.
@@ -109,18 +119,20 @@ impl Queue {
     /// Whether the next request lacks only a slot.
     pub fn lacks_slot(&self) -> bool {
         self.lines.len() > 0
-            && self.blocked.as_ref().is_some_and(|last| last.obstacle == Obstacle::Concurrency)
+            && self.blocked.as_ref().is_some_and(|blocked| blocked.obstacle == Obstacle::Concurrency)
     }
 
-    /// Whether to draw a slot, if only to find out whether the leader is back.
+    /// Whether to ask the leader for a slot. While requests run without leased slots, the node keeps asking, to find
+    /// out when the leader is back.
     pub fn wants_slot(&self) -> bool {
         let runs_without_lease =
-            self.is_unreachable && self.running > 0 && self.settings.concurrency.is_some();
+            self.is_leader_unreachable && self.running > 0 && self.settings.concurrency.is_some();
         self.lacks_slot() || runs_without_lease
     }
 
-    /// Ends the draw of a slot. Slots need no lease while the leader is unreachable, or after it has kept denying slots
-    /// that no node uses. The nodes' reports then keep them near the limit.
+    /// Records the result of asking for a slot. Requests run without a leased slot while the leader is unreachable, or
+    /// after it has kept denying slots that no node uses. The running counts in the nodes' reports then keep the total
+    /// near the limit.
     pub fn end_slot_draw(&mut self, result: DrawResult, now: NodeTime) {
         if result == DrawResult::Denied && self.has_unused_slot() {
             let since = *self.unused_since.get_or_insert(now);
@@ -130,7 +142,7 @@ impl Queue {
         } else {
             self.unused_since = None;
         }
-        self.is_unreachable = result == DrawResult::Unreachable;
+        self.is_leader_unreachable = result == DrawResult::Unreachable;
     }
 
     /// Whether the reports show a slot that no request has.
@@ -153,6 +165,7 @@ impl Queue {
             return None;
         }
 
+        // Remember the use of the full overdraft, so that `extra_overdraft_ms` can withdraw it gradually.
         if self.outranks(candidate) {
             let priority = match self.outranking {
                 Some(earlier) if self.now.since(earlier.at) <= OUTRANK_MS => {
@@ -163,7 +176,7 @@ impl Queue {
             self.outranking = Some(Outranking { priority, at: self.now });
         }
 
-        // A request that has left must not hold back other nodes.
+        // The flow that was blocked is being served now, so other nodes no longer need to hold back for it.
         if let Some(blocked) = &mut self.blocked
             && blocked.first.flow == *flow
         {
@@ -188,13 +201,15 @@ impl Queue {
         })
     }
 
-    /// The request to evict from a full queue: the newest of the largest line among those that rank last. A request
-    /// that is larger than the queue evicts no other, but may wait alone.
+    /// The request to evict from a full queue. It is the newest one of the line that ranks last: starved classes are
+    /// spared, then the lowest priority is chosen, and then the line with the most bytes.
     pub(super) fn first_to_evict(&self) -> Option<Ticket> {
+        // A single request may wait even if it is larger than the queue.
         if self.lines.len() <= 1 {
             return None;
         }
         let (newest, waiter) = self.lines.newest()?;
+        // Evicting others cannot make room for a request that is larger than the whole queue.
         if waiter.request.bytes > self.settings.max_bytes {
             return Some(newest);
         }
@@ -209,14 +224,15 @@ impl Queue {
     /// The least service of the flows with this priority that wait on any node.
     pub(super) fn lowest_service(&self, priority: i32) -> Option<f64> {
         let own = self.ranks().map(|(rank, _)| rank);
-        let all = own.chain(self.peer_firsts()).chain(self.lasts());
+        let all = own.chain(self.peer_first_ranks()).chain(self.recent_last_ranks());
         least_service(all, priority)
     }
 
-    /// Raises the service counters of flows that have just begun to wait (see `Service::lift`). When they began, this
-    /// node did not know yet which flows wait on other nodes.
+    /// Raises the service of flows that have just begun to wait to nearly that of the flows waiting on other nodes, so
+    /// that being idle earns no credit. This runs after each report, because those flows may not have been known yet
+    /// when the request arrived.
     pub(super) fn lift_new_lines(&mut self) {
-        let others: Vec<Rank> = self.peer_firsts().chain(self.peer_lasts()).collect();
+        let others: Vec<Rank> = self.peer_first_ranks().chain(self.peer_last_ranks()).collect();
         for (priority, flow, line) in self.lines.iter() {
             let oldest = line.tickets.first().and_then(|ticket| self.lines.waiter(*ticket));
             let is_new = oldest.is_some_and(|waiter| !self.is_backlog(waiter));
@@ -241,12 +257,12 @@ impl Queue {
 
     /// Whether a new request passes a lower priority that waits on any node.
     fn outranks(&self, Candidate { rank, last, is_backlog }: Candidate) -> bool {
-        !is_backlog && self.lasts().chain([last]).any(|other| other.priority < rank.priority)
+        !is_backlog && self.recent_last_ranks().chain([last]).any(|other| other.priority < rank.priority)
     }
 
     /// Whether a new request is clearly ahead of one that waits on any node.
     fn leads_another(&self, Candidate { rank, last, is_backlog }: Candidate) -> bool {
-        !is_backlog && self.lasts().chain([last]).any(|other| rank.leads(&other))
+        !is_backlog && self.recent_last_ranks().chain([last]).any(|other| rank.leads(&other))
     }
 
     /// What the request has to wait for, if anything.
@@ -265,9 +281,9 @@ impl Queue {
             }
         }
 
-        // Some providers set tokens aside for running requests. A request that ranks ahead may exceed the cap by half.
+        // Some providers set tokens aside for running requests, and those count against the limit too.
         let has_extra_overdraft = self.extra_overdraft_ms(Meter::Tokens, rank, fraction) > 0.0;
-        let max_reserved = if has_extra_overdraft { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
+        let max_reserved = if has_extra_overdraft { MAX_RESERVED_WITH_OVERDRAFT } else { MAX_RESERVED };
         if self.reserved_ms() > max_reserved * real(MINUTE_MS) {
             return Some(Obstacle::Rate(Meter::Tokens));
         }
@@ -295,22 +311,24 @@ impl Queue {
         }
     }
 
-    /// The overdraft that a request gets on top of the ordinary one: `fraction` of the full overdraft, or what its
-    /// priority has not yet had to repay of an earlier one.
+    /// The overdraft that a request gets on top of the ordinary one. It is `fraction` of the full overdraft, or what is
+    /// left of a full overdraft that is being withdrawn, whichever is more.
     fn extra_overdraft_ms(&self, meter: Meter, rank: Rank, fraction: f64) -> f64 {
         let burst_ms = real(self.settings.burst_ms(meter));
         let full_ms =
             if meter == Meter::Requests { burst_ms } else { PRIORITY_OVERDRAFT_MS.max(burst_ms / 2.0) };
-        let unpaid_ms = match self.outranking {
+        let leftover_ms = match self.outranking {
+            // The leftover applies to the priority that used the full overdraft, and to all that rank ahead of it.
             Some(earlier) if rank.priority >= earlier.priority || rank.is_starved => {
                 full_ms - REPAYMENT * real(self.now.since(earlier.at))
             }
             Some(_) | None => 0.0,
         };
-        unpaid_ms.max(fraction * full_ms)
+        leftover_ms.max(fraction * full_ms)
     }
 
-    /// A meter's balance for a request with this rank, which does not wait for the large requests of lower priorities.
+    /// A meter's balance as a request with this rank sees it. It is negative for a debt. The debt that large requests
+    /// of a lower priority have caused (`large_ms`) is left out, so that the request does not wait for it.
     fn balance_ms(&self, meter: Meter, rank: Rank) -> f64 {
         let balance = &self.balances[meter as usize];
         let is_above_debtor = self.debtor.is_some_and(|debtor| debtor.priority < rank.priority);
@@ -323,13 +341,13 @@ impl Queue {
         self.cost_ms(Meter::Tokens, elsewhere + self.reserved_tokens)
     }
 
-    /// Whether a request on another node goes first: it is clearly ahead, or its class is starved and this request is
-    /// part of a backlog. A request of a starved class never waits for one.
+    /// Whether the candidate must yield to a request on another node. It yields to one that is clearly ahead. If it is
+    /// part of a backlog, it also yields to a starved class. A candidate whose own class is starved never yields.
     fn is_behind_peer(&self, Candidate { rank, is_backlog, .. }: Candidate) -> bool {
         if rank.is_starved {
             return false;
         }
-        self.peer_firsts().any(|other| other.leads(&rank) || (other.is_starved && is_backlog))
+        self.peer_first_ranks().any(|other| other.leads(&rank) || (other.is_starved && is_backlog))
     }
 
     /// Whether another node has a larger debt than this one, and far more than the ordinary overdraft.
@@ -341,7 +359,7 @@ impl Queue {
     /// Whether the concurrency limit allows one more request.
     fn has_slot(&self, supply: Supply) -> bool {
         let Some(max_running) = self.settings.concurrency else { return true };
-        let needs_no_lease = self.is_unreachable || self.now < self.stranded_until;
+        let needs_no_lease = self.is_leader_unreachable || self.now < self.stranded_until;
         if needs_no_lease { self.has_unused_slot() } else { supply.slots > 0 && self.running < max_running }
     }
 
@@ -352,18 +370,18 @@ impl Queue {
     }
 
     /// The rank of the request that is next on each other node.
-    fn peer_firsts(&self) -> impl Iterator<Item = Rank> {
+    fn peer_first_ranks(&self) -> impl Iterator<Item = Rank> {
         self.peers.reports().filter_map(|report| report.first.as_ref()).map(|first| first.rank)
     }
 
     /// The rank of the request that is last on each other node.
-    fn peer_lasts(&self) -> impl Iterator<Item = Rank> {
+    fn peer_last_ranks(&self) -> impl Iterator<Item = Rank> {
         self.peers.reports().filter_map(|report| report.last)
     }
 
-    /// The ranks of the requests that were recently last, on any node.
-    fn lasts(&self) -> impl Iterator<Item = Rank> {
-        self.peer_lasts().chain(self.own_lasts())
+    /// The ranks of the requests that were recently last in the order of any node.
+    fn recent_last_ranks(&self) -> impl Iterator<Item = Rank> {
+        self.peer_last_ranks().chain(self.own_lasts())
     }
 
     /// The ranks of the requests that were recently last on this node. A large request counts as waiting until its debt

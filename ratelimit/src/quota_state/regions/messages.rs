@@ -3,6 +3,9 @@
 //!
 //! A group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it. Its *grant
 //! permit* is the deadline until which it may use advances. A *row* is a usage total for the ledger.
+//!
+//! A group is identified by a session ID. A *data format* is the version of the replicated data, and a message may be
+//! used only once the cluster has the format that introduced it.
 
 use std::collections::BTreeMap;
 
@@ -65,9 +68,11 @@ pub enum RegionCommand {
     /// Applies notices to a regional quota state, and drafts the next report if one is due. The first such command
     /// makes an empty quota state regional.
     ApplyNotices(Notices),
-    /// Sets the rules. The first such command enables the behavior of data format 4. Since that format.
+    /// Sets the cluster's regional settings. The first such command also switches on the behavior that data format 4
+    /// introduced. Since data format 4.
     Configure(Rules),
-    /// Records which batches an ended group had applied. The first list for a group is final. Since data format 4.
+    /// Records which node batches an abandoned group had applied, so that the usage in later batches can be recovered
+    /// from the nodes' journals. If several voters send a list, the first one counts. Since data format 4.
     ListSessions {
         /// The group.
         group: SessionId,
@@ -82,7 +87,7 @@ pub enum RegionCommand {
         group: SessionId,
         /// The session whose journal has the rows, or `None` for the group's log.
         source: Option<SessionId>,
-        /// Counts from 0 for each source. Each part is applied once.
+        /// The rows of a source are sent in parts, numbered from 0. Each part is applied once.
         part: u32,
         /// The rows.
         rows: Vec<(RowKey, Row)>,
@@ -111,12 +116,15 @@ pub(super) struct BucketDelta {
     pub(super) window: Span,
     /// The advance that was taken. Only set in a bucket's first delta.
     pub(super) claim: Option<Amount>,
-    /// The amount that the group refilled on its own while it was disconnected.
+    /// The amount of a rolling bucket that the group or its nodes refilled on their own.
     pub(super) refilled: Amount,
+    /// Spend within the group's lease.
     pub(super) settled: Amount,
-    /// The part of `settled` that lost nodes forfeited.
+    /// The part of `settled` that is the balance of lost nodes' leases, which counts as spent.
     pub(super) forfeited: Amount,
+    /// Spend beyond the group's lease.
     pub(super) overrun: Amount,
+    /// The amount that the group gives back unspent.
     pub(super) returned: Amount,
     /// The amount that the group holds and has not leased to a node.
     pub(super) idle: Amount,
@@ -128,22 +136,19 @@ pub(super) struct BucketDelta {
 /// A group's request concerning one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum BucketRequest {
+    /// The group only reports its changes.
     Nothing,
-    /// `want` restocks the group. `need` is the total shortfall of waiting requests, and `min_need` the smallest.
-    More {
-        want: Amount,
-        need: Amount,
-        min_need: Amount,
-    },
-    /// The amount missing from a full advance. It is granted in full or not at all.
+    /// Asks for more. `want` is what the group would like to have in stock. `need` is what all its waiting requests
+    /// lack, and `min_need` is the least that lets one of them start.
+    More { want: Amount, need: Amount, min_need: Amount },
+    /// What an unused bucket lacks of a full advance, which it needs before the group can close it. It is granted in
+    /// full or not at all.
     TopUp(Amount),
     /// The group has closed the bucket, so its lease ends.
     Close,
-    /// The demand of the nodes' shares, and what requests for ordinary leases are waiting for. Since data format 4.
-    Share {
-        demand: ShareDemand,
-        need: Amount,
-    },
+    /// Asks for a share. `demand` is the sum of what the group's nodes want as shares, and `need` is what their other
+    /// requests are waiting for. Since data format 4.
+    Share { demand: ShareDemand, need: Amount },
 }
 
 /// A consecutive range of notices.
@@ -176,7 +181,7 @@ pub(super) enum NoticeKind {
     Recall { bucket: BucketName, window: Span, urgency: Urgency, keep: Amount },
     /// Tells the group to return its balance and shut down.
     Close,
-    /// The cluster's rules. Since data format 4.
+    /// The cluster's regional settings. Since data format 4.
     Rules(Rules),
     /// The group's share of a bucket. Since data format 4.
     Share { bucket: BucketName, window: Span, share: Share },
@@ -199,20 +204,22 @@ pub(super) struct Availability {
     pub(super) soon: Amount,
     /// Available if all other holders returned everything.
     pub(super) at_best: Amount,
-    /// Held by unresponsive sessions.
+    /// Held by sessions that have stopped responding.
     pub(super) silent: Amount,
     /// The bucket's capacity.
     pub(super) capacity: Amount,
-    /// The total that the group had returned when this availability was computed.
+    /// The total that the group had returned when this availability was computed. The group adds what it has returned
+    /// since then to `at_best`.
     pub(super) returned: Amount,
 }
 
 /// The reason for a recall from a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::quota_state) enum Urgency {
-    /// The group only has to claim the bucket.
+    /// Nothing has to be returned. The group only has to open the bucket and claim its current advance, before a larger
+    /// advance arrives for which the bucket has no room.
     None,
-    /// Another region is running low. `even` is each region's share if the unleased amount were divided equally.
+    /// Another region is running low. `even` is each region's part if the unleased amount were divided equally.
     Wanted { even: Amount },
     /// Requests are waiting elsewhere.
     Needed,

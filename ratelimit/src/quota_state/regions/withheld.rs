@@ -1,6 +1,8 @@
 //! The part of a bucket's free amount that a session cannot be granted: advances and other regions' reserves.
 //!
-//! An advance is withheld until its group claims it, which turns it into a lease. `slot` is the index of a bucket.
+//! An advance is withheld until its group *claims* it, by reporting that it took it. That turns it into a lease. A
+//! holder is *silent* if it has stopped responding, so that nothing can be recalled from it. `slot` is the index of a
+//! bucket.
 
 use super::messages::RegionReserves;
 use crate::budget::{BucketName, BudgetId};
@@ -22,10 +24,19 @@ pub(in crate::quota_state) struct Withheld {
     pub(in crate::quota_state) advanced: i128,
     /// Advances of unresponsive groups.
     pub(in crate::quota_state) silent: i128,
-    /// The part of other regions' reserves that is neither spent nor leased.
+    /// The part of other regions' reserves that is neither spent nor leased. It limits what can be granted now.
     reserved: i128,
-    /// Like `reserved`, but as if those regions had returned all their leases.
+    /// Like `reserved`, but as if those regions had returned all their leases. It limits what a recall can bring.
     pub(in crate::quota_state) reserved_unspent: i128,
+}
+
+/// What remains of one region's reserve in one bucket.
+#[derive(Clone, Copy, Default)]
+struct ReserveRest {
+    /// The part that is not spent, and that the region has no lease or advance for.
+    untaken: Amount,
+    /// `untaken`, plus what the region could return. That is all that it holds, except in silent sessions.
+    unspent: Amount,
 }
 
 impl QuotaState {
@@ -41,10 +52,12 @@ impl QuotaState {
             Some(slot) => {
                 Amount::try_from(self.withheld_from(slot, Some(region)).reserved_unspent).unwrap_or(0)
             }
+            // Nothing is spent in a bucket that is not open, so the reserves are whole.
             None => reserved.iter().filter(|(owner, _)| *owner != region).map(|(_, amount)| amount).sum(),
         }
     }
 
+    /// Replaces the reserves of the budget with this name.
     pub(super) fn set_reserves(
         &mut self,
         name: &str,
@@ -60,6 +73,8 @@ impl QuotaState {
             return Err(Rejected::invalid("reserved", "a total of at most the limit, and no rolling window"));
         }
         self.regions.reserved.insert(id, reserved.clone());
+        // Drop empty entries, and those of budgets that no longer exist. Then tell the groups, whose advances include
+        // their reserves, and the denied sessions, for which a smaller reserve may have made room.
         self.regions.reserved.retain(|id, all| !all.is_empty() && self.budgets.contains_key(id));
         self.broadcast_terms(id);
         for slot in self.buckets_of(id) {
@@ -79,6 +94,7 @@ impl QuotaState {
         self.buckets[slot].grantable(self.free_for(slot, session))
     }
 
+    /// What is withheld from a session, which depends on its region.
     pub(in crate::quota_state) fn withheld(&self, slot: u32, session: SessionId) -> Withheld {
         if self.regions.groups.is_empty() && self.regions.reserved.is_empty() {
             return Withheld::default();
@@ -89,56 +105,62 @@ impl QuotaState {
     /// What is withheld from the region `requester`. `None` stands for a holder that is in no region.
     fn withheld_from(&self, slot: u32, requester: Option<&str>) -> Withheld {
         let bucket = &self.buckets[slot];
-        let mut all = Withheld::default();
+        let mut withheld = Withheld::default();
         for (group, amount) in self.unclaimed(slot) {
             if self.is_active(group) {
-                all.advanced += i128::from(amount);
+                withheld.advanced += i128::from(amount);
             } else {
-                all.silent += i128::from(amount);
+                withheld.silent += i128::from(amount);
             }
         }
 
-        // Of each reserve that is left, `untaken` is the part that its region has no lease or advance for. `unspent`
-        // also includes what the region could return, which is everything but the holdings of unresponsive sessions.
-        let mut own_untaken = 0;
-        let mut own_unspent = 0;
+        let mut own = ReserveRest::default();
         for region in self.reserved(bucket.budget).into_iter().flat_map(RegionReserves::keys) {
-            let left = self.reserve_left(slot, region);
-            let mut untaken = left;
-            let mut unspent = left;
-            let leased = self.bucket_leases(bucket).map(|(_, lease)| (lease.session, lease.outstanding()));
-            for (holder, amount) in leased.chain(self.unclaimed(slot)) {
-                if self.region_of(holder) == Some(region) {
-                    untaken = untaken.saturating_sub(amount);
-                    if !self.is_active(holder) {
-                        unspent = unspent.saturating_sub(amount);
-                    }
-                }
-            }
+            let rest = self.reserve_rest(slot, region);
             if requester == Some(region) {
-                own_untaken = i128::from(untaken);
-                own_unspent = i128::from(unspent);
+                own = rest;
             } else {
-                all.reserved += i128::from(untaken);
-                all.reserved_unspent += i128::from(unspent);
+                withheld.reserved += i128::from(rest.untaken);
+                withheld.reserved_unspent += i128::from(rest.unspent);
             }
         }
 
         // Reserves created late in a window may exceed what is left. The requester's own reserve then takes priority,
-        // so other regions' reserves are capped at what remains after it.
-        let free = self.free(slot) - all.silent;
-        all.reserved = all.reserved.min(free - all.advanced - own_untaken).max(0);
-        all.reserved_unspent =
-            all.reserved_unspent.min(free + i128::from(bucket.outstanding) - own_unspent).max(0);
-        all
+        // so other regions' reserves are capped at what remains after it. For example, if 100 are free and two regions
+        // each have a reserve of 80, only 20 are withheld from either of them.
+        let free = self.free(slot) - withheld.silent;
+        let room_now = free - withheld.advanced - i128::from(own.untaken);
+        let room_after_recalls = free + i128::from(bucket.outstanding) - i128::from(own.unspent);
+        withheld.reserved = withheld.reserved.min(room_now).max(0);
+        withheld.reserved_unspent = withheld.reserved_unspent.min(room_after_recalls).max(0);
+        withheld
+    }
+
+    /// What remains of a region's reserve after the leases and advances that the region already holds.
+    fn reserve_rest(&self, slot: u32, region: &str) -> ReserveRest {
+        let left = self.reserve_left(slot, region);
+        let mut rest = ReserveRest { untaken: left, unspent: left };
+        let leased =
+            self.bucket_leases(&self.buckets[slot]).map(|(_, lease)| (lease.session, lease.outstanding()));
+        for (holder, amount) in leased.chain(self.unclaimed(slot)) {
+            if self.region_of(holder) == Some(region) {
+                rest.untaken = rest.untaken.saturating_sub(amount);
+                if !self.is_active(holder) {
+                    rest.unspent = rest.unspent.saturating_sub(amount);
+                }
+            }
+        }
+        rest
     }
 
     /// The unspent part of a region's reserve.
     pub(super) fn reserve_left(&self, slot: u32, region: &str) -> Amount {
-        let for_region =
-            |all: Option<&RegionReserves>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
-        for_region(self.reserved(self.buckets[slot].budget))
-            .saturating_sub(for_region(self.regions.spent.get(&slot)))
+        let for_region = |amounts: Option<&RegionReserves>| {
+            amounts.and_then(|by_region| by_region.get(region)).copied().unwrap_or(0)
+        };
+        let reserve = for_region(self.reserved(self.buckets[slot].budget));
+        let spent = for_region(self.regions.spent.get(&slot));
+        reserve.saturating_sub(spent)
     }
 
     /// Counts a lease's spend against the reserve of its holder's region.
@@ -153,8 +175,12 @@ impl QuotaState {
         }
     }
 
+    /// The region of a session, which belongs either to a group or to a node.
     pub(super) fn region_of(&self, session: SessionId) -> Option<&str> {
-        let of_group = self.regions.groups.get(&session).map(|group| &group.region);
-        of_group.or_else(|| self.node_regions.get(&self.sessions.get(&session)?.node)).map(String::as_str)
+        if let Some(group) = self.regions.groups.get(&session) {
+            return Some(group.region.as_str());
+        }
+        let node = self.sessions.get(&session)?.node;
+        self.node_regions.get(&node).map(String::as_str)
     }
 }

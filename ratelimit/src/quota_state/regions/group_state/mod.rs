@@ -2,10 +2,13 @@
 //! sessions and leases, but its buckets hold what the global quota state has lent instead of the budget's limit.
 //! `notices` applies notices, `report` drafts reports, and `refuse` decides denials.
 //!
-//! The group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it. Its *grant
-//! permit* is the deadline until which it may use advances. A bucket's `minted.total` is all that the group has
-//! borrowed or refilled, less what it has returned. `slot` is the index of a bucket. `rules` is set once the cluster
-//! has data format 4.
+//! - The group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it.
+//! - Its *grant permit* is the deadline until which it may use advances.
+//! - It is *partitioned* once a report has been unconfirmed for `PARTITIONED_AFTER_MS`. It is *disconnected* after the
+//!   longer `DISCONNECTED_AFTER_MS` without a confirmation, and then refills rolling buckets on its own.
+//! - A bucket's `minted.total` is all that the group has borrowed or refilled, less what it has returned.
+//!
+//! `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
 
 mod notices;
 mod refuse;
@@ -30,8 +33,8 @@ use crate::window::{Window, rolling};
 const REPORT_MS: u64 = 250;
 /// The interval between reports if nothing has changed.
 const HEARTBEAT_MS: u64 = 1_000;
-/// The group is cut off if a report is unconfirmed for this long.
-const CUT_OFF_MS: u64 = 4_000;
+/// The group is partitioned if a report is unconfirmed for this long.
+const PARTITIONED_AFTER_MS: u64 = 4_000;
 
 /// A regional group's record of its exchange with the global quota state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,7 @@ pub struct GroupState {
     drafted_at: Timestamp,
     /// The end of the grant permit. Advances apply only to windows that begin before this time.
     until: Timestamp,
+    /// What the group may take from each new bucket of a budget.
     advances: BTreeMap<BudgetId, Advance>,
     /// The global quota state has told the group to shut down.
     pub is_closing: bool,
@@ -59,7 +63,7 @@ pub struct GroupState {
     urgent: BTreeSet<u32>,
     /// Buckets with any changes to report.
     changed: BTreeSet<u32>,
-    /// Rows not yet reported.
+    /// Usage totals for the ledger ("rows") that are not yet reported.
     rows: BTreeMap<RowKey, Row>,
 }
 
@@ -74,18 +78,18 @@ struct Borrowed {
     returned: Amount,
     /// Total returned since the claim.
     returned_ever: Amount,
-    /// Totals already reported.
+    /// The bucket's spend that is already reported, and the part of it that lost nodes forfeited.
     spent: Amount,
     forfeited: Amount,
-    /// Reported as overrun and not yet covered.
+    /// Reported spend beyond what the group had borrowed, as far as the global bucket has not paid for it yet.
     owed: Amount,
-    /// The latest availability from the global quota state, and when it arrived.
+    /// When the global quota state last said how much more it could lend, and what it said.
     availability: Option<(Timestamp, Availability)>,
-    /// The smallest need denied to a node since the last report.
+    /// The smallest amount that was denied to a node since the last report.
     refused: Option<Amount>,
     /// When a node last requested a grant.
     used_at: Timestamp,
-    /// The earliest time for the next top-up request, and the current backoff.
+    /// The earliest time to ask for the rest of a full advance again, and the current backoff between such requests.
     quiet_until: Timestamp,
     pause_ms: u64,
     recalled: Option<Recalled>,
@@ -97,11 +101,13 @@ struct Borrowed {
 struct Recalled {
     until: Timestamp,
     urgency: Urgency,
+    /// The amount that may stay in the region: the rest of its reserve.
     keep: Amount,
 }
 
 impl GroupState {
-    /// Whether applying an empty list of notices would draft a report.
+    /// Whether the next report is due. Only one report is pending at a time, and an urgent change does not wait for the
+    /// interval.
     pub fn is_due(&self, now: Timestamp) -> bool {
         let pause_ms = if self.changed.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
         self.report.is_none()
@@ -111,7 +117,7 @@ impl GroupState {
 
     /// Whether a report has been unconfirmed for several seconds.
     pub const fn is_partitioned(&self, now: Timestamp) -> bool {
-        self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
+        self.report.is_some() && now.since(self.drafted_at) >= PARTITIONED_AFTER_MS
     }
 
     /// Whether the group's grant permit has expired. Nodes' leases must not be renewed after that.
@@ -124,17 +130,17 @@ impl GroupState {
         self.rows.len() + self.report.as_ref().map_or(0, |report| report.rows.len())
     }
 
-    /// The rows that are missing from a global quota state that has applied `reports` of the group's reports. `None` if
-    /// this replica is too old to tell.
-    pub fn unreported_rows(&self, reports: u64) -> Option<Vec<(RowKey, Row)>> {
+    /// The rows that the global quota state lacks, given that it has applied `applied_reports` of the group's reports.
+    /// `None` if it has applied more than this replica knows of, because the replica is then too old to tell.
+    pub fn unreported_rows(&self, applied_reports: u64) -> Option<Vec<(RowKey, Row)>> {
         let pending = self.report.as_ref();
         let drafted = pending.map_or(self.confirmed_reports, |report| report.sequence);
-        if drafted < reports {
+        if drafted < applied_reports {
             return None;
         }
 
         let mut rows = match pending {
-            Some(report) if report.sequence > reports => report.rows.clone(),
+            Some(report) if report.sequence > applied_reports => report.rows.clone(),
             Some(_) | None => Vec::new(),
         };
         rows.extend(self.rows.iter().map(|(key, row)| (key.clone(), *row)));
@@ -154,10 +160,12 @@ impl GroupState {
 impl QuotaState {
     /// Whether this is a regional quota state that has not received `budget` yet.
     pub fn awaits_budget(&self, budget: BudgetId) -> bool {
+        // Budget IDs ascend, and `next_budget` holds the highest one that the group has received.
         self.group_state().is_some() && budget.0 > self.next_budget
     }
 
-    /// Funds a new bucket with the advance.
+    /// Funds a new bucket with the advance, or with nothing if its window begins after the grant permit has ended. Does
+    /// nothing in the global quota state.
     pub(in crate::quota_state) fn take_advance(&mut self, slot: u32) {
         let advance = self.advance_of(slot).amount;
         let Some(group_state) = &mut self.regions.group_state else { return };
@@ -169,7 +177,7 @@ impl QuotaState {
         group_state.changed.insert(slot);
     }
 
-    /// The group's advance on a bucket. A bucket with a reduced limit has none.
+    /// The group's advance on a bucket. A bucket whose override is below the budget's limit has none.
     fn advance_of(&self, slot: u32) -> Advance {
         let bucket = &self.buckets[slot];
         match self.group_state() {
@@ -180,17 +188,18 @@ impl QuotaState {
         }
     }
 
-    /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's
-    /// capacity.
+    /// What the group tries to hold of a bucket that is in use. This is the budget's advance, scaled down if an
+    /// override lowers the bucket's capacity: half the capacity gives half the advance.
     fn stock_level(&self, slot: u32) -> Amount {
         let budget = self.buckets[slot].budget;
         let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
-        let own = base_capacity(self.rule_of(slot));
-        let default = base_capacity(&self.budgets[&budget].budget);
-        if own >= default {
+        let bucket_capacity = base_capacity(self.rule_of(slot));
+        let budget_capacity = base_capacity(&self.budgets[&budget].budget);
+        if bucket_capacity >= budget_capacity {
             return advance;
         }
-        let reduced = (u128::from(advance) * u128::from(own)).div_ceil(u128::from(default));
+        let reduced =
+            (u128::from(advance) * u128::from(bucket_capacity)).div_ceil(u128::from(budget_capacity));
         Amount::try_from(reduced).unwrap_or(advance)
     }
 
@@ -199,8 +208,11 @@ impl QuotaState {
         self.group_state_mut().rows.entry(key.clone()).or_default().merge(row);
     }
 
-    /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global quota state
-    /// still counts that amount as leased, so the two together never exceed the burst.
+    /// Refills a rolling bucket locally. Unless the bucket fills within seconds, this happens only while the group is
+    /// disconnected.
+    ///
+    /// The group refills only spend that it has not reported. The global quota state still counts that amount as leased
+    /// and does not refill it, so the two together never exceed the burst.
     pub(in crate::quota_state) fn refill(&mut self, slot: u32) {
         if self.refills_itself(slot) {
             self.refill_fast(slot);
@@ -216,17 +228,19 @@ impl QuotaState {
             return;
         }
         let Some(minted) = &mut bucket.minted else { return };
-        let Some(own) = group_state.buckets.get_mut(&slot) else { return };
+        let Some(borrowed) = group_state.buckets.get_mut(&slot) else { return };
 
+        // The time before the disconnection earns nothing, because the global quota state refilled for it.
         minted.state.upto = minted.state.upto.max(disconnected_at);
-        let unrefilled = bucket.spent - own.spent - own.refilled;
+        let unreported = bucket.spent - borrowed.spent;
+        let unrefilled = unreported - borrowed.refilled;
         let fresh = rolling.mint(rate, &mut minted.state, self.now, unrefilled);
         minted.total += fresh;
-        own.refilled += fresh;
+        borrowed.refilled += fresh;
 
-        // What a partitioned group refills is for its own nodes, so an open-ended recall no longer applies.
-        if fresh > 0 && own.recalled.is_some_and(|recalled| recalled.until == Timestamp::NEVER) {
-            own.recalled = None;
+        // What a disconnected group refills is for its own nodes, so a recall without a deadline no longer applies.
+        if fresh > 0 && borrowed.recalled.is_some_and(|recalled| recalled.until == Timestamp::NEVER) {
+            borrowed.recalled = None;
         }
     }
 
@@ -236,7 +250,8 @@ impl QuotaState {
     }
 
     /// Refills a bucket that fills within seconds. The group's part of it is what the group has not leased out, plus
-    /// the spend that it may refill. That part gets the same fraction of the rate as it is of the burst.
+    /// the spend that it may refill. That part refills in proportion to its size: a fifth of the burst gets a fifth of
+    /// the rate.
     fn refill_fast(&mut self, slot: u32) {
         let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(slot) };
         let capacity = headroom.saturating_add(self.unlent(slot));
@@ -253,9 +268,11 @@ impl QuotaState {
 
     /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
     pub(in crate::quota_state) fn unrefilled(&self, slot: u32) -> Amount {
-        let own = self.group_state().and_then(|group_state| group_state.buckets.get(&slot));
-        match own {
-            Some(own) if self.is_rolling(slot) => self.buckets[slot].spent - own.spent - own.refilled,
+        let borrowed = self.group_state().and_then(|group_state| group_state.buckets.get(&slot));
+        match borrowed {
+            Some(borrowed) if self.is_rolling(slot) => {
+                self.buckets[slot].spent - borrowed.spent - borrowed.refilled
+            }
             Some(_) | None => 0,
         }
     }
@@ -276,10 +293,12 @@ impl QuotaState {
     pub(in crate::quota_state) fn mark_changed(&mut self, slot: u32) {
         let now = self.now;
         // During a recall, pass on what nodes have returned.
-        if let Some(Recalled { keep, .. }) = self.borrowed_mut(slot).recalled.filter(|one| now < one.until) {
-            self.return_to_global(slot, self.unlent(slot), keep);
+        if let Some(recall) = self.borrowed_mut(slot).recalled
+            && now < recall.until
+        {
+            self.return_to_global(slot, self.unlent(slot), recall.keep);
         }
-        // Keep no more than the group's share.
+        // If the group holds a share of the global bucket, return what exceeds its size.
         if let Some(share) = self.shares.borrowed(slot) {
             self.return_to_global(slot, self.unlent(slot), share.size);
         }
@@ -292,8 +311,8 @@ impl QuotaState {
         self.group_state_mut().changed.insert(slot);
     }
 
-    /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its
-    /// leases.
+    /// Withdraws up to `max` from the bucket, to be reported as returned. At least `keep` stays in the region, counting
+    /// both the group's own amount and its nodes' leases.
     fn return_to_global(&mut self, slot: u32, max: Amount, keep: Amount) {
         let in_region = self.unlent(slot) + self.buckets[slot].outstanding;
         let amount = max.min(in_region.saturating_sub(keep));
@@ -303,9 +322,9 @@ impl QuotaState {
 
         let Some(minted) = &mut self.buckets[slot].minted else { return };
         minted.total -= amount;
-        let own = self.borrowed_mut(slot);
-        own.returned += amount;
-        own.returned_ever = own.returned_ever.saturating_add(amount);
+        let borrowed = self.borrowed_mut(slot);
+        borrowed.returned += amount;
+        borrowed.returned_ever = borrowed.returned_ever.saturating_add(amount);
         self.group_state_mut().urgent.insert(slot);
     }
 

@@ -1,7 +1,11 @@
 //! Applies the global quota state's messages (notices) to a regional quota state, once each and in order.
 //!
 //! A budget's *terms* are its definition and the group's advance. A bucket's `minted.total` is what the group has
-//! borrowed. `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
+//! borrowed, and its *unlent* amount is the part that no node has leased. Its *availability* is the global quota
+//! state's last estimate of how much more the group could get.
+//!
+//! `slot` is the index of a bucket. `rules` is set once the cluster has data format 4. Until then, notices must have
+//! the effect that they have in older releases.
 
 use std::collections::BTreeSet;
 
@@ -36,13 +40,14 @@ impl QuotaState {
         }
 
         // The budgets whose terms change, and the buckets whose shares do. Both are handled after the last notice.
-        let mut changed = BTreeSet::new();
-        let mut resized = BTreeSet::new();
+        let mut changed_budgets = BTreeSet::new();
+        let mut resized_buckets = BTreeSet::new();
         for Notice(kind) in &batch.notices {
             self.group_state_mut().notices_applied += 1;
             self.group_state_mut().is_behind = !batch.is_complete;
             match kind {
                 NoticeKind::ReportApplied { at } => {
+                    // The group's time never lags behind that of the global quota state.
                     self.now = self.now.max(*at);
                     let now = self.now;
                     let group_state = self.group_state_mut();
@@ -53,13 +58,14 @@ impl QuotaState {
                 NoticeKind::Terms { id, budget, advance } => {
                     self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
                     if self.has_open_buckets(*id) {
-                        changed.insert(*id);
+                        changed_budgets.insert(*id);
                     }
                 }
+                // The same, for a budget with overrides.
                 NoticeKind::Defined { id, definition, advance } => {
                     self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
                     if self.has_open_buckets(*id) {
-                        changed.insert(*id);
+                        changed_budgets.insert(*id);
                     }
                 }
                 NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
@@ -69,6 +75,7 @@ impl QuotaState {
                     }
                 }
                 NoticeKind::Recall { bucket, window, urgency, keep } => {
+                    // Opening the bucket takes the advance, so that the group can claim it and return a part of it.
                     if let Some(slot) =
                         self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window))
                     {
@@ -78,23 +85,25 @@ impl QuotaState {
                 NoticeKind::Close => self.group_state_mut().is_closing = true,
                 NoticeKind::Rules(rules) => self.rules = Some(*rules),
                 NoticeKind::Share { bucket, window, share } => {
-                    if let Some(slot) = self.find(bucket, window.start).filter(|slot| self.has_shares(*slot))
+                    if let Some(slot) = self.find(bucket, window.start)
+                        && self.has_shares(slot)
                     {
                         self.shares.set_borrowed(slot, *share);
-                        resized.insert(slot);
+                        resized_buckets.insert(slot);
                     }
                 }
             }
         }
 
-        for slot in resized {
+        for slot in resized_buckets {
             self.notify_denied(slot, notifications);
         }
-        if !changed.is_empty() {
-            self.apply_changed_terms(&changed, notifications);
+        if !changed_budgets.is_empty() {
+            self.apply_changed_terms(&changed_budgets, notifications);
         }
 
-        // A closing group reports at once, because its time may be standing still (see `is_ahead_of`).
+        // A closing group reports at once. Its time may be standing still after a wrong clock moved it ahead, so the
+        // report interval might never pass. With `Timestamp::NEVER`, the end of time, it has always passed.
         let is_closing = self.rules.is_some() && self.group_state_mut().is_closing;
         let now = if is_closing { Timestamp::NEVER } else { self.now };
         if self.group_state_mut().is_due(now) {
@@ -115,11 +124,15 @@ impl QuotaState {
     ) {
         let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
         for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            // The availability was computed for the old terms.
             self.borrowed_mut(slot).availability = None;
+            // A smaller advance also applies to open buckets. The group returns what exceeds its new target level,
+            // unless a node is waiting for a grant, or shares determine how much the group holds.
             if self.rules.is_some() && self.buckets[slot].denied == 0 && !self.has_shares(slot) {
-                // A smaller advance also applies to the buckets that are in use.
-                self.return_to_global(slot, self.unlent(slot).saturating_sub(self.stock_level(slot)), 0);
+                let surplus = self.unlent(slot).saturating_sub(self.stock_level(slot));
+                self.return_to_global(slot, surplus, 0);
             }
+            // The new definition may extend the calendar, end the budget, or allow a request that was denied.
             self.resolve_window_end(slot);
             self.close_if_over(slot);
             self.notify_all_denied(slot, notifications);
@@ -134,6 +147,7 @@ impl QuotaState {
         overrides: &Overrides,
         advance: Advance,
     ) {
+        // `next_budget` holds the highest ID seen, so that a budget that has not arrived yet can be recognized.
         self.next_budget = self.next_budget.max(id.0);
         if let Some(budget) = budget {
             let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
@@ -141,13 +155,15 @@ impl QuotaState {
             entry.set_overrides(overrides);
             self.group_state_mut().advances.insert(id, advance);
         } else {
+            // A deleted budget stays in the table while it has open buckets.
             self.budgets.entry(id).and_modify(|entry| entry.deleted = true);
             self.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
             self.group_state_mut().advances.remove(&id);
         }
     }
 
-    /// Adds to a bucket what the global quota state has lent, and the overrun that it has covered.
+    /// Adds two amounts to a bucket: `granted` is newly lent, and `covered` pays for earlier spend beyond what the
+    /// group had borrowed.
     fn apply_grant(
         &mut self,
         slot: u32,
@@ -159,8 +175,11 @@ impl QuotaState {
         let confirmed_reports = self.group_state_mut().confirmed_reports;
         let before = self.current_availability(slot);
         let borrowed = self.borrowed_mut(slot);
-        if borrowed.claimed_in.is_none_or(|report| report > confirmed_reports) {
-            return; // The grant was for an earlier, closed lease and is returned with it.
+        // A grant that arrives before the bucket's claim is confirmed belongs to an earlier lease on the same bucket.
+        // The group has closed that lease, which returns the grant too.
+        let is_claim_confirmed = borrowed.claimed_in.is_some_and(|report| report <= confirmed_reports);
+        if !is_claim_confirmed {
+            return;
         }
         borrowed.owed = borrowed.owed.saturating_sub(covered);
         borrowed.availability = Some((now, availability));
@@ -178,15 +197,18 @@ impl QuotaState {
         if may_denials_be_stale {
             self.notify_all_denied(slot, notifications);
         }
+        // The global bucket is too low to restock the group. Recall the nodes' leases, because only amounts that no
+        // node holds can be moved between regions.
         if availability.soon < self.restock_amount(slot) {
-            self.recall(slot, None, notifications); // Regions can only rebalance what nodes do not hold.
+            self.recall(slot, None, notifications);
         }
         if granted > 0 {
             self.notify_denied(slot, notifications);
         }
     }
 
-    /// Returns a part of a bucket that depends on the urgency, and recalls the nodes' leases.
+    /// Gives a part of a bucket back to the global quota state, and recalls the nodes' leases. The more urgent the
+    /// recall and the less the group uses the bucket, the more it gives back. At least `keep` stays in the region.
     fn apply_recall(
         &mut self,
         slot: u32,
@@ -196,20 +218,23 @@ impl QuotaState {
     ) {
         let now = self.now;
         let unlent = self.unlent(slot);
-        // A recall of an owed amount has no deadline: a node that is down returns its lease much later, and the group
-        // must not lend that again. The exception is a bucket that fills within seconds, where such a lease is
-        // forfeited.
+        // `Owed` means that the global bucket is overdrawn. Such a recall has no deadline, because a node that is down
+        // returns its lease much later, and the group must not lend that amount again. The exception is a bucket that
+        // fills within seconds, where such a lease counts as spent instead.
         let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(slot);
         let borrowed = self.borrowed_mut(slot);
         let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
+        // Do not ask for the returned amount again right away.
         borrowed.quiet_until = now.plus(TOP_UP_MS);
-        // The more urgent the recall and the less the group uses the bucket, the more it returns: what exceeds an even
-        // split between the regions, half, or everything.
         let amount = match urgency {
+            // The group only had to open the bucket.
             Urgency::None => 0,
+            // Another region is running low. `even` is what each would have after an equal split.
             Urgency::Wanted { even } if is_in_use => unlent.saturating_sub(even),
             Urgency::Wanted { .. } => unlent.div_ceil(2),
+            // Requests are waiting elsewhere, but this region uses the bucket too.
             Urgency::Needed if is_in_use => unlent.div_ceil(2),
+            // Return everything, and also pass on what the nodes return before `until`.
             Urgency::Needed | Urgency::Owed => {
                 let until = if is_lasting { Timestamp::NEVER } else { now.plus(RECALL_MS) };
                 borrowed.recalled = Some(Recalled { until, urgency, keep });

@@ -2,7 +2,10 @@
 //! becomes part of the group's state before it is sent, so a new leader sends the same report.
 //!
 //! A *delta* is the change to one bucket since the last report. A bucket's first delta *claims* the advance that the
-//! group took, which turns it into a lease. `slot` is the index of a bucket.
+//! group took, which turns it into a lease. A *row* is a usage total for the ledger. `slot` is the index of a bucket.
+//!
+//! A group asks for more in three cases: its nodes' requests are waiting (a *need*), a bucket in use runs low (a
+//! *restock*), or an unused bucket lacks part of its advance (a *top-up*).
 
 use std::mem::take;
 
@@ -49,6 +52,7 @@ impl QuotaState {
         });
     }
 
+    /// Removes as many rows from the queue as fit into one report.
     fn take_unreported_rows(&mut self) -> Vec<(RowKey, Row)> {
         let mut rows = Vec::new();
         let mut bytes = 0;
@@ -67,7 +71,9 @@ impl QuotaState {
         let request = self.bucket_request(slot);
         let idle = self.unlent(slot);
         let sequence = self.group_state_mut().confirmed_reports + 1;
-        let lacking = Amount::try_from(-self.free(slot)).unwrap_or(0);
+        // The amount by which the bucket is overdrawn, or 0.
+        let deficit = Amount::try_from(-self.free(slot)).unwrap_or(0);
+        // The part of the spend that is the balance of lost nodes' leases.
         let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
         let bucket = &self.buckets[slot];
         let window = bucket.window;
@@ -75,28 +81,29 @@ impl QuotaState {
         let bucket = bucket.name();
         let now = self.now;
 
-        let own = self.borrowed_mut(slot);
-        let spent = total_spent - own.spent;
-        let newly_forfeited = forfeited - own.forfeited;
-        own.spent = total_spent;
-        own.forfeited = forfeited;
-        // New spend is an overrun as far as it overdraws what the group has borrowed, and was not reported as one yet.
-        let overrun = lacking.saturating_sub(own.owed).min(spent);
-        own.owed += overrun;
+        let borrowed = self.borrowed_mut(slot);
+        let newly_spent = total_spent - borrowed.spent;
+        let newly_forfeited = forfeited - borrowed.forfeited;
+        borrowed.spent = total_spent;
+        borrowed.forfeited = forfeited;
+        // Spend beyond what the group has borrowed is reported as overrun. `owed` is the part of the deficit that
+        // earlier reports have already stated.
+        let overrun = deficit.saturating_sub(borrowed.owed).min(newly_spent);
+        borrowed.owed += overrun;
         let delta = BucketDelta {
             bucket,
             window,
-            claim: own.claimed_in.is_none().then_some(own.advance),
-            refilled: take(&mut own.refilled),
-            settled: spent - overrun,
+            claim: borrowed.claimed_in.is_none().then_some(borrowed.advance),
+            refilled: take(&mut borrowed.refilled),
+            settled: newly_spent - overrun,
             forfeited: newly_forfeited,
             overrun,
-            returned: take(&mut own.returned),
+            returned: take(&mut borrowed.returned),
             idle,
-            is_in_use: now.since(own.used_at) < IN_USE_MS,
+            is_in_use: now.since(borrowed.used_at) < IN_USE_MS,
             request,
         };
-        own.claimed_in.get_or_insert(sequence);
+        borrowed.claimed_in.get_or_insert(sequence);
         if request == BucketRequest::Close {
             self.group_state_mut().buckets.remove(&slot);
             self.close(slot);
@@ -106,15 +113,17 @@ impl QuotaState {
 
     /// What the group asks of the global quota state for a bucket.
     fn bucket_request(&mut self, slot: u32) -> BucketRequest {
-        let refused = self.borrowed_mut(slot).refused.take();
+        // The smallest amount that was denied to a node since the last report, if any was.
+        let smallest_refused = self.borrowed_mut(slot).refused.take();
         let free = self.free(slot);
-        let demand = self.total_demand(slot);
-        let need = self.total_need(slot);
-        // Only an ordinary request can find out that a need exceeds the bucket's capacity.
+
+        // If nodes hold shares, the group asks for one share that covers them all. The exception is a denied request
+        // that may exceed the bucket's capacity, because only an ordinary request finds out whether it does.
         let capacity = base_capacity(self.rule_of(slot));
-        let may_exceed_capacity = refused.is_some_and(|min_need| min_need > capacity);
-        let share = if may_exceed_capacity { None } else { demand };
-        if share.is_none() {
+        let may_exceed_capacity = smallest_refused.is_some_and(|amount| amount > capacity);
+        let share_demand = if may_exceed_capacity { None } else { self.total_demand(slot) };
+        if share_demand.is_none() {
+            // Any other request ends the group's share.
             self.shares.forget_bucket(slot);
         }
 
@@ -127,16 +136,19 @@ impl QuotaState {
         if !is_leased {
             return self.idle_request(slot);
         }
-        if let Some(demand) = share {
-            return BucketRequest::Share { demand, need };
+        if let Some(demand) = share_demand {
+            return BucketRequest::Share { demand, need: self.total_need(slot) };
         }
 
         // Ask for what the denied requests lack: `need` serves all of them, and `min_need` the smallest.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let denied =
             self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
-        let min_need = refused.map_or(0, |smallest| lacking(smallest.min(denied)));
-        let need = if refused.is_some() { lacking(denied) } else { 0 };
+        let (need, min_need) = match smallest_refused {
+            Some(smallest) => (lacking(denied), lacking(smallest.min(denied))),
+            // There was no new denial, and earlier ones have been reported.
+            None => (0, 0),
+        };
         let want = self.restock_amount(slot);
         if want == 0 && need == 0 {
             return BucketRequest::Nothing;
@@ -144,35 +156,39 @@ impl QuotaState {
         BucketRequest::More { want, need, min_need }
     }
 
-    /// The request for a bucket that no node has a lease on. It is closed once it holds a full advance, because the
-    /// group takes a full advance when it opens the bucket again. Until then, the group asks for the rest with a
-    /// backoff.
+    /// The request for a bucket that no node has a lease on.
+    ///
+    /// The group takes a full advance whenever it opens a bucket. It may therefore close the bucket only while it holds
+    /// a full advance, or reopening would create quota. Until then, it asks for top-ups, with a backoff.
     fn idle_request(&mut self, slot: u32) -> BucketRequest {
         let now = self.now;
         let unlent = self.unlent(slot);
         let end = self.buckets[slot].window.end;
         let missing = self.advance_of(slot).amount.saturating_sub(unlent);
-        let own = self.borrowed_mut(slot);
-        // Do not close the bucket before its claim is confirmed, because a larger advance may be in transit.
-        if missing == 0 && own.claimed_in.is_some() {
+        let borrowed = self.borrowed_mut(slot);
+        // Do not close the bucket in the report that claims it, because a larger advance may be in transit.
+        if missing == 0 && borrowed.claimed_in.is_some() {
             return BucketRequest::Close;
         }
-        let is_due = missing > 0 && own.quiet_until <= now;
+        let is_due = missing > 0 && borrowed.quiet_until <= now;
         if is_due {
-            own.pause_ms = own.pause_ms.saturating_mul(2).max(TOP_UP_MS);
-            own.quiet_until = now.plus(own.pause_ms);
+            borrowed.pause_ms = borrowed.pause_ms.saturating_mul(2).max(TOP_UP_MS);
+            borrowed.quiet_until = now.plus(borrowed.pause_ms);
         }
-        let next_check = if missing == 0 { now } else { own.quiet_until };
+        // Look at the bucket again: at once if it only waits for its claim, and otherwise when the backoff ends.
+        let next_check = if missing == 0 { now } else { borrowed.quiet_until };
         self.schedule_check(slot, next_check.min(end));
         if is_due { BucketRequest::TopUp(missing) } else { BucketRequest::Nothing }
     }
 
-    /// The amount that restocks an active bucket to a full advance, once a quarter of the advance is lent.
+    /// The amount that brings a bucket in use back to its target level, which is normally a full advance. It is 0 until
+    /// less than three quarters of that level are left, and for a bucket with shares, whose demand sets its size.
     pub(super) fn restock_amount(&mut self, slot: u32) -> Amount {
         let now = self.now;
         let unlent = self.unlent(slot);
         let level = self.stock_level(slot);
-        let is_wanted = now.since(self.borrowed_mut(slot).used_at) < WANTED_MS && unlent < level - level / 4;
-        if is_wanted && !self.has_shares(slot) { level - unlent } else { 0 }
+        let is_wanted = now.since(self.borrowed_mut(slot).used_at) < WANTED_MS;
+        let is_low = unlent < level - level / 4;
+        if is_wanted && is_low && !self.has_shares(slot) { level - unlent } else { 0 }
     }
 }

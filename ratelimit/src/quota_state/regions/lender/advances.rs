@@ -1,11 +1,16 @@
 //! Sizes and renews advances: the amounts that regional groups may spend without asking the global quota state.
 //! Advances are changed in an order that never lets two quota states spend the same amount.
 //!
-//! An advance is *announced* when it is sent to the group, along with the budget's definition (together, the *terms*).
-//! It is *withheld* from all other holders until the group *claims* it, by reporting that it took it, or confirms a
-//! smaller one. A *grant permit* is the deadline until which a group may use its advances. To *mint* is to refill a
-//! rolling bucket. `id` is a group's session. `slot` is the index of a bucket. `rules` is set once the cluster has data
-//! format 4.
+//! - A group sends *reports*, and receives numbered *notices*. Its reports *confirm* the notices that it has applied.
+//! - An advance is *announced* when a notice carries it, along with the budget's definition (together, the *terms*).
+//! - An advance is *withheld* from all other holders until the group *claims* it, by reporting that it took it, or
+//!   confirms a smaller one.
+//! - A *grant permit* is the deadline until which a group may use its advances.
+//! - A bucket whose override is below the budget's limit is *exempt*: groups take no advance of it.
+//! - To *mint* is to refill a rolling bucket. A *fast* bucket is one that fills within ten seconds.
+//!
+//! `id` is a group's session, and `slot` is the index of a bucket. `rules` holds the cluster's regional settings. It is
+//! `None` before data format 4, and commands must then have the effect that they have in older releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,6 +60,7 @@ impl QuotaState {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
             let is_active = self.is_active(id);
             let group = self.group_mut(id);
+            // A budget that the group does not know yet is sent anyway, so only a known one needs this mark.
             if group.advances.contains_key(&budget) {
                 group.changed.insert(budget);
             }
@@ -67,7 +73,7 @@ impl QuotaState {
     }
 
     /// Renews the grant permit and updates the advances of a group that has reported. `outgrown` are the budgets for
-    /// which its spend now justifies another advance.
+    /// which its recent spend now calls for a different advance.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
         if let Some(rules) = self.rules {
             let demand = self.demand.entry(id).or_default();
@@ -79,7 +85,8 @@ impl QuotaState {
         self.renew_grant_permit(id);
         self.age_demand(id);
 
-        // All advances depend on the number of regions.
+        // All advances depend on the number of regions, so all are recomputed if it differs from the stored one.
+        // `invalidate_advances` forces this by storing 0.
         let regions = self.region_count();
         let group = self.group_mut(id);
         if group.regions != regions {
@@ -96,19 +103,27 @@ impl QuotaState {
     fn renew_grant_permit(&mut self, id: SessionId) {
         let rules = self.rules.unwrap_or_default();
         let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
-        let before = announced.map_or(self.groups()[&id].until, |(until, _)| until);
+        let before = match announced {
+            Some((announced_until, _notice)) => announced_until,
+            None => self.groups()[&id].until,
+        };
         let until = self.now.plus(rules.grant_permit_ms());
         // Do nothing if the new deadline would be only slightly later than the last one.
         if before <= until && until.since(before) < rules.renewal_ms() {
             return;
         }
+
+        // A later deadline applies at once. An earlier one applies in `lower_withheld`, when the group has confirmed
+        // it.
         let group = self.group_mut(id);
-        group.until = group.until.max(until); // A shorter grant permit applies once the group has confirmed it.
+        group.until = group.until.max(until);
         // The advances now also apply to the windows that begin in the added time.
         self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
         self.group_mut(id).push_notice(NoticeKind::GrantPermit { until });
         let notice = self.groups()[&id].notice_count();
-        self.demand.entry(id).and_modify(|demand| demand.announced_grant_permit = Some((until, notice)));
+        if let Some(demand) = self.demand.get_mut(&id) {
+            demand.announced_grant_permit = Some((until, notice));
+        }
     }
 
     /// Whether a group may still spend an advance on the budget.
@@ -117,11 +132,12 @@ impl QuotaState {
         advances.map(|state| state.withheld.amount).any(|amount| amount > 0)
     }
 
-    /// Refills the buckets whose rate depends on the advances. Call this before an advance shrinks.
+    /// Refills the fast buckets up to now. Groups refill their own advances of such a bucket, so the rate that is left
+    /// for this quota state depends on the advances. Call this before an advance shrinks.
     pub(super) fn mint_fast_buckets(&mut self) {
         let has_fast = |entry: &BudgetEntry| {
-            let mut rules = entry.overridden.values().chain([&entry.budget]);
-            entry.open_buckets > 0 && rules.any(|rule| Refill::of(rule).is_fast_rolling())
+            let mut definitions = entry.overridden.values().chain([&entry.budget]);
+            entry.open_buckets > 0 && definitions.any(|budget| Refill::of(budget).is_fast_rolling())
         };
         if self.rules.is_none() || !self.budgets.values().any(has_fast) {
             return;
@@ -133,12 +149,15 @@ impl QuotaState {
     }
 
     /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
-    /// has claimed everything that it took under the earlier advance.
+    /// has claimed everything that it took under the earlier advance. Confirmed exemptions and a confirmed shorter
+    /// grant permit take effect here too.
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
         self.confirm_exemptions(id);
         let confirmed = self.groups()[&id].confirmed;
         let grant_permit = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
-        if let Some((until, _)) = grant_permit.filter(|(_, notice)| *notice <= confirmed) {
+        if let Some((until, notice)) = grant_permit
+            && notice <= confirmed
+        {
             self.group_mut(id).until = until;
         }
         let is_due = |state: &AdvanceState| state.notice <= confirmed && state.withheld != state.announced;
@@ -153,23 +172,26 @@ impl QuotaState {
         self.cede_rates(self.now);
     }
 
-    /// Recomputes each group's advances at its next report.
+    /// Makes each group's next report recompute its advances. See [`Self::invalidate_advances_of`].
     pub(in crate::quota_state::regions) fn invalidate_advances(&mut self) {
         self.regions.groups.values_mut().for_each(|group| group.regions = 0);
     }
 
-    /// Recomputes one group's advances at its next report. No cluster has 0 regions, so the count will differ then.
+    /// Makes one group's next report recompute its advances. `renew_group` does that when the stored number of regions
+    /// differs from the real one, which is never 0.
     pub(super) fn invalidate_advances_of(&mut self, id: SessionId) {
         self.group_mut(id).regions = 0;
     }
 
     /// Recomputes a group's advances on `budgets`, and sends the terms that have changed.
     fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
+        // The budgets with open buckets on which the group gets more than before, and the terms to send at the end.
         let mut raised = BTreeSet::new();
         let mut terms = Vec::new();
         let regions = self.region_count();
         for budget in budgets {
             let advance = self.advance(id, budget, regions);
+            // `advance` is `None` if the budget is deleted, and `announced` is `None` if the group does not know it.
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
             let announced = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
             if has_buckets && announced.is_none() && advance.is_some() {
@@ -189,16 +211,16 @@ impl QuotaState {
                 group.advances.remove(&budget);
                 continue;
             };
-            let AdvanceState { announced, withheld, .. } = group.advances.entry(budget).or_default();
-            let is_raised = advance.amount > announced.amount || has_exemption_ended;
+            let state = group.advances.entry(budget).or_default();
+            let is_raised = advance.amount > state.announced.amount || has_exemption_ended;
             if has_buckets && is_raised {
                 raised.insert(budget);
             }
-            *announced = advance;
+            state.announced = advance;
             // A larger advance is withheld at once. A smaller one waits for `lower_withheld`.
-            *withheld = Advance {
-                amount: withheld.amount.max(announced.amount),
-                rate: withheld.rate.max(announced.rate),
+            state.withheld = Advance {
+                amount: state.withheld.amount.max(advance.amount),
+                rate: state.withheld.rate.max(advance.rate),
             };
         }
 
@@ -209,6 +231,7 @@ impl QuotaState {
         for (budget, advance) in terms {
             self.send_terms(id, budget, advance);
         }
+        // A disconnected group refills at the rate in its advances, which may have just changed.
         if self.group_mut(id).is_alone {
             self.cede_rates(self.now);
         }
@@ -232,9 +255,11 @@ impl QuotaState {
         group.advances.entry(budget_id).and_modify(|state| state.notice = notice);
     }
 
-    /// Makes the group open each bucket that matches `filter` and may not have room for a larger advance, so that the
-    /// bucket starts with the current advance. This includes claimed buckets, because a report that closes them may be
-    /// in transit.
+    /// Prepares the buckets that match `filter` for a larger advance.
+    ///
+    /// A group takes its advance when it opens a bucket. If a bucket has no room for the larger advance, the group must
+    /// open it first, with the old one. A recall with `Urgency::None` makes it do that, and takes nothing back. Buckets
+    /// that the group has already claimed get this recall too, because a report that closes them may be in transit.
     fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
         let open = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
         for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
@@ -244,13 +269,18 @@ impl QuotaState {
         }
     }
 
-    /// The region's reserve, plus what its recent spend justifies of an equal share of the rest. Limited to what other
-    /// groups' advances leave. `None` for a deleted budget.
+    /// The advance that a group should have on a budget, or `None` if the budget is deleted.
+    ///
+    /// It is the region's reserve, plus an equal part of half of the unreserved capacity. For example, with a capacity
+    /// of 1,000, two regions and no reserves, each gets 250. That part is capped at what the group's recent spend
+    /// justifies, and the total at what the other groups' advances leave.
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
         let rule = &self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
         let group = &self.groups()[&id];
-        // There is no advance on a budget that is not listed or not enforced. Nor is there one on a per-session budget:
-        // a group keeps a bucket open until it holds a full advance again, so an exhausted session would never expire.
+        // There is no advance on a budget that is retired or enforces a provider's capacity (these are not "listed"),
+        // or on a shadow budget, which is not enforced. Nor is there one on a budget per client session, whose buckets
+        // close after `idle_ms`. A group keeps a bucket open until it holds a full advance again, so an exhausted
+        // bucket would never close.
         let takes_none =
             !rule.is_listed() || rule.enforcement == Enforcement::Shadow || rule.idle_ms().is_some();
         if takes_none || group.phase == Phase::Closing {
@@ -264,27 +294,30 @@ impl QuotaState {
         let other_advances =
             other_groups.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
 
-        // The group's part of `total`, which is the capacity or the rate. `field` selects the same from an advance.
+        // The group's part of `total`, which is either the capacity or the refill rate. `max` caps the equal part, and
+        // `field` reads the matching field of another group's advance.
         let part = |total: Amount, max: Amount, field: fn(Advance) -> Amount| {
             let left_by_others = other_advances.clone().map(field).fold(total, Amount::saturating_sub);
             let unreserved = total.saturating_sub(all_reserves);
             // If the limit is small, one unit for each region is better than none.
-            let min = Amount::from(self.rules.is_some() && unreserved >= regions as u64);
-            let equal_share = unreserved / (ADVANCE_DIVISOR * regions as u64);
-            left_by_others.min(own_reserve + equal_share.clamp(min, max))
+            let has_unit_for_each = self.rules.is_some() && unreserved >= regions as u64;
+            let min = Amount::from(has_unit_for_each);
+            let equal_part = unreserved / (ADVANCE_DIVISOR * regions as u64);
+            left_by_others.min(own_reserve + equal_part.clamp(min, max))
         };
 
         // A disconnected group refills a rolling bucket at its part of the rate. A bucket that fills within seconds
         // needs no such part, because its holders always refill it (see `shares`).
         let refill = Refill::of(rule);
-        let has_rate =
-            matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
+        let is_refilled_by_holders = self.rules.is_some() && refill.is_fast_rolling();
+        let has_rate = matches!(refill, Refill::Rolling { .. }) && !is_refilled_by_holders;
         Some(Advance {
             amount: part(base_capacity(rule), self.demanded(id, budget), |one| one.amount),
             rate: if has_rate { part(rule.limit, Amount::MAX, |one| one.rate) } else { 0 },
         })
     }
 
+    /// The number of regions that have a node or a live group. It is at least 1.
     pub(in crate::quota_state::regions) fn region_count(&self) -> usize {
         let live = self.groups().values().filter(|group| group.phase != Phase::Lost);
         self.node_regions
@@ -296,21 +329,23 @@ impl QuotaState {
     }
 
     /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this quota
-    /// state stops using that group's share of the refill rate, effective from when the group became disconnected.
+    /// state stops using that group's part of the refill rate, effective from when the group became disconnected.
     pub(in crate::quota_state) fn detect_disconnected(&mut self) {
         let now = self.now;
-        let mut since = None;
+        // The earliest time at which a group became disconnected or stopped being so. `None` if no group did.
+        let mut earliest_change = None;
         for group in self.regions.groups.values_mut() {
-            let from = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
-            let is_alone = from < now && now < group.until;
+            let disconnected_at = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
+            // A group stops refilling when its grant permit ends.
+            let is_alone = disconnected_at < now && now < group.until;
             if group.is_alone != is_alone {
                 group.is_alone = is_alone;
-                let changed_at = if is_alone { from } else { now };
-                since = Some(since.unwrap_or(now).min(changed_at));
+                let changed_at = if is_alone { disconnected_at } else { now };
+                earliest_change = Some(earliest_change.unwrap_or(now).min(changed_at));
             }
         }
-        if let Some(since) = since {
-            self.cede_rates(since);
+        if let Some(changed_at) = earliest_change {
+            self.cede_rates(changed_at);
         }
     }
 
@@ -332,7 +367,9 @@ impl QuotaState {
     /// Recomputes the ceded rate of every budget from the groups.
     pub(in crate::quota_state) fn derive_ceded(&mut self) {
         let all: Vec<Amount> = self.budgets.keys().map(|budget| self.ceded(*budget)).collect();
-        self.budgets.values_mut().zip(all).for_each(|(entry, ceded)| entry.ceded = ceded);
+        for (entry, ceded) in self.budgets.values_mut().zip(all) {
+            entry.ceded = ceded;
+        }
     }
 
     /// The part of a budget's refill rate that is left to disconnected groups.

@@ -3,7 +3,9 @@
 //!
 //! A group sends numbered *reports*, and receives numbered *notices*. Its *grant permit* is the deadline until which it
 //! may use its advances. It *claims* an advance by reporting that it took it. Until then, the advance is *withheld*
-//! from other holders.
+//! from other holders. A budget's *terms* are its definition and the group's advance on it.
+//!
+//! A group is identified by a session, here called `id`. `slot` is the index of a bucket.
 
 mod advances;
 mod demand;
@@ -49,6 +51,7 @@ pub struct Group {
     pub reports: u64,
     /// The end of the group's grant permit.
     until: Timestamp,
+    /// The group's advance on each budget that it knows.
     advances: BTreeMap<BudgetId, AdvanceState>,
     /// Budgets that changed since they were last sent to the group.
     changed: BTreeSet<BudgetId>,
@@ -58,12 +61,14 @@ pub struct Group {
     notices: VecDeque<Notice>,
     /// The number of notices that the group has confirmed.
     confirmed: u64,
-    /// When this quota state applied the latest report that the group knows was applied.
+    /// The last contact that both sides know of. This is when the report before the latest one was applied, because the
+    /// group sends a report only after it has learned that the previous one arrived.
     confirmed_at: Timestamp,
     /// Whether the group counts as disconnected, and so may be refilling rolling buckets on its own.
     is_alone: bool,
     /// Buckets that the group was asked to claim.
     pub(super) recalled: BTreeSet<u32>,
+    /// The state of each of the group's leases, by lease index.
     pub(super) leases: BTreeMap<u32, GroupLease>,
 }
 
@@ -82,25 +87,28 @@ pub enum Phase {
 }
 
 impl Group {
-    /// The next notices for a regional quota state that has applied `applied` of them. `None` if this replica or that
-    /// quota state is out of date.
+    /// The next notices for a group that has applied `applied` of them, as many as fit into one log entry. `None` if
+    /// `applied` is outside the queued range, which means that either side's replica is out of date.
     pub fn notices(&self, applied: u64) -> Option<Notices> {
-        let known = usize::try_from(applied.checked_sub(self.confirmed)?).ok()?;
-        let left = self.notices.len().checked_sub(known)?;
+        // The queue starts after the confirmed notices. The group may have applied some more since its last report.
+        let skipped = usize::try_from(applied.checked_sub(self.confirmed)?).ok()?;
+        let pending = self.notices.len().checked_sub(skipped)?;
+
+        let mut notices = Vec::new();
         let mut weight = 0;
-        let fitting = self.notices.range(known..).take_while(|Notice(kind)| {
-            weight += if matches!(kind, NoticeKind::Terms { .. } | NoticeKind::Defined { .. }) {
-                TERMS_WEIGHT
-            } else {
-                1
-            };
-            weight <= MAX_NOTICES
-        });
-        let notices: Vec<Notice> = fitting.cloned().collect();
-        Some(Notices { after: applied, is_complete: notices.len() == left, notices })
+        for notice in self.notices.range(skipped..) {
+            let has_definition = matches!(notice.0, NoticeKind::Terms { .. } | NoticeKind::Defined { .. });
+            weight += if has_definition { TERMS_WEIGHT } else { 1 };
+            if weight > MAX_NOTICES {
+                break;
+            }
+            notices.push(notice.clone());
+        }
+        Some(Notices { after: applied, is_complete: notices.len() == pending, notices })
     }
 
-    /// When the group stops granting leases, unless its grant permit is renewed.
+    /// When the group stops granting leases, unless its grant permit is renewed. It stops `SKEW_MS` before the permit
+    /// ends, because its clock may be behind.
     pub const fn expires_at(&self) -> Timestamp {
         Timestamp(self.until.0.saturating_sub(SKEW_MS))
     }
@@ -123,9 +131,11 @@ impl Group {
 impl QuotaState {
     /// Whether a group was abandoned or has closed. False for a group that is newer than this replica.
     pub fn is_group_ended(&self, group: SessionId) -> bool {
+        // `next_session` holds the highest session ID that was issued so far.
         group.0 <= self.next_session && self.live_group(group).is_err()
     }
 
+    /// Creates a group for a region. Does nothing if the region has a live one.
     pub(super) fn create_group(&mut self, region: &str, first_voter: NodeId) -> Result<(), Rejected> {
         if self.groups().values().any(|group| group.region == region && group.phase != Phase::Lost) {
             return Ok(());
@@ -137,12 +147,14 @@ impl QuotaState {
         if self.groups().len() >= MAX_REGIONS || !self.ensure_session_capacity() {
             return Err(Rejected::full("groups", MAX_REGIONS));
         }
-        let id = self.add_session(NO_NODE, 0);
+        let incarnation = 0; // A group is not a process, so it has none.
+        let id = self.add_session(NO_NODE, incarnation);
         let group = Group { region: region.to_owned(), voters: vec![first_voter], ..Group::default() };
         self.regions.groups.insert(id, group);
         Ok(())
     }
 
+    /// Starts an orderly shutdown. An open group is removed later, by its final report.
     pub(super) fn close_group(&mut self, id: SessionId) -> Result<(), Rejected> {
         match self.live_group(id)?.phase {
             Phase::Forming => self.remove_group(id), // No node has used the group.
@@ -168,6 +180,7 @@ impl QuotaState {
         group.leases = BTreeMap::new();
         let reports = group.reports;
         let voters = group.voters.clone();
+        // Since data format 4, which sets `rules`, the usage that the group never reported can still be recovered.
         if self.rules.is_some() {
             self.record_ended(id, reports, voters);
         }
@@ -191,8 +204,9 @@ impl QuotaState {
             return Err(Rejected::invalid("group", "a group that was abandoned"));
         }
         self.remove_group(id);
-        let refusing = self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(slot, _)| slot);
-        for slot in refusing.collect::<Vec<_>>() {
+        // The freed advances may be enough for requests that were denied.
+        let leased = self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(slot, _)| slot);
+        for slot in leased.collect::<Vec<_>>() {
             self.notify_denied(slot, notifications);
         }
         Ok(())
@@ -207,21 +221,12 @@ impl QuotaState {
             let mut advances = std::mem::take(&mut self.group_mut(id).advances);
             let until = self.group_mut(id).until;
             let before = advances.len();
-            // Keep an advance only while the current window is one in which the group could have spent it. A rolling
-            // bucket has refilled such spend.
-            advances.retain(|budget, state| {
-                let window =
-                    self.budgets.get(budget).filter(|entry| !entry.deleted).map(|entry| &entry.budget.window);
-                let span = window
-                    .filter(|window| !matches!(window, Window::Rolling(_)))
-                    .and_then(|one| one.span_at(now));
-                state.withheld.amount > 0 && span.is_some_and(|span| span.start < until)
-            });
+            advances.retain(|budget, state| state.withheld.amount > 0 && self.may_have_spent(*budget, until));
             if advances.is_empty() {
                 self.remove_group(id);
                 continue;
             }
-            // End the empty leases that recorded the claims of the advances that were just freed.
+            // `abandon_group` left empty leases to mark the claimed buckets. End those whose advance was just freed.
             if advances.len() < before {
                 let is_over =
                     |lease: &u32| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);
@@ -234,6 +239,17 @@ impl QuotaState {
         }
     }
 
+    /// Whether a lost group, whose grant permit ended at `until`, could have spent from the budget's current window.
+    fn may_have_spent(&self, budget: BudgetId, until: Timestamp) -> bool {
+        let Some(entry) = self.budgets.get(&budget) else { return false };
+        let window = &entry.budget.window;
+        // A rolling bucket refills, so what the group spent there no longer matters.
+        if entry.deleted || matches!(window, Window::Rolling(_)) {
+            return false;
+        }
+        window.span_at(self.now).is_some_and(|span| span.start < until)
+    }
+
     pub(in crate::quota_state) fn remove_all_groups(&mut self) {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
             self.remove_group(id);
@@ -241,17 +257,21 @@ impl QuotaState {
         self.ended_groups.clear();
     }
 
+    /// Removes a group and its session. Its advances become free, and what is left of its leases counts as spent.
     fn remove_group(&mut self, id: SessionId) {
+        // The refill rates depend on the group's advances, so refill ("mint") up to now at the old rates first.
         self.mint_fast_buckets();
         self.forget_exemptions(id);
         if self.regions.groups.remove(&id).is_some() {
             self.demand.remove(&id);
             self.close_session(id);
+            // Other groups may now get larger advances, and no part of a refill rate is left ("ceded") to this one.
             self.invalidate_advances();
             self.cede_rates(self.now);
         }
     }
 
+    /// The group, unless it was abandoned or does not exist.
     fn live_group(&self, id: SessionId) -> Result<&Group, Rejected> {
         self.groups().get(&id).filter(|group| group.phase != Phase::Lost).ok_or(Rejected::UnknownSession)
     }
@@ -260,7 +280,7 @@ impl QuotaState {
         self.regions.groups.get_mut(&id).expect("callers check that the group exists")
     }
 
-    /// The slot of a group's lease on a bucket. A group has at most one lease per bucket.
+    /// The index of a group's lease on a bucket. A group has at most one lease per bucket.
     fn lease_of(&self, group: SessionId, slot: u32) -> Option<u32> {
         self.bucket_leases(&self.buckets[slot])
             .find(|(_, lease)| lease.session == group)

@@ -1,9 +1,16 @@
 //! Applies a regional group's report to the global quota state and serves the requests in it. An amount that a group is
 //! waiting for is sent as soon as it is available, without another request.
 //!
-//! A report has one *delta* per changed bucket. A bucket's first delta *claims* the group's advance, which turns it
-//! into a lease. A holder is *silent* if it has stopped responding. `id` is a group's session, and `lease` is the index
-//! of a lease. `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
+//! - A report has one *delta* per changed bucket. The global quota state replies with *notices*.
+//! - A bucket's first delta *claims* the group's advance, which turns it into a lease.
+//! - A group's *idle* amount is what it holds and has not leased to a node.
+//! - A group *restocks* by asking for more before any request has to wait.
+//! - A *need* is an amount that requests are already waiting for.
+//! - *Overrun* is spend beyond a lease. It is *covered* as far as the bucket can pay for it.
+//! - A holder is *silent* if it has stopped responding, and otherwise *active*.
+//!
+//! `id` is a group's session, `lease` is the index of a lease, and `slot` is the index of a bucket. `rules` is set once
+//! the cluster has data format 4. Until then, a report must have the effect that it has in older releases.
 
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +76,8 @@ impl QuotaState {
 
         let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
         session.status = SessionStatus::Active;
+        // A group drafts a report only after it has learned that the previous one was applied. The time of that
+        // previous report is therefore the last contact that both sides know of.
         let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
         let group = self.group_mut(id);
         let newly_confirmed = usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0);
@@ -85,6 +94,7 @@ impl QuotaState {
         for (key, row) in &report.rows {
             self.record_row(key, row);
         }
+        // The budgets on which the group's spend now calls for a different advance.
         let outgrown =
             report.deltas.iter().filter_map(|delta| self.apply_delta(id, delta, notifications)).collect();
 
@@ -93,6 +103,7 @@ impl QuotaState {
             return Ok(());
         }
         if report.is_complete {
+            // The group has no claims left to report, so the smaller advances that it has confirmed can take effect.
             self.lower_withheld(id);
         }
         if was_silent {
@@ -105,8 +116,8 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Applies what a group reports about one bucket, and serves its request. Returns the budget if the group's demand
-    /// for it has changed.
+    /// Applies what a group reports about one bucket, and serves its request. Returns the budget if the group's recent
+    /// spend now calls for a different advance on it.
     fn apply_delta(
         &mut self,
         id: SessionId,
@@ -127,40 +138,20 @@ impl QuotaState {
                 (ShareDemand::default(), 0)
             }
         };
-        let outgrown = self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
+        // What lost nodes forfeited counts as spent, but is not real demand.
+        let used = delta.settled.saturating_sub(delta.forfeited);
+        let outgrown = self.record_demand(lease, used, need);
         self.set_demand(lease, demand);
 
-        let free = self.lendable(lease);
-        // A group that only restocks must not take what was recalled for a request elsewhere.
-        let unneeded = free.saturating_sub(self.total_need(slot).saturating_sub(self.need_of(lease)));
         match delta.request {
             BucketRequest::Share { .. } if demand.wanted > 0 => {
                 self.set_need(lease, need);
                 self.grant_share(lease, notifications);
             }
             BucketRequest::Close => self.end_lease(lease),
-            BucketRequest::TopUp(amount) if amount <= unneeded => self.lend(lease, amount),
+            BucketRequest::TopUp(amount) if amount <= self.restockable(lease) => self.lend(lease, amount),
             BucketRequest::More { want, need, min_need } => {
-                // `even` is each competitor's part of all that no node has leased. The group is restocked up to that,
-                // but its waiting requests may take everything that is free.
-                let unlent = free.saturating_add(Amount::try_from(self.left_in_groups(slot)).unwrap_or(0));
-                let even = unlent / self.competitors(lease);
-                let below_even = even.saturating_sub(delta.idle);
-                let restock = want.min(below_even).min(unneeded);
-                let granted = if free < min_need { 0 } else { restock.max(need).min(free) };
-                let waits = (granted < min_need).then_some(WaitingNeed { smallest: min_need, total: need });
-                self.group_mut(id).leases.entry(lease).or_default().waits = waits;
-                self.lend(lease, granted);
-                self.set_need(lease, need.saturating_sub(granted));
-                if granted < need {
-                    self.recall(slot, Some(id), notifications);
-                } else if free - granted < want
-                    && (delta.idle.saturating_add(granted) < even - even / 3 || self.has_unused(slot))
-                {
-                    // The bucket is running out. Rebalance, because this group has less than two thirds of an even
-                    // part, or another group does not use what it holds.
-                    self.recall_groups(slot, Some(id), Urgency::Wanted { even });
-                }
+                self.lend_more(lease, want, WaitingNeed { smallest: min_need, total: need }, notifications);
             }
             BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
                 // Nothing is lent, but the group must learn that more of its overrun is covered.
@@ -178,14 +169,62 @@ impl QuotaState {
         outgrown
     }
 
+    /// Serves a group that wants `want` to restock, and whose waiting requests lack `need`.
+    fn lend_more(
+        &mut self,
+        lease: u32,
+        want: Amount,
+        need: WaitingNeed,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let id = self.leases[lease].session;
+        let slot = self.leases[lease].bucket;
+        let idle = self.groups()[&id].leases[&lease].idle;
+        let free = self.lendable(lease);
+
+        // `even` is each competitor's equal part of all that no node has leased. Restocking stops at that level.
+        let idle_in_groups = Amount::try_from(self.left_in_groups(slot)).unwrap_or(0);
+        let even = free.saturating_add(idle_in_groups) / self.competitors(lease);
+        let below_even = even.saturating_sub(idle);
+        let restock = want.min(below_even).min(self.restockable(lease));
+
+        // Waiting requests may take everything that is free. If that is too little for the smallest of them, nothing is
+        // lent now, and `serve_groups` lends it later.
+        let granted = if free < need.smallest { 0 } else { restock.max(need.total).min(free) };
+        let waits = (granted < need.smallest).then_some(need);
+        self.group_mut(id).leases.entry(lease).or_default().waits = waits;
+        self.lend(lease, granted);
+        self.set_need(lease, need.total.saturating_sub(granted));
+
+        let is_running_out = free - granted < want;
+        let two_thirds_of_even = even - even / 3;
+        let has_too_little = idle.saturating_add(granted) < two_thirds_of_even;
+        if granted < need.total {
+            self.recall(slot, Some(id), notifications);
+        } else if is_running_out && (has_too_little || self.has_unused(slot)) {
+            // No request has to wait, but the rest of the bucket is badly distributed between the groups.
+            self.recall_groups(slot, Some(id), Urgency::Wanted { even });
+        }
+    }
+
+    /// The most that a group may take only to restock. This leaves out what other holders' requests are waiting for.
+    fn restockable(&self, lease: u32) -> Amount {
+        let slot = self.leases[lease].bucket;
+        let needed_by_others = self.total_need(slot).saturating_sub(self.need_of(lease));
+        self.lendable(lease).saturating_sub(needed_by_others)
+    }
+
     /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes
     /// groups that are not using the bucket, and empty leases that nodes still have from before their group opened.
     fn competitors(&self, requester: u32) -> u64 {
         let leases = self.bucket_leases(&self.buckets[self.leases[requester].bucket]);
-        let competing = leases.filter(|(slot, lease)| {
-            let is_held = lease.outstanding() > 0 || lease.denied_need > 0;
-            let is_in_use = self.group_lease(*slot).map_or(is_held, |lent| lent.is_in_use);
-            is_in_use || *slot == requester || self.rules.is_none()
+        let competing = leases.filter(|(lease_slot, lease)| {
+            let is_in_use = match self.group_lease(*lease_slot) {
+                Some(lent) => lent.is_in_use,
+                // The lease belongs to a node.
+                None => lease.outstanding() > 0 || lease.denied_need > 0,
+            };
+            is_in_use || *lease_slot == requester || self.rules.is_none()
         });
         competing.count() as u64
     }
@@ -206,6 +245,7 @@ impl QuotaState {
         }
         if granted < missing {
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
+            // Any amount helps to fill the reserve, so `serve_groups` may lend as soon as one unit is free.
             waits.get_or_insert(WaitingNeed { smallest: 1, total: missing - granted });
             self.recall(slot, Some(id), notifications);
         }
@@ -222,13 +262,15 @@ impl QuotaState {
         }
     }
 
-    /// The lease that a delta refers to. A claim ignores the bucket limit, because the advance may already be spent.
+    /// The lease that a delta refers to. A claim opens the lease, and the bucket too if necessary. It does so even at
+    /// the max number of open buckets, because the group may already have spent the advance.
     fn claim_lease(&mut self, id: SessionId, delta: &BucketDelta) -> Option<u32> {
         let open = self.find(&delta.bucket, delta.window.start);
         let known = open.and_then(|slot| self.lease_of(id, slot));
         if known.is_some() || delta.claim.is_none() {
             return known;
         }
+        // Prefer this quota state's own view of the window, and fall back to the one that the group has reported.
         let span = self.budget_by_id(delta.bucket.budget)?.window.span_at(delta.window.start);
         let window = span.filter(|span| span.start == delta.window.start).unwrap_or(delta.window);
         let slot = open.or_else(|| self.open_bucket(&delta.bucket, window))?;
@@ -241,6 +283,7 @@ impl QuotaState {
         let slot = self.leases[lease].bucket;
         self.mint(slot);
         let bucket = &mut self.buckets[slot];
+        // `minted.total` is all that a rolling bucket has ever been filled with. The group's refills add to it.
         if let Some(minted) = &mut bucket.minted {
             minted.total = minted.total.saturating_add(delta.refilled);
         }
@@ -260,7 +303,8 @@ impl QuotaState {
         self.cover_overrun(lease);
 
         if self.free(slot) < 0 {
-            // Possible after a recovery that lost log entries. The snapshot must still pass the invariant checks.
+            // The bucket can be overdrawn after a recovery that lost log entries. The invariant checks accept a
+            // negative free amount only if a cause such as `overran` is recorded.
             self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
         }
         // A recall is answered once the group has returned something, or has nothing to return.
@@ -309,6 +353,8 @@ impl QuotaState {
         let bucket = &self.buckets[slot];
         let withheld = self.withheld(slot, id);
         let capacity = bucket.capacity(self.rule_of(slot));
+        // `soon` is what a request or a recall would probably bring. `at_best` is what there would be if every active
+        // holder returned everything. `silent` is what the silent holders have.
         let mut soon = self.free_for(slot, id) + withheld.advanced;
         let mut at_best = self.free(slot) - withheld.silent - withheld.reserved_unspent;
         let mut silent = withheld.silent;
@@ -320,13 +366,14 @@ impl QuotaState {
                 continue;
             }
             at_best += i128::from(lease.outstanding());
-            soon += i128::from(match self.group_lease(lease_slot) {
+            let expected_return = match self.group_lease(lease_slot) {
                 // A group that uses the bucket spends some more before a recall arrives, and returns half of the rest.
-                // Any other holder may return everything, unless it was recalled already.
                 Some(lent) if lent.is_in_use => lent.idle.saturating_sub(capacity / RECALL_LAG_DIVISOR) / 2,
+                // Any other holder may return everything, unless it was recalled already.
                 Some(_) | None if lease.recall == Recall::No => lease.outstanding(),
                 Some(_) | None => 0,
-            });
+            };
+            soon += i128::from(expected_return);
         }
 
         let non_negative = |amount: i128| Amount::try_from(amount).unwrap_or(0);
@@ -393,6 +440,7 @@ impl QuotaState {
     /// Recalls from groups if leases and advances together exceed the bucket's balance.
     pub(in crate::quota_state) fn recall_owed(&mut self, slot: u32) {
         let advanced = || self.unclaimed(slot).map(|(_, amount)| i128::from(amount)).sum();
+        // The bucket may have just closed. Its free amount already excludes the leases, but not the advances.
         if self.buckets.get(slot).is_some() && self.free(slot) < advanced() {
             self.recall_groups(slot, None, Urgency::Owed);
         }
@@ -409,6 +457,8 @@ impl QuotaState {
         if self.buckets[slot].window.end <= now {
             return;
         }
+        // A group that has not claimed its advance has no lease to record the recall on. `recalled` records it instead,
+        // so that the group is asked only once.
         for (id, _) in self.unclaimed(slot).collect::<Vec<_>>() {
             if self.is_active(id) && self.group_mut(id).recalled.insert(slot) {
                 self.send_recall(id, slot, urgency);
@@ -425,6 +475,8 @@ impl QuotaState {
             };
             let id = lease.session;
             if (is_due || urgency == Urgency::Owed) && lease.outstanding() > 0 && Some(id) != except {
+                // A recall that only rebalances is not recorded, so it does not delay a later one for a waiting
+                // request.
                 if !matches!(urgency, Urgency::Wanted { .. }) {
                     lease.recall = Recall::Requested(now);
                 }
@@ -433,6 +485,7 @@ impl QuotaState {
         }
     }
 
+    /// Sends a group a recall. The group may keep the rest of its region's reserve, unless the amount is owed.
     pub(super) fn send_recall(&mut self, id: SessionId, slot: u32, urgency: Urgency) {
         let reserved = self.reserve_left(slot, &self.groups()[&id].region);
         let keep = if urgency == Urgency::Owed { 0 } else { reserved };
