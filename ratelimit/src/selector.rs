@@ -1,4 +1,8 @@
-//! Selects the requests that a budget applies to. See `key` for the bucket that a request is charged to.
+//! Selects the requests that a budget applies to. A budget's `match` conditions test *dimensions* of a request, such as
+//! its team or model. Its `per` dimensions divide the matching requests into buckets, which the module `key` names.
+//!
+//! The *data format* is the version of the cluster's replicated state. A cluster can use a dimension only once it has
+//! been upgraded to the format that introduced it.
 
 use std::fmt;
 
@@ -10,9 +14,9 @@ use crate::invalid::InvalidField;
 const MAX_MATCHERS: usize = 32;
 /// Max patterns per matcher.
 const MAX_PATTERNS: usize = 256;
-/// Max length of a pattern, label name or header name. Keys cannot distinguish longer values either.
+/// Max length of a pattern, label name or header name. A bucket's key has the same limit.
 const MAX_BYTES: usize = 256;
-/// Max total length of a selector's patterns. A budget is one snapshot item, which is limited to 1 MiB.
+/// Max total length of a selector's patterns, 256 KiB. A whole budget must fit into one 1 MiB chunk of a snapshot.
 const MAX_PATTERN_BYTES: usize = 256 << 10;
 /// Max `per` dimensions of a budget.
 const MAX_DIMENSIONS: usize = 8;
@@ -42,14 +46,15 @@ pub enum Dimension {
     Consumer,
     /// The client address, as text.
     Source,
-    /// The end user that a trusted consumer names, or else the consumer itself.
+    /// The end user on whose behalf the consumer calls, if it is trusted to name one. Otherwise the consumer itself.
     EndUser,
     /// One run of an agent, with its subagents. Since data format 8.
     Session {
         /// A bucket is closed when no node has used it for this long.
         idle_ms: u64,
     },
-    /// A queue for provider capacity. No request has a value for it. Since data format 8.
+    /// Marks an internal budget that enforces a provider's capacity. It is not a request attribute, so no request has a
+    /// value for it. Since data format 8.
     Capacity,
 }
 
@@ -82,9 +87,9 @@ pub struct RequestAttributes<'a> {
     pub consumer: Option<&'a str>,
     /// The client address, as text.
     pub source: Option<&'a str>,
-    /// The end user that a trusted consumer names, or else the consumer itself.
+    /// The end user on whose behalf the consumer calls, if it is trusted to name one. Otherwise the consumer itself.
     pub end_user: Option<&'a str>,
-    /// The caller and its session.
+    /// The consumer and the ID of its agent session, joined by a slash.
     pub session: Option<&'a str>,
     /// The name of the API key that was used.
     pub api_key: Option<&'a str>,
@@ -143,7 +148,8 @@ impl<'a> RequestAttributes<'a> {
 }
 
 impl BudgetSelector {
-    /// A selector that is valid on every member but matches no request, because no address equals `nobody`.
+    /// A selector that matches no request, for a budget that is only kept to remember its spend. It requires the client
+    /// address to be `nobody`, which no address is. An empty list of patterns would fail validation.
     pub fn match_none() -> Self {
         let patterns = vec!["nobody".to_owned()];
         Self { matchers: vec![Matcher { dimension: Dimension::Source, patterns }] }
@@ -210,17 +216,19 @@ impl Matcher {
 }
 
 impl Dimension {
-    /// Whether both divide requests in the same way.
+    /// Whether both are the same dimension, ignoring the idle timeout of `Session`.
     pub fn is_same(&self, other: &Self) -> bool {
         self == other || matches!((self, other), (Self::Session { .. }, Self::Session { .. }))
     }
 
+    /// Validates the name of a label or header. Other dimensions have none. `field` is the budget's field to blame.
     fn check(&self, field: &'static str) -> Result<(), InvalidField> {
-        let (Self::Label(name) | Self::Header(name)) = self else { return Ok(()) };
-        let (what, is_valid) = if matches!(self, Self::Label(_)) {
-            ("a label name of visible ASCII", name.bytes().all(|byte| byte.is_ascii_graphic()))
+        let (name, what, is_valid) = if let Self::Label(name) = self {
+            (name, "a label name of visible ASCII", name.bytes().all(|byte| byte.is_ascii_graphic()))
+        } else if let Self::Header(name) = self {
+            (name, "a valid lowercase header name", name.bytes().all(is_header_char))
         } else {
-            ("a valid lowercase header name", name.bytes().all(is_header_char))
+            return Ok(());
         };
         if !(1..=MAX_BYTES).contains(&name.len()) || !is_valid {
             let expected = format!("{what}, 1 to {MAX_BYTES} bytes long, not {name:?}");
@@ -257,8 +265,9 @@ fn is_header_char(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Whether `pattern` matches all of `value`. Each literal between stars takes its first occurrence, which is never
-/// worse than a later one, so no backtracking is needed.
+/// Whether `pattern` matches all of `value`. The text before the first `*` must be a prefix, and the text after the
+/// last one a suffix. Each piece in between is matched as early as possible. That leaves the most text for the later
+/// pieces, so no backtracking is needed.
 pub fn matches(pattern: &str, value: &str) -> bool {
     let Some((head, tail)) = pattern.split_once('*') else { return pattern == value };
     let Some(mut rest) = value.strip_prefix(head) else { return false };
@@ -271,7 +280,8 @@ pub fn matches(pattern: &str, value: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Whether `pattern` matches `namespace/name`. The pattern may omit the namespace.
+/// Whether `pattern` matches `namespace/name`. The pattern may omit the namespace. It is compared with the full name
+/// only if it has a slash, so that `prod*` does not match everything in the namespace `prod`.
 pub fn matches_name(pattern: &str, full_name: &str) -> bool {
     match full_name.split_once('/') {
         Some((_, name)) => matches(pattern, name) || (pattern.contains('/') && matches(pattern, full_name)),

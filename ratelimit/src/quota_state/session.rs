@@ -1,4 +1,12 @@
-//! Sessions: which node processes may hold leases, and the last batch of each.
+//! Node sessions: which node processes may hold leases, and the last batch of each. A *batch* is a node's message to
+//! the leader, with its spend and its lease requests. A regional group has a session too.
+//!
+//! A silent session's leases cannot simply be given to others, because its process may have spent them. They stay
+//! *outstanding*, that is, neither spent nor free, until they are reported or *forfeited*, which counts them as spent.
+//! An operator can *forget* a node that is gone for good, which forfeits its leases.
+//!
+//! A `slot` is the index of a lease in the quota state. `fault::planted` guards deliberate bugs that test the
+//! simulator. It is always false in production.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,10 +22,12 @@ use crate::window::Refill;
 /// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
 /// long a disconnected node keeps using a revoked key, an old limit or an old price.
 pub const VALIDITY_MS: u64 = 30_000;
-/// A session that sends no batch for this long is fenced: requests stop waiting for its leases. This is one second
-/// after its validity ends, even if the node's clock and the leader's each drift by 200 ppm.
-pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + VALIDITY_MS * 400 / 1_000_000 + 1_000;
-/// A fenced node forfeits its leases on rolling buckets that fill within this time.
+/// How far two clocks can drift apart during `VALIDITY_MS`, if each is off by 200 parts per million.
+const MAX_DRIFT_MS: u64 = VALIDITY_MS * 400 / 1_000_000;
+/// A session that sends no batch for this long is *fenced*: requests stop waiting for it to return its leases. This is
+/// at least one second after the node itself has stopped spending them.
+pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + MAX_DRIFT_MS + 1_000;
+/// A fenced node forfeits its leases on rolling buckets that refill completely within this time.
 const MAX_FORFEITED_FILL_MS: u64 = 10 * 60_000;
 
 /// One run of a node's process.
@@ -26,6 +36,7 @@ pub(crate) struct Session {
     pub(crate) node: NodeId,
     /// Identifies the node's process. It increases with each restart.
     pub(crate) incarnation: u64,
+    /// The sequence number of the last batch, or 0.
     pub(crate) last_sequence: u64,
     /// Returned again if the batch is resent.
     pub(crate) last_response: Option<BatchResponse>,
@@ -60,7 +71,7 @@ impl SessionStatus {
     }
 }
 
-/// Whether the session can only settle.
+/// Whether the session must get no grants, because it is superseded or no longer exists.
 pub(super) fn is_superseded(session: Option<&Session>) -> bool {
     session.is_none_or(|session| session.status == SessionStatus::Superseded)
 }
@@ -74,7 +85,8 @@ impl Session {
 }
 
 impl QuotaState {
-    /// Opens a session, or returns the one that this incarnation already has.
+    /// Opens a session, or returns the one that this incarnation already has. The outcome also lists the node's earlier
+    /// sessions that are still open, so that it can settle them from its journal.
     pub(super) fn open_session(&mut self, node: NodeId, incarnation: u64) -> Outcome {
         let live = self.sessions.iter().find(|(_, session)| session.is_live_for(node, incarnation));
         if let Some((&session, _)) = live {
@@ -87,6 +99,7 @@ impl QuotaState {
         {
             return Outcome::Rejected(Rejected::OldIncarnation { newest });
         }
+        // This quota state belongs to a regional group that is shutting down, so it accepts no new sessions.
         if self.group_state().is_some_and(GroupState::has_closed) {
             return Outcome::Rejected(Rejected::UnknownSession);
         }
@@ -101,9 +114,11 @@ impl QuotaState {
         Outcome::SessionOpened { session, earlier: self.unfinished(node, session) }
     }
 
-    /// Whether another session fits. If the table is full, first evicts the oldest session of a forgotten node.
+    /// Whether there is room and an unused ID for another session. If the table is full, this first evicts the oldest
+    /// session of a forgotten node.
     pub(super) fn ensure_session_capacity(&mut self) -> bool {
         if self.sessions.len() >= MAX_SESSIONS {
+            // Sessions are ordered by ID, so the first match is the oldest.
             let oldest = self.sessions.iter().find(|(_, session)| session.status == SessionStatus::Forgotten);
             if let Some(oldest) = oldest.map(|(id, _)| *id) {
                 self.sessions.remove(&oldest);
@@ -122,7 +137,7 @@ impl QuotaState {
     }
 
     pub(super) fn add_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
-        self.next_session += 1;
+        self.next_session += 1; // The field holds the last ID that was assigned, so IDs start at 1.
         let session = SessionId(self.next_session);
         let fresh = Session {
             node,
@@ -164,6 +179,7 @@ impl QuotaState {
         LeaseId { slot, generation: self.leases.generation(slot) }
     }
 
+    /// The slots of a session's leases.
     pub(super) fn leases_of(&self, session: SessionId) -> impl Iterator<Item = u32> {
         self.session_leases.get(&session).into_iter().flatten().copied()
     }
@@ -209,16 +225,19 @@ impl QuotaState {
         Outcome::Done
     }
 
-    /// Counts as spent a fenced node's leases on rolling buckets that fill quickly, so that they are refilled. They
-    /// would otherwise occupy the burst, or a caller's concurrency slots, until the node is forgotten. A node that
-    /// returns drops these leases before it spends anything.
+    /// Forfeits a fenced node's leases on rolling buckets that refill quickly.
+    ///
+    /// A rolling bucket refills what was spent, but not what is still leased. These leases would therefore take up part
+    /// of its capacity until the node is forgotten. Forfeiting them is safe, because a node that returns drops them
+    /// before it spends anything.
     fn forfeit_rolling(&mut self, session: SessionId) {
-        let fills_quickly = |lease: &u32| {
-            let refill = self.refill_of(self.leases[*lease].bucket);
+        let fills_quickly = |slot: &u32| {
+            let refill = self.refill_of(self.leases[*slot].bucket);
             matches!(refill, Refill::Rolling { fill_ms, .. } if fill_ms <= MAX_FORFEITED_FILL_MS)
         };
-        for lease in self.leases_of(session).filter(fills_quickly).collect::<Vec<_>>() {
-            self.forfeit(lease);
+        let slots: Vec<u32> = self.leases_of(session).filter(fills_quickly).collect();
+        for slot in slots {
+            self.forfeit(slot);
         }
     }
 
@@ -234,8 +253,10 @@ impl QuotaState {
             if let Some(session) = self.sessions.get_mut(&id) {
                 session.status = SessionStatus::Fenced;
             }
-            // Only nodes forfeit, and only since data format 4, which sets `rules`.
-            if self.rules.is_some() && !self.regions.is_group(id) {
+            // Regional groups keep their leases. So do nodes before data format 4, because older versions apply the
+            // same log and must reach the same state.
+            let has_format_4 = self.rules.is_some();
+            if has_format_4 && !self.regions.is_group(id) {
                 self.forfeit_rolling(id);
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {

@@ -1,4 +1,9 @@
 //! Read-only views of the quota state's budgets, buckets, leases and sessions.
+//!
+//! A `slot` is the index of a bucket or a lease in the quota state. A *session* is a node session. A lease's
+//! *outstanding* amount is what its holder has neither reported as spent nor returned. If a session is lost, that
+//! amount is *forfeited*, which counts it as spent. A budget is *listed* if users can see it: it is neither retired
+//! from the configuration nor an internal one for a provider's capacity.
 
 use std::ops::{Bound, Range};
 
@@ -21,9 +26,10 @@ pub struct BucketView {
     pub name: BucketName,
     /// The bucket's window.
     pub window: Span,
-    /// The bucket's override, or else its budget's limit.
+    /// The limit that was set for this particular bucket, or else its budget's limit.
     pub limit: BucketLimit,
-    /// The limit plus adjustments. For a rolling window, the total refilled so far takes the place of the limit.
+    /// The total that may be spent or leased: the limit plus `adjusted`. A rolling bucket never resets `spent`. Its
+    /// allowed total starts at its capacity instead, and grows with every refill.
     pub allowed: i128,
     /// Total spend, including forfeits.
     pub spent: Amount,
@@ -33,9 +39,9 @@ pub struct BucketView {
     pub outstanding: Amount,
     /// Available to grant. Negative if the bucket is in debt.
     pub free: i128,
-    /// Net operator adjustments, minus debts from earlier windows.
+    /// Operators' credits minus their debits, and minus any overspend that was carried over from earlier windows.
     pub adjusted: i64,
-    /// The amount by which the bucket is short of full: spend that was neither credited nor refilled.
+    /// How much the bucket would lack to be full if all leases were returned.
     pub missing: Amount,
     /// When the bucket is full again if nothing more is spent: at the window's end, or when a rolling bucket has
     /// refilled.
@@ -49,7 +55,7 @@ pub struct LeaseView {
     pub session: SessionId,
     /// The lease's totals.
     pub record: LeaseRecord,
-    /// Whether the holder has been unresponsive for too long.
+    /// Whether the holder's session is no longer active, for example because it has been unresponsive for too long.
     pub fenced: bool,
 }
 
@@ -91,7 +97,7 @@ impl QuotaState {
         self.budgets.get(&id).map(|entry| &entry.budget)
     }
 
-    /// Calendar budgets whose known windows end before `by`, and so need more boundaries.
+    /// Calendar budgets whose list of precomputed windows ends by the time `by`, and so must be extended.
     pub fn running_out(&self, by: Timestamp) -> impl Iterator<Item = &Budget> {
         self.budgets().map(|(_, budget)| budget).filter(move |budget| budget.window.runs_out_before(by))
     }
@@ -111,9 +117,11 @@ impl QuotaState {
         self.find(name, start).map(|slot| self.view_at(slot, at))
     }
 
-    /// The open buckets in a range of slots, refilled up to `at`, and the next slot to read, if any.
+    /// One page of the open buckets: those in `slots`, with rolling buckets refilled up to `at`. Also returns the first
+    /// slot of the next page, or `None` if this is the last.
     pub fn buckets_at(&self, at: Timestamp, slots: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
         let next = if self.buckets.has_slot(slots.end) { Some(slots.end) } else { None };
+        // Stop at the end of the table, and skip the slots that closed buckets have left vacant.
         let slots = slots.take_while(|slot| self.buckets.has_slot(*slot));
         let occupied = slots.filter(|slot| self.buckets.get(*slot).is_some());
         (occupied.map(|slot| self.view_at(slot, at)).collect(), next)
@@ -140,7 +148,9 @@ impl QuotaState {
         .collect()
     }
 
+    /// The view of a bucket at the later time `at`.
     fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
+        // `mint` refills a rolling bucket. It works on a copy, because a view must not change the state.
         let mut bucket = self.buckets[slot].clone();
         bucket.mint(self.rule_of(slot), self.refilled_elsewhere(slot), at);
         self.build_view(slot, &bucket, at)
@@ -151,8 +161,9 @@ impl QuotaState {
     }
 
     fn build_view(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
-        let rule = self.rule_of(slot);
-        // What regional groups hold but have not leased to a node is shown as free, not as outstanding.
+        let rule = self.rule_of(slot); // The budget, with this bucket's own limit if it has one.
+        // This moves from `outstanding` to `free`: what regional groups hold but have not leased to a node, minus the
+        // advances of unresponsive groups, which may have been spent. It can be negative.
         let in_groups = self.left_in_groups(slot);
         BucketView {
             name: bucket.name(),
@@ -180,7 +191,7 @@ impl QuotaState {
         LeaseView { session, record: self.lease_record(slot), fenced: !self.is_active(session) }
     }
 
-    /// A budget's closed windows: the merged total of the oldest ones, and the recent ones individually.
+    /// A budget's history, as (the sum of its oldest closed windows, each of its recent closed windows).
     pub fn closed(&self, budget: BudgetId) -> (ClosedWindow, Vec<ClosedWindow>) {
         match self.budgets.get(&budget) {
             Some(entry) => (entry.earlier, entry.closed.values().copied().collect()),
@@ -198,7 +209,8 @@ impl QuotaState {
         self.adjustments.iter()
     }
 
-    /// Open sessions, as (session, node, incarnation, last sequence number, is inactive).
+    /// The sessions of nodes that are not forgotten, as (session, node, incarnation, sequence number of the last batch,
+    /// is inactive). The incarnation increases with each restart of the node.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64, bool)> {
         let open = self.sessions.iter().filter(|(_, session)| session.status != SessionStatus::Forgotten);
         open.map(|(id, session)| {
@@ -212,8 +224,9 @@ impl QuotaState {
         self.sessions.get(&session).map(|session| session.last_seen_at)
     }
 
-    /// Sessions of forgotten nodes that have not returned, as (session, node, incarnation, last sequence number). Their
-    /// unreported usage is missing from the rows, but buckets count their whole leases as spent.
+    /// Sessions of nodes that an operator has declared gone for good and that have not returned, as (session, node,
+    /// incarnation, sequence number of the last batch). Their unreported usage is missing from the usage table, but
+    /// buckets count their whole leases as spent.
     pub fn forgotten(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64)> {
         let forgotten =
             self.sessions.iter().filter(|(_, session)| session.status == SessionStatus::Forgotten);

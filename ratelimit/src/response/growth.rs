@@ -2,12 +2,18 @@
 //! response.
 //!
 //! ```text
-//!  0 ──────── received ── ahead ──┬── lead ──▶ reserved      an extension is requested before the reservation runs out
-//!                                 └ the response is truncated here if no extension was granted
+//!  output tokens:  |── received ──|── in flight ──|── lead ──|
+//!                  |─────────── generated ────────|
 //! ```
 //!
-//! The *lead* is how early an extension is requested, as a time of streaming. It halves with each refusal and doubles
-//! with each grant.
+//! Tokens *in flight* are those that the provider would still generate, and bill, if it were cancelled now. The *lead*
+//! is a safety margin, measured in streaming time: at 200 tokens per second, a lead of 1 s is 200 tokens.
+//!
+//! An extension is requested when the reservation no longer covers the generated tokens plus the lead. Each refusal
+//! halves the lead, so that the next request is smaller, and each grant doubles it again. The response is truncated
+//! when the reservation does not cover the generated tokens and even the smallest extension was refused.
+//!
+//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
 use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
@@ -27,10 +33,10 @@ pub fn tokens_in_flight(tokens_per_second: u64, chunk_tokens: u64) -> u64 {
     (while_reacting + in_transit).max(MIN_TOKENS_IN_FLIGHT)
 }
 
-/// How early an extension is requested, so that other requests can release their reservations and new leases can
+/// The smallest initial lead. It leaves time for other requests to release their reservations, and for new leases to
 /// arrive.
 const MIN_LEAD_MS: u64 = 1_000;
-/// The lead of a response whose budget can afford it. The cluster may stall for this long without truncating it.
+/// The largest lead. With it, the cluster may stall for this long without truncating the response.
 const MAX_LEAD_MS: u64 = 3_000;
 
 /// The tokens that a first reservation should cover beyond the typical length, if the budget can spare them.
@@ -38,8 +44,8 @@ pub const fn lead_tokens(tokens_per_second: u64) -> u64 {
     tokens_per_second.saturating_mul(MAX_LEAD_MS) / 1_000
 }
 
-/// How far beyond its reservation a response's output is leased, if no other node needs the amount. A lease takes three
-/// flushes in a row, and a busy disk can need seconds for each.
+/// The node's lease should cover this much streaming time beyond a response's reservation, if no other node needs the
+/// amount. Getting a lease takes three disk flushes in a row, and a busy disk can need seconds for each.
 const LEASED_AHEAD_MS: u64 = 15_000;
 
 /// The tokens that the node's lease should cover beyond a response's reservation.
@@ -49,6 +55,8 @@ pub const fn leased_ahead_tokens(tokens_per_second: u64) -> u64 {
 
 /// Delay before a refused extension is retried.
 const RETRY_MS: u64 = 50;
+/// An extension adds at least a quarter of the tokens received, so that a long response needs few extensions.
+const GROWTH_DIVISOR: u64 = 4;
 
 /// Progress of a streaming response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,24 +85,25 @@ pub enum GrowthAction {
 pub struct Growth {
     /// The output tokens that are reserved.
     reserved: u64,
-    /// The maximum length of the response, in tokens.
+    /// The maximum length of the response, in tokens. `u64::MAX` if no maximum is known.
     max_tokens: u64,
     tokens_per_second: u64,
     /// An extension request is pending.
     is_pending: bool,
     /// No extension is requested before this time.
     retry_at: NodeTime,
-    /// How far ahead of the stream the next extension reaches.
+    /// The current lead.
     lead_ms: u64,
-    /// The lead while nothing is refused.
+    /// The initial lead, to which `lead_ms` recovers after refusals.
     full_lead_ms: u64,
-    /// The provider received an output limit.
+    /// The provider is expected to stop by itself at a limit. The reservation is then extended only after the received
+    /// tokens exceed it, not in advance.
     has_output_limit: bool,
 }
 
 impl Growth {
-    /// Starts with `reserved` output tokens of a response that may reach `max_tokens`. The time that they last is the
-    /// lead, within its limits.
+    /// Starts with `reserved` output tokens of a response that may reach `max_tokens`. The initial lead is the time
+    /// that those tokens last, from 1 s to 3 s.
     pub fn new(reserved: u64, max_tokens: u64, tokens_per_second: u64) -> Self {
         let lasts_ms = reserved.saturating_mul(1_000) / tokens_per_second.max(1);
         let lead_ms = lasts_ms.clamp(MIN_LEAD_MS, MAX_LEAD_MS);
@@ -126,7 +135,7 @@ impl Growth {
         self.max_tokens
     }
 
-    /// Tokens that the provider may generate beyond those received, if it is cancelled now.
+    /// The tokens in flight, which cannot go beyond the maximum length of the response.
     pub fn ahead(&self, progress: StreamProgress) -> u64 {
         if fault::planted(PlantedFault::EndedTooLate) {
             return 0;
@@ -138,7 +147,8 @@ impl Growth {
     /// Decides the next action.
     pub fn poll(&mut self, progress: StreamProgress, now: NodeTime) -> GrowthAction {
         if progress.tokens > self.max_tokens {
-            // The provider exceeded the expected maximum.
+            // The maximum was wrong. Treat the response like one that has exceeded its output limit: it has no known
+            // end, and is extended whenever it passes its reservation.
             self.max_tokens = u64::MAX;
             self.has_output_limit = true;
         }
@@ -149,8 +159,8 @@ impl Growth {
         }
 
         if self.is_pending {
-            // A pending extension may use half of the provider's reaction time. With all of it, a slow refusal would
-            // come too late.
+            // Keep streaming while the extension is pending, but pause shortly before the reservation runs out. The
+            // margin is half of the provider's reaction time. Without it, a slow refusal would come too late.
             let runs_out = progress.tokens + self.tokens_in_ms(REACTION_MS / 2) > self.reserved;
             return if runs_out { GrowthAction::Wait } else { GrowthAction::Continue };
         }
@@ -158,7 +168,8 @@ impl Growth {
         let generated = progress.tokens + self.ahead(progress);
         let was_just_refused = now < self.retry_at;
         if was_just_refused && generated > self.reserved {
-            // A smaller extension, for the immediate need, may still succeed, unless the lead is already 0.
+            // The reservation is used up, so there is no time to wait for the retry. Ask once for the bare minimum,
+            // without a lead. If the lead is already 0, that is what was just refused.
             if self.lead_ms == 0 {
                 return GrowthAction::Truncate;
             }
@@ -172,10 +183,11 @@ impl Growth {
             return GrowthAction::Continue;
         }
         self.is_pending = true;
-        // Extensions grow so that a long response needs few of them. After a refusal they shrink, down to the immediate
-        // need.
-        let more = if self.lead_ms == self.full_lead_ms { lead.max(progress.tokens / 4) } else { lead };
-        GrowthAction::Reserve((generated + lead + more).min(self.max_tokens))
+        // Reserve a step beyond the lead, so that the next extension is not due at once. While refusals have reduced
+        // the lead, the step is reduced with it.
+        let has_full_lead = self.lead_ms == self.full_lead_ms;
+        let step = if has_full_lead { lead.max(progress.tokens / GROWTH_DIVISOR) } else { lead };
+        GrowthAction::Reserve((generated + lead + step).min(self.max_tokens))
     }
 
     /// Records that the reservation was extended to `to` tokens.
@@ -192,8 +204,8 @@ impl Growth {
         self.retry_at = now.plus(RETRY_MS);
     }
 
-    /// Records that the cluster did not respond in time. That says nothing about the budget, so the lead is kept while
-    /// the reservation covers the response.
+    /// Records that the cluster did not respond in time. This is retried like a refusal. But it says nothing about the
+    /// budget, so the lead is not halved as long as the reservation still covers the generated tokens.
     pub fn timed_out(&mut self, progress: StreamProgress, now: NodeTime) {
         let lead_ms = self.lead_ms;
         self.refused(now);

@@ -2,14 +2,19 @@
 //! All requests to the model share a few atomics, without a lock.
 //!
 //! The length histogram has steps of about 20%. A quantile is at most one step too high, and never too low.
+//!
+//! Ratios are stored as integers, multiplied by 1,024. A statistic is 0 until its first sample. Concurrent updates can
+//! overwrite each other, which is acceptable for estimates.
 
 use std::array;
 use std::time::Duration;
 
 use crate::wallet::sync::{AtomicU64, Ordering};
 
-/// Each length below this has its own histogram bin. Above it, each doubling has four bins.
+/// Each length below this has its own histogram bin. Above it, each doubling has four bins: 8-9, 10-11, 12-13 and
+/// 14-15, then 16-19, 20-23, 24-27 and 28-31, and so on.
 const EXACT_BINS: u64 = 8;
+/// The number of bins. The last one ends at 2^25 tokens, and also counts all longer responses.
 const BINS: usize = 96;
 /// After this many samples, all counts are halved.
 const MAX_SAMPLES: u64 = 1_024;
@@ -23,6 +28,10 @@ const DEFAULT_RATE: u64 = 100;
 const MIN_TIMED_MS: u64 = 250;
 /// Tokens per 1,024 bytes assumed before the first sample. English text has about 250.
 const DEFAULT_DENSITY: u64 = 320;
+/// Each new sample has a weight of one eighth in the average duration.
+const DURATION_WEIGHT_DIVISOR: u64 = 8;
+/// A tracked maximum falls by one part in this many, about 3%, with each lower sample.
+const DECAY_DIVISOR: u64 = 32;
 
 /// Lock-free statistics of one model's responses.
 #[derive(Debug)]
@@ -33,7 +42,7 @@ pub struct ModelProfile {
     samples: AtomicU64,
     /// Output tokens per second.
     rate: AtomicU64,
-    /// Duration of the last response that was long enough to measure the rate.
+    /// Duration of the last response that was long enough to measure the rate. Only whether it is 0 matters.
     last_timed_ms: AtomicU64,
     /// Moving average of the time from request to end of response.
     duration_ms: AtomicU64,
@@ -66,7 +75,8 @@ impl Default for ModelProfile {
 }
 
 impl ModelProfile {
-    /// Records the length of a finished response. A truncated response counts as twice its length.
+    /// Records the length of a finished response. A truncated response would have been longer by an unknown amount, so
+    /// it counts as twice its length.
     pub fn record_length(&self, tokens: u64, was_truncated: bool) {
         let tokens = if was_truncated { tokens.saturating_mul(2) } else { tokens };
         self.lengths[bin_index(tokens)].fetch_add(1, Ordering::Relaxed);
@@ -94,18 +104,19 @@ impl ModelProfile {
         if samples < MIN_SAMPLES {
             return None;
         }
-        let mut missing = (samples * thousandths).div_ceil(1_000);
+        // Walk up the bins until they hold the requested fraction of the samples.
+        let mut samples_to_pass = (samples * thousandths).div_ceil(1_000);
         for (bin, count) in self.lengths.iter().enumerate() {
-            missing = missing.saturating_sub(count.load(Ordering::Relaxed));
-            if missing == 0 {
+            samples_to_pass = samples_to_pass.saturating_sub(count.load(Ordering::Relaxed));
+            if samples_to_pass == 0 {
                 return Some(bin_max(bin));
             }
         }
-        None
+        None // A concurrent update has left the bins with fewer samples than the counter.
     }
 
-    /// Whether enough responses were seen, and all had about the same length. Short responses finish first, so the
-    /// first few look alike by chance.
+    /// Whether all responses had about the same length: the longest is at most 1.5 times the shortest. This needs more
+    /// samples than a quantile, because short responses finish first and so the first few look alike.
     pub fn has_uniform_lengths(&self) -> bool {
         let Some(shortest) = self.length_quantile(1) else { return false };
         let Some(longest) = self.length_quantile(1_000) else { return false };
@@ -121,7 +132,7 @@ impl ModelProfile {
         }
         // A short response gives only a lower bound, so it may raise the rate but not lower it.
         if ms >= MIN_TIMED_MS || rate > self.rate() {
-            update_max(&self.rate, rate);
+            update_decaying_max(&self.rate, rate);
         }
     }
 
@@ -134,7 +145,8 @@ impl ModelProfile {
     pub fn record_duration(&self, time: Duration) {
         let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let before = load_nonzero(&self.duration_ms).unwrap_or(ms);
-        self.duration_ms.store(before - before / 8 + ms / 8, Ordering::Relaxed);
+        let average = before - before / DURATION_WEIGHT_DIVISOR + ms / DURATION_WEIGHT_DIVISOR;
+        self.duration_ms.store(average, Ordering::Relaxed);
     }
 
     /// The average response time. Zero before the first sample.
@@ -147,10 +159,11 @@ impl ModelProfile {
         load_nonzero(&self.rate).unwrap_or(DEFAULT_RATE)
     }
 
-    /// Records that `tokens` arrived in `chunks` chunks.
+    /// Records that `tokens` arrived in `chunks` chunks. A response that came in one piece says nothing about the chunk
+    /// size.
     pub fn record_chunks(&self, tokens: u64, chunks: u64) {
         if chunks > 1 {
-            update_max(&self.chunk_tokens, tokens.div_ceil(chunks));
+            update_decaying_max(&self.chunk_tokens, tokens.div_ceil(chunks));
         }
     }
 
@@ -162,11 +175,11 @@ impl ModelProfile {
     /// Records that `bytes` bytes of text contained `tokens` tokens.
     pub fn record_density(&self, tokens: u64, bytes: u64) {
         if let Some(density) = (tokens * 1_024).checked_div(bytes) {
-            update_max(&self.density, density);
+            update_decaying_max(&self.density, density);
         }
     }
 
-    /// An upper estimate of the tokens in `bytes` bytes of response text.
+    /// An upper estimate of the tokens in `bytes` bytes of response text. A token has at least one byte.
     pub fn tokens(&self, bytes: u64) -> u64 {
         let density = load_nonzero(&self.density).unwrap_or(DEFAULT_DENSITY);
         (bytes.saturating_mul(density) / 1_024).min(bytes)
@@ -175,31 +188,32 @@ impl ModelProfile {
     /// Records that the provider reported `tokens` input tokens where the local estimate was `estimated`.
     pub fn record_input_tokens(&self, tokens: u64, estimated: u64) {
         if let Some(ratio) = (tokens * 1_024).checked_div(estimated) {
-            update_max(&self.input_ratio, ratio.max(1));
+            update_decaying_max(&self.input_ratio, ratio.max(1)); // 0 would mean that there is no sample.
             self.last_estimate.store(estimated, Ordering::Relaxed);
         }
     }
 
-    /// Converts a local input estimate to an upper estimate of the provider's count. Before the first sample, the ratio
-    /// is `default_permille` thousandths.
+    /// Converts this node's estimate of a request's input tokens to an upper estimate of the provider's count. Before
+    /// the first sample, the estimate is multiplied by `default_permille` / 1,000.
     pub fn calibrate_input(&self, estimated: u64, default_permille: u64) -> u64 {
         match load_nonzero(&self.input_ratio) {
             // The same estimate as last time suggests the same request, so the ratio applies even if it is below 1.
             Some(ratio) if self.last_estimate.load(Ordering::Relaxed) == estimated => {
                 estimated.saturating_mul(ratio).div_ceil(1_024)
             }
-            // The estimate was too high for another request (templates, tools, options). That may not hold for this
-            // request, so the estimate is not lowered.
+            // For a different request, the ratio may raise the estimate but not lower it. The reason for an earlier
+            // overestimate, such as its tools or options, may not apply here.
             Some(ratio) => estimated.saturating_mul(ratio).div_ceil(1_024).max(estimated),
             None => estimated.saturating_mul(default_permille).div_ceil(1_000),
         }
     }
 }
 
-/// Keeps the maximum, and lets it decay slowly.
-fn update_max(cell: &AtomicU64, sample: u64) {
+/// Rises to a higher sample at once, but falls only slowly. Reservations are sized from these statistics, so too high
+/// is safer than too low.
+fn update_decaying_max(cell: &AtomicU64, sample: u64) {
     let before = cell.load(Ordering::Relaxed);
-    cell.store(sample.max(before - before / 32), Ordering::Relaxed);
+    cell.store(sample.max(before - before / DECAY_DIVISOR), Ordering::Relaxed);
 }
 
 /// The value of a statistic. `None` if it is 0, which means that it has no sample yet.
@@ -215,10 +229,11 @@ fn bin_index(tokens: u64) -> usize {
     if tokens < EXACT_BINS {
         return usize::try_from(tokens).unwrap_or(0);
     }
-    // The two bits after the leading one select the quarter of the doubling.
-    let doublings = tokens.ilog2();
-    let quarter = (tokens >> (doublings - 2)) & 3;
-    let bin = u64::from(doublings - EXACT_BINS.ilog2()) * 4 + quarter + EXACT_BINS;
+    // The two bits after the leading one select the quarter of the doubling. For example, 20 is 0b10100. It lies in the
+    // doubling that starts at 2^4, in quarter 0b01.
+    let exponent = tokens.ilog2();
+    let quarter = (tokens >> (exponent - 2)) & 3;
+    let bin = u64::from(exponent - EXACT_BINS.ilog2()) * 4 + quarter + EXACT_BINS;
     usize::try_from(bin).unwrap_or(BINS).min(BINS - 1)
 }
 
@@ -228,10 +243,12 @@ fn bin_max(bin: usize) -> u64 {
     if bin < EXACT_BINS {
         return bin;
     }
-    let doublings = (bin - EXACT_BINS) / 4 + u64::from(EXACT_BINS.ilog2());
+    let exponent = (bin - EXACT_BINS) / 4 + u64::from(EXACT_BINS.ilog2());
     let quarter = (bin - EXACT_BINS) % 4;
-    // A doubling runs from 4 to 8 quarters of its start, so the next bin begins at `4 + quarter + 1` of them.
-    ((5 + quarter) << (doublings - 2)) - 1
+    // A quarter is `2^(exponent - 2)` wide, and the doubling starts at four times that width. The next bin therefore
+    // starts at `4 + quarter + 1` widths. For the bin 20-23, that is (4 + 1 + 1) * 4 = 24.
+    let next_bin_start = (4 + quarter + 1) << (exponent - 2);
+    next_bin_start - 1
 }
 
 #[cfg(test)]

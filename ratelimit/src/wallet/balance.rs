@@ -9,13 +9,19 @@
 //! The held amount is not stored. It is `granted - withdrawn - spent - avail`, so no two counters can disagree about
 //! it. Only the reporter (the part of the wallet that talks to the leader) writes `granted` and `withdrawn`. Any thread
 //! may write the other counters.
+//!
+//! A balance has two such accounts. One is the lease. The other is the *allowance*, which is what a budget that is not
+//! strict lets a node spend without a lease. The *first waiter* is the oldest request that is waiting for this balance
+//! to grow. Part of each grant is set aside for it, so that new requests cannot starve it.
+//!
+//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
 use super::sync::{AtomicBool, AtomicU64, Ordering};
 use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// The counters of a lease, or of the allowance of a budget that does not wait for leases.
+/// The counters of a lease or of an allowance.
 #[derive(Debug)]
 pub struct Account {
     avail: AtomicU64,
@@ -55,7 +61,7 @@ impl Account {
         }
     }
 
-    /// Takes all of `amount` or nothing, leaving at least `kept`. Returns the remainder.
+    /// Takes all of `amount` or nothing, leaving at least `kept`. Returns what is still available afterwards.
     fn take(&self, amount: Amount, kept: Amount) -> Option<Amount> {
         let mut avail = self.avail.load(Ordering::Acquire);
         loop {
@@ -148,18 +154,18 @@ impl Account {
         taken
     }
 
-    /// Reporter only, and only if withdrawals are not reported. Adds `more`, first by undoing withdrawals and then as a
-    /// grant.
+    /// Reporter only. Makes `more` available, first by undoing withdrawals and then as a grant. This is only for an
+    /// allowance: a lease's withdrawals have been reported to the leader and cannot be undone.
     pub(super) fn refill(&self, more: Amount) {
         let withdrawn = self.withdrawn();
-        let back = withdrawn.min(more);
-        self.withdrawn.store(withdrawn - back, Ordering::Release);
-        self.give_back(back);
-        self.grant(self.granted.load(Ordering::Acquire).saturating_add(more - back));
+        let undone = withdrawn.min(more);
+        self.withdrawn.store(withdrawn - undone, Ordering::Release);
+        self.give_back(undone);
+        self.grant(self.granted.load(Ordering::Acquire).saturating_add(more - undone));
     }
 
-    /// Reporter only. Whether everything granted is spent or withdrawn. Nothing is then held or available, and only a
-    /// grant can change that, because `spent` cannot decrease or exceed the total.
+    /// Reporter only. Whether everything granted is spent or withdrawn, so that nothing is held or available. Other
+    /// threads cannot make this false again; only a new grant can.
     pub fn is_exhausted(&self) -> bool {
         let total = self.granted.load(Ordering::Acquire) - self.withdrawn();
         self.spent() == total
@@ -196,7 +202,7 @@ pub struct Paid {
 pub enum Usable {
     /// The allowance and the lease, except for the amount set aside for the first waiter.
     Lease,
-    /// The whole balance.
+    /// The whole balance, including the amount set aside. For the first waiter, or a running request that needs more.
     All,
     /// Only the allowance, because the lease's window is not current or the node was disconnected for too long.
     AllowanceOnly,
@@ -219,10 +225,11 @@ pub(super) enum ReportUrgency {
 pub struct Balance {
     /// The amount that the leader granted.
     pub lease: Account,
-    /// The amount that may be spent beyond the lease: 0 for strict budgets, `per_node` for bounded ones, unlimited for
-    /// shadow ones.
+    /// The amount that may be spent beyond the lease: 0 for a strict budget, a fixed amount per node for a bounded one,
+    /// and unlimited for a shadow budget, which only counts.
     pub allowance: Account,
-    /// Cost beyond reservations that neither the lease nor the allowance could pay. It is recorded and never forgiven.
+    /// What requests cost beyond their reservations, when neither the lease nor the allowance could pay for it. It is
+    /// reported to the leader as part of `overrun`.
     debt: AtomicU64,
     /// The lease may be spent during `from..until`, in node time.
     from: AtomicU64,
@@ -244,7 +251,7 @@ pub struct Balance {
 }
 
 impl Balance {
-    /// Creates a balance without a lease.
+    /// Creates a balance without a lease. The lease's period is empty until the reporter sets it.
     pub fn new(allowance: Amount) -> Self {
         Self {
             lease: Account::new(0),
@@ -265,6 +272,7 @@ impl Balance {
     /// Takes all of `amount` or nothing: from the lease, and the rest from the allowance.
     pub fn take(&self, amount: Amount, usable: Usable) -> Option<Taken> {
         self.typical.store(amount, Ordering::Relaxed);
+        // The part of the lease that this request must leave untouched.
         let kept = match usable {
             Usable::Lease => self.kept.load(Ordering::Relaxed),
             Usable::All => 0,
@@ -273,6 +281,7 @@ impl Balance {
         if usable != Usable::AllowanceOnly && self.lease.take(amount, kept).is_some() {
             return Some(Taken { leased: amount, allowance: 0 });
         }
+        // The lease alone is not enough. Take what it has and the rest from the allowance, or undo that.
         if self.allowance.avail() == 0 {
             return None;
         }
@@ -298,8 +307,8 @@ impl Balance {
         let extra_allowance = self.allowance.take_up_to(excess - extra_leased, 0);
         let leased = used_leased + extra_leased;
 
-        // Update debt and allowance first, so that a thread that sees the lease fully spent also sees their final
-        // values.
+        // Update the debt and the allowance before the lease. The reporter closes a lease that it sees fully spent, and
+        // must then read their final values.
         self.add_debt(excess - extra_leased - extra_allowance);
         self.allowance.pay(used_allowance + extra_allowance);
         self.lease.pay(leased);
@@ -320,8 +329,8 @@ impl Balance {
         }
         let mut debt = self.debt.load(Ordering::Acquire);
         loop {
-            let more = debt.saturating_add(amount).min(MAX_AMOUNT);
-            match self.debt.compare_exchange_weak(debt, more, Ordering::AcqRel, Ordering::Acquire) {
+            let new_debt = debt.saturating_add(amount).min(MAX_AMOUNT);
+            match self.debt.compare_exchange_weak(debt, new_debt, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return,
                 Err(current) => debt = current,
             }
@@ -378,6 +387,7 @@ impl Balance {
 
     /// Returns true, once, when the reporter must be notified that the balance is low.
     pub(super) fn should_notify_low(&self, taken: Taken) -> bool {
+        // A request that had to use the allowance shows that the lease has run out.
         let is_low = taken.allowance > 0 || self.lease.avail() < self.low.load(Ordering::Relaxed);
         // Loading first avoids a write to the shared flag once it is set.
         if !is_low || self.low_notified.load(Ordering::Relaxed) {
@@ -418,15 +428,18 @@ impl Balance {
         }
     }
 
-    /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified. This
-    /// always swaps, instead of loading the flag first: swaps are totally ordered, so either this call returns true or
-    /// the reporter sees the spend.
+    /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified.
+    ///
+    /// This must not skip the swap when a load finds the flag set. The reporter could clear the flag at that moment,
+    /// and miss the spend. With swaps on both sides, either this call comes second and returns true, or the reporter
+    /// comes second and sees the spend.
     pub fn mark_dirty(&self) -> bool {
         !self.dirty.swap(true, Ordering::AcqRel)
     }
 
     /// Reporter only. Call this before reading the totals, so that later spend marks the balance as dirty again.
     pub fn clear_dirty(&self) {
+        // This is a swap, not a store, so that it synchronizes with `mark_dirty`.
         self.dirty.swap(false, Ordering::AcqRel);
     }
 }

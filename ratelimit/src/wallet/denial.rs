@@ -1,12 +1,13 @@
 //! Caches the leader's denials with the amounts denied, so that repeated requests need no round trip.
 //!
-//! A need is the part of a request's amount that the node does not have. Three rules apply a cached denial to other
-//! requests:
+//! A *need* is the part of a request's amount that the node does not have. A request for 50 on a node that has 40 has a
+//! need of 10. Three rules apply a cached denial to other requests:
 //!
-//! - If a need was denied, every larger need is denied too, for a reason at least as permanent.
-//! - A need between two needs that were denied for the same reason is denied for that reason.
-//! - The leader only promises a notification when the last denied need, or a larger need, can be met. Denials of
-//!   smaller needs therefore expire quickly.
+//! - If a need of 10 was denied, a need of 20 is denied too, but possibly for a more permanent reason. The cache
+//!   answers only if it is sure of the reason, because the client's response depends on it.
+//! - If needs of 10 and 30 were denied for the same reason, a need of 20 is denied for that reason.
+//! - The leader remembers only the last need that it denied, and notifies the node when that much is available. No
+//!   notification comes when a smaller need could be met, so denials of smaller needs expire quickly.
 
 use std::cmp::Ordering;
 
@@ -20,10 +21,15 @@ const MAX_DENIALS: usize = 8;
 /// The reason for a denial, from least to most permanent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
+    /// Other nodes hold the rest of the bucket, and may release some of it.
     Contended,
+    /// The regional group has nothing left, and cannot reach the leader.
     Unreachable,
+    /// The bucket is spent, and has nothing to give before `until`.
     Exhausted { until: NodeTime },
+    /// The leader has no such bucket, for example because the budget was deleted.
     NoBucket,
+    /// The request exceeds `limit`, the most that the bucket can ever hold.
     TooLarge { limit: Amount },
 }
 
@@ -34,9 +40,10 @@ pub(super) struct DenialQuery {
     pub(super) need: Amount,
 }
 
+/// One cached denial.
 #[derive(Clone, Copy, Debug)]
 struct Denial {
-    /// The need that was denied. For [`Denied::TooLarge`], the whole amount, regardless of the local balance.
+    /// The need that was denied. For [`Denied::TooLarge`], the smallest whole amount that is known to be too large.
     need: Amount,
     /// The whole amount of the denied request.
     amount: Amount,
@@ -49,6 +56,8 @@ struct Denial {
 pub(super) struct Denials {
     /// Sorted by ascending need.
     needs: Vec<Denial>,
+    /// The last denial for [`Denied::TooLarge`]. It is kept apart, because it depends on the amount and not on the
+    /// need.
     too_large: Option<Denial>,
 }
 
@@ -66,7 +75,7 @@ impl Denied {
 
 impl Denials {
     /// The cached denial for a request. `None` if the leader might decide differently and must be asked. `limit` is the
-    /// bucket's assumed capacity.
+    /// budget's limit, which the node takes for the bucket's capacity. Only the leader knows the true capacity.
     pub(super) fn lookup(&self, query: DenialQuery, limit: Amount, now: NodeTime) -> Option<Denied> {
         let valid = |denial: &&Denial| now < denial.expires_at;
         let too_large = self.too_large.as_ref().filter(valid);
@@ -74,15 +83,18 @@ impl Denials {
             return Some(denial.reason);
         }
 
-        // The nearest denied needs on both sides.
+        // Find the nearest denied needs on both sides. If only larger ones were denied, this one may be granted.
         let below = self.needs.iter().rev().filter(valid).find(|denial| denial.need <= query.need)?;
         let above = self.needs.iter().filter(valid).find(|denial| denial.need >= query.need);
         let is_sure = match below.reason {
-            // For a larger need, even everything that others hold may not be enough.
+            // A larger need might exceed what other nodes hold, and the reason would then be `Exhausted`. That is ruled
+            // out only if an even larger need was `Contended` too.
             Denied::Contended => above.is_some_and(|above| above.reason == Denied::Contended),
-            // The local balance may have been reserved or recalled since, so a smaller amount can have the same need.
+            // Suppose that a request for 90 was denied its need of 10. If the 80 on this node have been reserved or
+            // recalled since, a request for 30 has a larger need. But the bucket may still have 30.
             Denied::Exhausted { .. } if query.amount < below.amount => false,
-            // A larger need may exceed the bucket's capacity.
+            // The reason might be `TooLarge` instead. That is ruled out if the amount is within the limit, if a larger
+            // need got another reason, or if the amount is below the cached `TooLarge` denial.
             Denied::Exhausted { .. } => query.amount <= limit || above.is_some() || too_large.is_some(),
             Denied::Unreachable | Denied::NoBucket | Denied::TooLarge { .. } => true,
         };
@@ -99,11 +111,13 @@ impl Denials {
         let DenialQuery { amount, need } = query;
         self.expire_soon(need, now);
         if let Denied::TooLarge { limit } = reason {
+            // Every amount above the capacity is too large, not only the one that was asked for.
             let min_denied = amount.min(limit.saturating_add(1));
             self.too_large = Some(Denial { need: min_denied, amount, reason, expires_at });
             return;
         }
-        // Drop the older denials that contradict this one.
+        // A larger need is always denied at least as permanently as a smaller one. Drop the older denials that now
+        // contradict this rule, the one that is being replaced, and those that have expired.
         self.needs.retain(|old| {
             let is_contradicted = match old.need.cmp(&need) {
                 Ordering::Less => old.reason.rank() > reason.rank(),
@@ -120,7 +134,8 @@ impl Denials {
         self.needs.insert(index, Denial { need, amount, reason, expires_at });
     }
 
-    /// Updates the cache after the leader granted `need`.
+    /// Updates the cache after the leader granted `need`. Denials up to that need no longer hold. The others expire
+    /// soon, because the leader no longer owes a notification for them.
     pub(super) fn granted(&mut self, need: Amount, now: NodeTime) {
         self.needs.retain(|old| old.need > need);
         self.expire_soon(Amount::MAX, now);

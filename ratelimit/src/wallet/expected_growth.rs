@@ -1,12 +1,15 @@
-//! What running streams will add to their reservations, so that the lease has it before they ask.
+//! Tracks what running streams will add to their reservations, so that the lease has it before they ask. A streamed
+//! response starts with a small reservation, and extends it as tokens arrive.
 //!
 //! A provider keeps generating while the cluster stalls, so a stream cannot wait for a lease. The amount is leased but
 //! not reserved: other requests may use it, and the leader recalls it if another node needs it.
 //!
-//! The *reporter* is the part of the wallet that talks to the leader.
+//! The *reporter* is the part of the wallet that talks to the leader. To *restock* is to ask the leader for more before
+//! any request has to wait.
 
 use std::sync::Arc;
-// These values never decide whether an amount may be spent, so the model checker need not track them.
+// These are the standard atomics, not those of `super::sync` that the model checker (loom) can replace. Their values
+// never decide whether an amount may be spent.
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::local_bucket::{LocalBucket, Part};
@@ -17,7 +20,7 @@ use crate::window::Refill;
 
 /// A node leases at most the limit divided by this for its streams. Three nodes then leave half of it free.
 const LIMIT_DIVISOR: u64 = 6;
-/// The lease is restocked when the part that is missing exceeds the streams' amount divided by this.
+/// The lease is restocked when more than a quarter of the amount for streams is missing.
 const MISSING_DIVISOR: u64 = 4;
 
 /// The amounts that one stream is expected to reserve soon. They count towards the lease size until this is dropped.
@@ -48,14 +51,13 @@ impl ExpectedGrowth {
         Self { parts: expected }
     }
 
-    /// Asks for the leases that are missing. Returns whether the stream should start now, because the strict budgets'
-    /// leases cover all streams as far as the leader can spare it.
+    /// Asks for more wherever a lease is too small for the streams. Returns false if the stream should wait for that,
+    /// which is the case only for a strict budget. Other budgets let a node spend beyond its lease.
     pub fn request_leases(&self, now: NodeTime) -> bool {
         let mut may_start = true;
         for ExpectedPart { local_bucket, .. } in &self.parts {
-            if local_bucket.restock_for_streams(now)
-                && local_bucket.terms().enforcement == Enforcement::Strict
-            {
+            let is_restocking = local_bucket.restock_for_streams(now);
+            if is_restocking && local_bucket.terms().enforcement == Enforcement::Strict {
                 may_start = false;
             }
         }
@@ -76,7 +78,8 @@ impl Drop for ExpectedGrowth {
 pub(super) struct StreamDemand {
     /// The sum over all running streams.
     expected: AtomicU64,
-    /// How much the leader can spare, judging by its last grant or recall.
+    /// How much the leader can spare, judging by its last grant or recall. Unlimited until one of those shows
+    /// otherwise.
     obtainable: AtomicU64,
     /// The reporter has been told that the lease is short, and has not looked at it yet.
     is_reported: AtomicBool,
@@ -96,7 +99,7 @@ impl StreamDemand {
     }
 
     /// Records that the leader granted `more` in response to a request for `want`. A partial grant shows what it can
-    /// spare. After a full grant, twice as much is assumed.
+    /// spare. After a full grant, it is assumed to have at least twice as much, so that the estimate recovers.
     pub(super) fn record_grant(&self, more: Amount, want: Amount) {
         if more < want {
             self.set_obtainable(more);
@@ -105,7 +108,7 @@ impl StreamDemand {
         }
     }
 
-    /// Records that the reporter is looking at the lease.
+    /// Records that the reporter is looking at the lease, so that a later shortage notifies it again.
     pub(super) fn clear_reported(&self) {
         self.is_reported.store(false, Ordering::Relaxed);
     }
@@ -115,7 +118,7 @@ impl LocalBucket {
     /// The unreserved balance that the lease should have for streams.
     pub(super) fn wanted_for_streams(&self) -> Amount {
         match self.streams.expected.load(Ordering::Relaxed) {
-            0 => 0,
+            0 => 0, // Without streams, this avoids the lock in `max_for_streams`.
             expected => expected.min(self.max_for_streams()),
         }
     }
@@ -123,7 +126,8 @@ impl LocalBucket {
     /// The most that this node leases in advance for streams.
     fn max_for_streams(&self) -> Amount {
         let terms = self.terms();
-        // An idle lease would keep a fast bucket from refilling.
+        // An idle lease would keep a bucket that refills within seconds from refilling. The same holds for a paced
+        // bucket, which stands for a provider's capacity. A shadow budget never refuses, so it needs no lease.
         let is_fast = terms.refill == Refill::Paced || terms.refill.fast_fill_ms().is_some();
         if is_fast || terms.enforcement == Enforcement::Shadow { 0 } else { terms.limit / LIMIT_DIVISOR }
     }

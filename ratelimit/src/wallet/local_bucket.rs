@@ -2,7 +2,9 @@
 //! replaced when the window ends. Callers keep a consumer's local buckets, so that a request needs no lookup.
 //!
 //! The *reporter* is the part of the wallet that talks to the leader. An *allowance* is what a budget that is not
-//! strict lets a node spend without a lease.
+//! strict lets a node spend without a lease. A *balance* holds the counters of one lease and of the allowance.
+//!
+//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -31,7 +33,7 @@ pub struct Terms {
     pub limit: Amount,
     /// How quickly the limit is restored.
     pub refill: Refill,
-    /// For a budget per session, the time after which an unused bucket is closed.
+    /// For a budget per agent session, the time after which an unused bucket is closed.
     pub idle_ms: Option<u64>,
 }
 
@@ -48,13 +50,14 @@ impl Terms {
         }
     }
 
-    /// The amount that may be spent without a lease.
+    /// The amount that may be spent without a lease. `MAX_AMOUNT` identifies a shadow budget, which only counts and
+    /// never refuses, so a bounded budget stays below that value.
     pub(super) fn allowance(&self) -> Amount {
         match self.enforcement {
             Enforcement::Strict if fault::planted(PlantedFault::LimitByHearsay) => self.limit,
             Enforcement::Strict => 0,
             Enforcement::Bounded { per_node } if per_node < MAX_AMOUNT => per_node,
-            Enforcement::Bounded { .. } => MAX_AMOUNT - 1, // The maximum itself identifies a shadow budget.
+            Enforcement::Bounded { .. } => MAX_AMOUNT - 1,
             Enforcement::Shadow => MAX_AMOUNT,
         }
     }
@@ -65,8 +68,8 @@ impl Terms {
 pub struct Part<'a> {
     /// The local bucket.
     pub local_bucket: &'a Arc<LocalBucket>,
-    /// The amount in the budget's unit. At least 1 is reserved, because an empty reservation would not keep its lease
-    /// open.
+    /// The amount in the budget's unit. At least 1 is reserved, because a lease may be closed as soon as nothing is
+    /// reserved from it.
     pub amount: Amount,
 }
 
@@ -74,6 +77,7 @@ pub struct Part<'a> {
 #[derive(Debug)]
 pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
+    /// Statistics from which the reporter decides to shrink the lease.
     pub(super) usage: LeaseUse,
     /// Set when the leader grants the lease.
     pub(super) id: OnceLock<LeaseId>,
@@ -83,13 +87,15 @@ pub(super) struct LeaseHandle {
     pub(super) shared: Arc<SharedState>,
 }
 
-/// How long a denial is cached when other nodes hold the rest of the bucket: about the duration of a request.
+/// How long a denial is cached when other nodes hold the rest of the bucket. Their requests may end and release some of
+/// it at any moment, so the time is short.
 pub(super) const CONTENDED_TTL_MS: u64 = 250;
 
-/// Whether a request may use the amount that is set aside for the first request in the wait queue.
+/// Whether a request may use the whole balance. Part of each grant is set aside for the first request in the wait
+/// queue, so that new requests cannot starve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Precedence {
-    /// A request that has not waited. It cannot use that amount.
+    /// A new request, or a waiter that is not first. It cannot use the amount that is set aside.
     New,
     /// The first waiter, or a running request that extends its reservation.
     First,
@@ -99,7 +105,9 @@ pub(super) enum Precedence {
 #[derive(Debug)]
 pub struct LocalBucket {
     name: BucketName,
+    /// The local bucket's index in the reporter.
     pub(super) index: u32,
+    /// The lease that pays for requests now. The reporter replaces it atomically.
     pub(super) current: Swap<LeaseHandle>,
     terms: Mutex<Terms>,
     denials: Mutex<Denials>,
@@ -107,6 +115,7 @@ pub struct LocalBucket {
     is_denied: AtomicBool,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
+    /// What running streams are expected to add to their reservations.
     pub(super) streams: StreamDemand,
 }
 
@@ -199,7 +208,7 @@ impl LocalBucket {
         Some((id, granted))
     }
 
-    /// The total amount that requests are waiting for. It will soon be unavailable to others.
+    /// The total amount that requests are waiting for. They will reserve it as soon as it is granted.
     pub fn wanted(&self) -> Amount {
         self.wanted.load(Ordering::Relaxed)
     }
@@ -260,6 +269,8 @@ impl LocalBucket {
             return RefusalReason::Unreachable;
         }
         let available = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };
+        // The need is the part that the lease lacks. If the leader has recently denied such a need, that denial is the
+        // reason. Otherwise the leader must be asked.
         let query = DenialQuery { amount, need: amount.saturating_sub(available) };
         match self.denied(query, now) {
             None => RefusalReason::NeedsLease,
@@ -282,7 +293,7 @@ impl LocalBucket {
         lock(&self.denials).lookup(query, limit, now)
     }
 
-    /// Whether the bucket was recently unable to meet a need.
+    /// Whether the leader has recently denied a lease request, other than for exceeding the bucket's capacity.
     pub(super) fn has_denials(&self, now: NodeTime) -> bool {
         self.is_denied.load(Ordering::Acquire) && lock(&self.denials).has_any(now)
     }
@@ -293,7 +304,7 @@ impl LocalBucket {
         self.is_denied.store(true, Ordering::Release);
     }
 
-    /// Updates the cached denials after `need` was granted.
+    /// Updates the cached denials after the leader has granted `need`, the amount that a waiting request lacked.
     pub(super) fn granted(&self, need: Amount, now: NodeTime) {
         let mut denials = lock(&self.denials);
         denials.granted(need, now);
@@ -313,7 +324,7 @@ impl LeaseHandle {
         if self.balance.is_open_at(now) { Some(id) } else { None }
     }
 
-    /// Whether the lease may be spent: the session's leases are valid, and the lease's window is current.
+    /// Whether the lease may be spent: the leader has responded recently enough, and the lease's window is current.
     fn is_usable(&self, now: NodeTime) -> bool {
         now < self.shared.valid_until() && self.balance.is_open_at(now)
     }
@@ -321,6 +332,7 @@ impl LeaseHandle {
     /// Takes all of `amount` or nothing.
     pub(super) fn take(&self, amount: Amount, precedence: Precedence, now: NodeTime) -> Option<Taken> {
         let usable = match precedence {
+            // No request may use a lease that is out of date.
             Precedence::New | Precedence::First if !self.is_usable(now) => Usable::AllowanceOnly,
             Precedence::New => Usable::Lease,
             Precedence::First => Usable::All,

@@ -10,6 +10,10 @@
 //!                       Batch ──────▶ leader
 //! ```
 //!
+//! The *reporter* is the part of the wallet that talks to the leader. It sends *batches*, which report spend, ask for
+//! leases, and carry *rows* of usage for the ledger. A request has one *part* per budget that applies to it. *Session*
+//! means the node session, which owns the leases.
+//!
 //! A request spends only what the quota state has already deducted, so safety does not depend on the leader being
 //! timely or reachable. Time is an argument. The caller transports batches and calls [`Wallet::tick`].
 //!
@@ -110,11 +114,13 @@ pub const MAX_LOCAL_BUCKETS: usize = 1_000_000;
 /// A wallet's reporting intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Leases may be spent for this long after the last applied batch was sent. Must match the quota state's value.
+    /// Leases may be spent for this long after the node sent the last batch that the leader applied. Must match the
+    /// quota state's value.
     pub validity_ms: u64,
     /// The interval at which spend is reported.
     pub report_ms: u64,
-    /// The interval for spend that is negligible relative to the limit, because a node may serve many occasional users.
+    /// The longer interval for spend that is negligible relative to the limit. It keeps reports small on a node with
+    /// many occasional users.
     pub report_minor_ms: u64,
     /// The interval for usage rows if there are many, as happens with many users. If there are only a few, they are
     /// sent with every report.
@@ -143,7 +149,8 @@ impl Default for Settings {
 pub enum Heartbeats {
     /// Always, so that the wallet can pay at any time.
     Always,
-    /// Only while the wallet has leases. For a standby wallet, while another wallet pays for requests.
+    /// Only while the wallet has leases. This is for a node with several wallets, in which this one is on standby while
+    /// another pays for requests.
     WithLeases,
 }
 
@@ -221,13 +228,16 @@ impl Wallet {
         lock(&self.reporter).poll(now)
     }
 
-    /// Adds the requests for first leases that have arisen since `poll`, so that they need not wait for another flush
-    /// of the journal. Returns the batch if it has grown. Call it only before the batch is first sent.
+    /// Adds urgent requests for first leases to the batch from `poll`, and returns the batch if it has grown.
+    ///
+    /// The caller flushes the journal between `poll` and sending the batch. Requests that arrive during that flush
+    /// would otherwise wait for the next batch and its flush. Call this only before the batch is first sent.
     pub fn amend(&self, now: NodeTime) -> Option<Batch> {
         lock(&self.reporter).amend(now)
     }
 
-    /// Applies the leader's response. A duplicate, or a response for another session, is ignored.
+    /// Applies the leader's response, and returns the results of the waits that have ended. A duplicate, or a response
+    /// for another session, is ignored.
     pub fn handle(&self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).handle(response, now)
     }
@@ -237,12 +247,12 @@ impl Wallet {
         lock(&self.reporter).notify(notification, now);
     }
 
-    /// Processes deadlines, window ends and idle leases.
+    /// Processes deadlines, window ends and idle leases. Returns the results of the waits that have ended.
     pub fn tick(&self, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).tick(now)
     }
 
-    /// Evicts a few local buckets that have no lease and that no caller refers to, such as those of ended sessions.
+    /// Evicts a few local buckets that have no lease and that no caller refers to, such as those of past users.
     pub fn sweep(&self) {
         lock(&self.reporter).sweep_on_tick();
     }
@@ -252,8 +262,10 @@ impl Wallet {
         lock(&self.reporter).heartbeats = heartbeats;
     }
 
-    /// Lets the wallet hold standing shares of buckets that refill within seconds, which pays off if the cluster spans
-    /// regions. `cluster_time` is this node's clock at `now`. `None` turns shares off, as it must before data format 4.
+    /// Enables or disables shares for buckets that refill within seconds. They pay off if the cluster spans regions.
+    ///
+    /// To enable them, pass this node's wall clock at `now` as `cluster_time`. `None` disables them, which is required
+    /// until the cluster has been upgraded to data format 4.
     pub fn use_shares(&self, cluster_time: Option<Timestamp>, now: NodeTime) {
         self.shared.set_cluster_time(cluster_time, now);
     }
@@ -279,7 +291,8 @@ impl Wallet {
         self.shared.expects_rows()
     }
 
-    /// Refuses new reservations, and returns the leases as the open ones end.
+    /// Begins the shutdown: refuses new reservations, and gives each lease back to the leader once its open
+    /// reservations have ended. Returns the results of the requests that were still waiting.
     pub fn drain(&self, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).drain(now)
     }

@@ -3,6 +3,12 @@
 //!
 //! A reservation has one *part* per budget. A *portion* is what a part has taken from one lease. The *allowance* is
 //! what a budget that is not strict lets a node spend without a lease.
+//!
+//! A reservation ends in one of two ways. If it is dropped, its amounts are released. Otherwise `spend` turns it into a
+//! `PendingSettlement`, whose `record` adds the usage to a *row*, a usage total for the ledger. The wallet's
+//! `SharedState` collects those rows and counts the open reservations.
+//!
+//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
 use std::mem;
 use std::sync::Arc;
@@ -37,9 +43,9 @@ struct Portion {
 #[derive(Debug)]
 pub struct WalletReservation {
     id: u64,
-    /// The number of parts.
-    parts: usize,
-    /// In part order. A part has several portions after an extension past the end of a window.
+    part_count: usize,
+    /// One per part at first. A part gets another portion if it is extended from a newer lease, as happens after the
+    /// end of a window.
     portions: SmallVec<[Portion; INLINE_PARTS]>,
     /// Only set if no budget applies. Other reservations reach the shared state through their leases, so that requests
     /// do not all contend on one reference count.
@@ -70,14 +76,17 @@ pub struct PaidPart {
     pub paid: Paid,
 }
 
-/// A reservation that is settled but not yet added to a row. Write its journal record now. The leader may receive the
-/// lease totals in the meantime. Until the record is written, a restart counts the reservation as fully spent.
+/// A reservation that is settled, but whose usage is not yet in a row. The caller should write its journal record, and
+/// then call `record`.
+///
+/// The leader may learn of the spend before the journal record is written. If the node crashes in between, the restart
+/// counts the whole reservation as spent.
 #[must_use = "the spend must be recorded in a row"]
 #[derive(Debug)]
 pub struct PendingSettlement {
     id: u64,
-    /// Also provides access to the shared state, as in `WalletReservation`.
     portions: SmallVec<[SpentPortion; INLINE_PARTS]>,
+    /// Only set if there are no portions, as in `WalletReservation`.
     shared: Option<Arc<SharedState>>,
 }
 
@@ -107,6 +116,7 @@ impl PendingSettlement {
 
     /// Adds the request's usage to the next report to the leader.
     pub fn record(mut self, (key, row): (impl Into<Arc<RowKey>>, Row)) {
+        // Emptying both fields keeps `Drop` from ending the reservation a second time.
         let portions = mem::take(&mut self.portions);
         let shared = self.shared.take();
         if let Some(shared) = portions.first().map(|portion| &portion.handle.shared).or(shared.as_ref()) {
@@ -116,6 +126,7 @@ impl PendingSettlement {
 }
 
 impl Drop for PendingSettlement {
+    /// Ends the reservation without a row, unless `record` has ended it.
     fn drop(&mut self) {
         let shared = self.portions.first().map(|portion| &portion.handle.shared).or(self.shared.as_ref());
         if let Some(shared) = shared {
@@ -124,8 +135,8 @@ impl Drop for PendingSettlement {
     }
 }
 
-/// Reserves all of `parts` or nothing. `precedence` tells for each local bucket whether the request is its first
-/// waiter.
+/// Reserves all of `parts` or nothing. `precedence` tells for each local bucket whether the request is first in its
+/// wait queue, and so may use the amount that is set aside for it.
 pub(super) fn reserve(
     shared: &Arc<SharedState>,
     parts: &[Part<'_>],
@@ -133,10 +144,12 @@ pub(super) fn reserve(
     now: NodeTime,
 ) -> Result<WalletReservation, Refused> {
     if shared.is_draining() {
+        // No particular part is the cause, so the first one is named.
         return Err(Refused { part: 0, reason: RefusalReason::Draining });
     }
     let mut portions: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
     for (part, Part { local_bucket, amount }) in parts.iter().enumerate() {
+        // Take at least 1, because a lease may be closed as soon as nothing is reserved from it.
         match local_bucket.take((*amount).max(1), precedence(local_bucket), now) {
             Ok((handle, taken)) => portions.push(Portion { part, handle, taken, prepaid: None }),
             Err(reason) => {
@@ -145,10 +158,11 @@ pub(super) fn reserve(
             }
         }
     }
-    // The index of any local bucket serves to spread reservations over the locks of the shared state.
-    let id = shared.begin(portions.last().map_or(0, |portion| portion.handle.index));
-    let own = if portions.is_empty() { Some(Arc::clone(shared)) } else { None };
-    Ok(WalletReservation { id, parts: parts.len(), portions, shared: own })
+    // The shared state has several locks, to reduce contention. The index of any local bucket selects one of them.
+    let lock_hint = portions.last().map_or(0, |portion| portion.handle.index);
+    let id = shared.begin(lock_hint);
+    let shared = if portions.is_empty() { Some(Arc::clone(shared)) } else { None };
+    Ok(WalletReservation { id, part_count: parts.len(), portions, shared })
 }
 
 fn release_portions(portions: &[Portion]) {
@@ -183,7 +197,7 @@ impl WalletReservation {
     /// provide an amount, the local bucket's current lease is used.
     pub fn extend(&mut self, more: &[Amount], now: NodeTime) -> Result<(), Refused> {
         let mut added: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
-        for (part, &amount) in more.iter().take(self.parts).enumerate() {
+        for (part, &amount) in more.iter().take(self.part_count).enumerate() {
             if amount == 0 {
                 continue;
             }
@@ -195,6 +209,7 @@ impl WalletReservation {
                 }
             }
         }
+        // Ask for more now if a lease no longer covers what running streams are expected to need.
         for local_bucket in added.iter().filter_map(|portion| portion.handle.local_bucket.upgrade()) {
             local_bucket.restock_for_streams(now);
         }
@@ -209,7 +224,8 @@ impl WalletReservation {
         if last.handle.shared.is_draining() {
             return Err(RefusalReason::Draining);
         }
-        // Try the original lease first, because the request belongs to the window in which it began.
+        // Try the lease that the part already uses, so that the request stays in the same window. A running request has
+        // the same precedence as the first waiter.
         if let Some(taken) = last.handle.take(amount, Precedence::First, now) {
             if fault::planted(PlantedFault::GrowthUntaken) {
                 last.handle.release(taken);
@@ -221,8 +237,10 @@ impl WalletReservation {
         Ok(Portion { part, handle, taken, prepaid: None })
     }
 
-    /// Merges in another reservation with the same parts in the same order: the result of waiting for an extension.
+    /// Adds `other`, which must have the same parts in the same order. If an extension has to wait for a lease, it is
+    /// granted as a separate reservation, and this joins the two.
     pub fn merge(&mut self, mut other: Self) {
+        // Without its portions, `other` releases nothing on drop, and cannot reach the shared state. So end it here.
         let portions = mem::take(&mut other.portions);
         if let Some(portion) = portions.first() {
             portion.handle.shared.end(other.id);
@@ -246,7 +264,7 @@ impl WalletReservation {
     }
 
     /// Settles one part now, at a cost of `actual`, so that a rolling bucket can refill while the request runs. The
-    /// part's cost at the final settlement is ignored.
+    /// cost that is later passed to `spend` for this part is ignored.
     pub fn prepay(&mut self, part: usize, actual: Amount) {
         let unpaid = self.portions.iter_mut().find(|own| own.part == part && own.prepaid.is_none());
         let Some(portion) = unpaid else { return };
@@ -262,6 +280,7 @@ impl WalletReservation {
     /// Settles the reservation. `actual` has the cost of each part, in order; a missing part costs what was reserved.
     /// The unused amount is released immediately.
     pub fn spend(mut self, actual: &[Amount]) -> PendingSettlement {
+        // Taking the portions, and `shared` below, leaves nothing for `Drop` to release or end.
         let portions = mem::take(&mut self.portions);
         let mut paid: SmallVec<[Paid; INLINE_PARTS]> = SmallVec::with_capacity(portions.len());
         for (at, portion) in portions.iter().enumerate() {
@@ -287,7 +306,8 @@ impl WalletReservation {
     }
 }
 
-/// The cost that the portion at index `at` pays.
+/// The cost that the portion at index `at` pays. For example, if a part has portions of 100 and 50 and costs 170, they
+/// pay 100 and 70.
 fn portion_cost(portions: &[Portion], at: usize, actual: &[Amount]) -> Amount {
     let portion = &portions[at];
     let Some(actual) = actual.get(portion.part) else { return portion.taken.total() };
@@ -299,11 +319,12 @@ fn portion_cost(portions: &[Portion], at: usize, actual: &[Amount]) -> Amount {
 }
 
 impl Drop for WalletReservation {
+    /// Releases and ends the reservation. After `spend`, the fields are empty and this does nothing.
     fn drop(&mut self) {
         release_portions(&self.portions);
         let shared = self.portions.first().map(|portion| &portion.handle.shared).or(self.shared.as_ref());
         if let Some(shared) = shared {
-            shared.end(self.id); // Not reached after `spend`, which moves the fields out.
+            shared.end(self.id);
         }
     }
 }

@@ -3,6 +3,9 @@
 //! data here that every request writes.
 //!
 //! The reporter is the part of the wallet that talks to the leader. A row is a usage total for the ledger.
+//!
+//! Local buckets are identified by their index in the reporter. *Node time* is this node's monotonic clock, and
+//! *cluster time* is the wall clock by which windows begin and end.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -21,13 +24,18 @@ const STRIPES: u64 = 16;
 /// Max rows per stripe. Further rows are merged into [`Rows::OTHER`]. Rows only pile up while no leader responds.
 const MAX_ROWS_PER_STRIPE: usize = 2_048;
 
-/// If there are at most this many rows, they are sent with every report.
+/// If there are at most this many rows, they are sent with every report. More rows are sent less often, so that
+/// repeated requests are summed up first.
 const FEW_ROWS: usize = 256;
+
+/// The value of `clock_offset` while the wallet must not use shares.
+const SHARES_DISABLED: u64 = 0;
 
 /// A reservation counter and its rows, in their own cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Stripe {
+    /// The number of reservations that have started in this stripe.
     started: AtomicU64,
     usage: Mutex<StripeUsage>,
 }
@@ -46,9 +54,9 @@ pub(super) struct SharedState {
     stripes: Vec<Stripe>,
     /// Local buckets with new spend. Each is listed once until the reporter processes it.
     spent: Mutex<Vec<u32>>,
-    /// The same for local buckets whose bucket is nearly exhausted.
+    /// Like `spent`, for nearly exhausted buckets, whose spend is reported sooner.
     spent_soon: Mutex<Vec<u32>>,
-    /// The same for shares that this node refills.
+    /// Like `spent`, for shares that this node refills. The reporter must start their refill at once.
     spent_shares: Mutex<Vec<u32>>,
     /// Local buckets whose balance is low. Each is listed once until the reporter processes it.
     low: Mutex<Vec<u32>>,
@@ -58,7 +66,8 @@ pub(super) struct SharedState {
     draining: AtomicBool,
     /// The node time until which leases may be spent.
     valid_until: AtomicU64,
-    /// Cluster time minus node time, or 0 if the wallet must not use shares.
+    /// Cluster time minus node time, or `SHARES_DISABLED`. Only shares need the cluster time, so this one value also
+    /// says whether they are enabled.
     clock_offset: AtomicU64,
     /// The number of nodes in the cluster, or 0 if it is unknown.
     node_count: AtomicU64,
@@ -75,13 +84,13 @@ impl SharedState {
             urgent: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             valid_until: AtomicU64::new(0),
-            clock_offset: AtomicU64::new(0),
+            clock_offset: AtomicU64::new(SHARES_DISABLED),
             node_count: AtomicU64::new(0),
         }
     }
 
-    /// Allocates a unique reservation ID. `hint` is any number that differs between local buckets, and selects the
-    /// stripe. The ID modulo `STRIPES` is that stripe.
+    /// Starts a reservation and returns its unique ID. `hint` is any number that differs between local buckets, and
+    /// selects the stripe. The ID encodes the stripe: the reservations of stripe 3 get the IDs 3, 19, 35 and so on.
     pub(super) fn begin(&self, hint: u32) -> u64 {
         let stripe = u64::from(hint) % STRIPES;
         let count = self.stripe(stripe).started.fetch_add(1, Ordering::Relaxed);
@@ -94,6 +103,7 @@ impl SharedState {
         usage.ended += 1;
         let rows = &mut usage.rows;
         if rows.len() >= MAX_ROWS_PER_STRIPE && !rows.contains_key(&key) {
+            // The stripe is full. Add the usage to a placeholder row, which loses its names but keeps the totals right.
             let other = || Rows::OTHER.to_owned();
             let key = RowKey { consumer: other(), model: other(), backend: other(), hour: key.hour };
             rows.entry(Arc::new(key)).or_default().merge(row);
@@ -107,7 +117,8 @@ impl SharedState {
         lock(&self.stripe(id % STRIPES).usage).ended += 1;
     }
 
-    /// Whether rows should be reported now: there are few, or a stripe is filling up and would start to merge them.
+    /// Whether rows should be sent now, ahead of their own interval. That is cheap if there are few, and necessary if a
+    /// stripe is half full, because a full stripe loses the names of further rows.
     pub(super) fn should_report_rows(&self) -> bool {
         let mut sum = 0;
         let mut largest = 0;
@@ -122,6 +133,7 @@ impl SharedState {
     /// Moves all rows into `sums`.
     pub(super) fn collect(&self, sums: &mut BTreeMap<RowKey, Row>) {
         for stripe in &self.stripes {
+            // Hold the lock only to swap in an empty map of the same size.
             let rows = {
                 let rows = &mut lock(&stripe.usage).rows;
                 let capacity = rows.len();
@@ -146,6 +158,7 @@ impl SharedState {
         let mut started = 0;
         let mut ended = 0;
         for stripe in &self.stripes {
+            // Read `ended` first, so that it cannot exceed `started`.
             ended += lock(&stripe.usage).ended;
             started += stripe.started.load(Ordering::Acquire);
         }
@@ -157,6 +170,7 @@ impl SharedState {
         &self.stripes[index]
     }
 
+    /// Lists a local bucket as having new spend.
     pub(super) fn mark_spent(&self, local_bucket: u32, urgency: ReportUrgency) {
         let list = match urgency {
             ReportUrgency::Normal => &self.spent,
@@ -166,6 +180,7 @@ impl SharedState {
         lock(list).push(local_bucket);
     }
 
+    /// Lists a local bucket as having a low balance, which is urgent.
     pub(super) fn mark_low(&self, local_bucket: u32) {
         lock(&self.low).push(local_bucket);
         self.set_urgent();
@@ -183,11 +198,16 @@ impl SharedState {
         mem::take(&mut *lock(&self.spent_shares))
     }
 
+    pub(super) fn take_low(&self) -> Vec<u32> {
+        mem::take(&mut *lock(&self.low))
+    }
+
     /// Records that the cluster time is `at` at node time `now`. `None` stops the wallet from using shares.
     pub(super) fn set_cluster_time(&self, at: Option<Timestamp>, now: NodeTime) {
         let offset = match at {
-            Some(at) => at.0.wrapping_sub(now.0).max(1), // 0 is reserved for `None`.
-            None => 0,
+            // A negative offset wraps, and `cluster_time` wraps it back. A true offset of 0 is stored as 1 ms.
+            Some(at) => at.0.wrapping_sub(now.0).max(1),
+            None => SHARES_DISABLED,
         };
         self.clock_offset.store(offset, Ordering::Relaxed);
     }
@@ -195,7 +215,7 @@ impl SharedState {
     /// The cluster time according to this node's clock. `None` if the wallet must not use shares.
     pub(super) fn cluster_time(&self, now: NodeTime) -> Option<Timestamp> {
         let offset = self.clock_offset.load(Ordering::Relaxed);
-        if offset == 0 {
+        if offset == SHARES_DISABLED {
             return None;
         }
         Some(Timestamp(now.0.wrapping_add(offset)))
@@ -209,14 +229,11 @@ impl SharedState {
         self.node_count.load(Ordering::Relaxed)
     }
 
-    /// Whether the leader has responded before, but too long ago for leases to be spent.
+    /// Whether the leader has responded before, but too long ago for leases to be spent. False before the first
+    /// response, when `valid_until` is still 0.
     pub(super) fn has_expired(&self, now: NodeTime) -> bool {
         let valid_until = self.valid_until();
         valid_until != NodeTime(0) && now >= valid_until
-    }
-
-    pub(super) fn take_low(&self) -> Vec<u32> {
-        mem::take(&mut *lock(&self.low))
     }
 
     /// Signals that the reporter should be polled soon.

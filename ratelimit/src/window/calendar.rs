@@ -32,8 +32,11 @@ struct Calendar {
     start: Start,
 }
 
-/// Returns `count` boundaries, starting with the last one at or before `from`. Returns fewer only beyond the year 9999
-/// or `MAX_BOUNDARIES`, and none for seconds and minutes, which need no list.
+/// Returns `count` window boundaries, starting with the last one at or before `from`. `zone` is a time zone name,
+/// optionally with a custom start, as in `Europe/Berlin@4-15T9` for April 15 at 09:00.
+///
+/// The list is shorter if it would pass the year 9999 or `MAX_BOUNDARIES`. It is empty for seconds and minutes, whose
+/// windows are computed directly.
 pub fn upcoming(
     every: Period,
     zone: &str,
@@ -43,6 +46,7 @@ pub fn upcoming(
     let unknown = || UnknownZone { zone: zone.to_owned() };
     let (name, start) = Start::split(zone).ok_or_else(unknown)?;
     let time_zone = TimeZoneDatabase::bundled().get(name).map_err(|_| unknown())?;
+    // The database returns a placeholder instead of an error for the name `Etc/Unknown`.
     if time_zone.is_unknown() {
         return Err(unknown());
     }
@@ -80,7 +84,7 @@ fn next_boundary(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Opt
 
     // The first day of the period that contains `at`.
     let today = zone.to_datetime(at).date();
-    let mut first = match every {
+    let mut period_start = match every {
         Period::Week => {
             let days_since_monday = i64::from(today.weekday().since(Weekday::Monday));
             today.checked_sub(days_since_monday.days()).ok()?
@@ -90,13 +94,16 @@ fn next_boundary(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Opt
         Period::Second | Period::Minute | Period::Hour | Period::Day => today,
     };
     if *start != Start::default() {
-        first = first.checked_sub(step).ok()?; // The window of this period may not have begun yet.
+        // The loop below begins with the following period. With a custom start, such as the 15th, the boundary of the
+        // current period may still lie ahead, so go back by one.
+        period_start = period_start.checked_sub(step).ok()?;
     }
 
-    // More than one step is needed if a date does not exist, or if the clock was set back to the previous date.
+    // Step forward until a boundary lies after `at`. That can take an extra step if the time zone skipped a date, or if
+    // its clock was set back to the previous date.
     loop {
-        first = first.checked_add(step).ok()?;
-        let begins = first_moment(zone, start.date(every, first)?, start.hour)?;
+        period_start = period_start.checked_add(step).ok()?;
+        let begins = first_moment(zone, start.date(every, period_start)?, start.hour)?;
         if begins > at {
             return Some(begins);
         }
@@ -109,13 +116,16 @@ fn first_moment(zone: &TimeZone, date: Date, hour: i8) -> Option<jiff::Timestamp
     let found = zone.to_ambiguous_timestamp(date.at(hour, 0, 0, 0));
     let is_skipped = matches!(found.offset(), AmbiguousOffset::Gap { .. });
     if is_skipped && hour != 0 {
+        // `earlier` gives an instant before the gap, so the next clock change is the end of the gap. If that is on
+        // another date, the rest of this date was skipped, and the code below handles it.
         let gap_end = change_after(zone, found.earlier().ok()?)?;
         if zone.to_datetime(gap_end).date() == date {
             return Some(gap_end);
         }
     }
-    // This shifts a skipped time by the length of the gap. For midnight that is the end of the gap, because since 1970
-    // every gap that contains a midnight has started at midnight.
+    // `compatible` picks the first occurrence of a repeated time, and moves a skipped time forward by the length of the
+    // gap. A skipped midnight then lands on the end of the gap, because since 1970 every gap that contains a midnight
+    // has started at midnight.
     found.compatible().ok()
 }
 
@@ -138,7 +148,8 @@ fn change_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp>
     Some(change.timestamp())
 }
 
-/// A duration of at least two of the period's longest windows.
+/// How far before `from` the search for boundaries starts: two of the longest windows, plus a margin for clock changes.
+/// For example, two months have at most 62 days. `None` for periods without boundaries.
 fn look_back(every: Period) -> Option<SignedDuration> {
     let seconds = match every {
         Period::Second | Period::Minute => return None,

@@ -1,6 +1,9 @@
 //! Fixed windows that follow a calendar. Seconds and minutes are computed directly, because time zones differ by whole
 //! minutes. Longer periods use a list of boundaries. The node that proposes the budget computes the list and puts it in
-//! the command, so members with different time zone data still agree.
+//! the command, so nodes with different time zone data still agree.
+//!
+//! A *boundary* is the instant at which one window ends and the next begins, so `n` boundaries define `n - 1` windows.
+//! The list is finite, and is extended before it runs out.
 
 use serde::{Deserialize, Serialize};
 
@@ -59,43 +62,49 @@ impl Fixed {
         Some(Span { start, end })
     }
 
-    /// The window that contains `at`, or else the next one. After the last boundary, the window is open-ended until
-    /// another boundary is known.
+    /// The window to charge for spend at `at`. Unlike [`Fixed::span_at`], this also covers times outside the known
+    /// boundaries, because spend that has already happened must be charged somewhere.
     pub fn span_to_charge(&self, at: Timestamp) -> Option<Span> {
-        let nearest = self.boundaries.first().map_or(at, |first| at.max(*first));
-        let open_ended = self.boundaries.last().map(|last| Span { start: *last, end: Timestamp::NEVER });
-        self.span_at(nearest).or(open_ended)
+        // Spend from before the first boundary goes to the first window.
+        let charged_at = self.boundaries.first().map_or(at, |first| at.max(*first));
+        if let Some(span) = self.span_at(charged_at) {
+            return Some(span);
+        }
+        // Spend after the last boundary goes to the window that begins there, whose end is not known yet.
+        let last = *self.boundaries.last()?;
+        Some(Span { start: last, end: Timestamp::NEVER })
     }
 
-    /// Whether the known windows end at or before `at`.
+    /// Whether the known windows end at or before `at`. Seconds and minutes never run out.
     pub fn runs_out_before(&self, at: Timestamp) -> bool {
         self.every.length_ms().is_none() && self.boundaries.last().is_none_or(|last| *last <= at)
     }
 
-    /// Appends the boundaries in `later` that follow the known ones. Drops windows that ended before `at`, except the
-    /// last, which late settlements still refer to. Changes nothing on error.
+    /// Appends the boundaries in `later` that follow the known ones, and drops old windows. The window that contains
+    /// `at` is kept, and so is the one before it, which late settlements still refer to. Changes nothing on error.
     pub fn extend(&mut self, later: &[Timestamp], at: Timestamp) -> Result<(), InvalidField> {
         if self.every.length_ms().is_some() {
             return Err(self.unexpected_boundaries(later.len()));
         }
         check_ascending(later)?;
 
+        // A window is identified by the index of the boundary at which it starts.
         let current = self.boundaries.partition_point(|boundary| *boundary <= at).saturating_sub(1);
         let previous = current.saturating_sub(1);
         // Keep at least one window, so that the list never becomes empty.
         let last_window = self.boundaries.len().saturating_sub(2);
-        let forgotten = previous.min(last_window);
+        let dropped = previous.min(last_window);
 
         let first_new = match self.boundaries.last() {
             Some(last_known) => later.partition_point(|boundary| boundary <= last_known),
             None => 0,
         };
         let new = later.get(first_new..).unwrap_or_default();
-        if self.boundaries.len() - forgotten + new.len() > MAX_BOUNDARIES {
+        if self.boundaries.len() - dropped + new.len() > MAX_BOUNDARIES {
             return Err(InvalidField::new("boundaries", format!("at most {MAX_BOUNDARIES} in total")));
         }
 
-        self.boundaries.drain(..forgotten);
+        self.boundaries.drain(..dropped);
         self.boundaries.extend_from_slice(new);
         Ok(())
     }

@@ -1,14 +1,18 @@
 //! The encoding of messages between cluster members and in the replicated log: a kind byte, a version byte, and the
-//! value in postcard.
+//! value in postcard, a compact binary format for serde.
+//!
+//! A *command* is an entry of the log, and an *outcome* is its result. A *response* answers one *batch*, which is a
+//! node's report of its spend and lease requests. A *notification* tells a node that one of its leases needs attention.
 //!
 //! To change a type while keeping old logs and members readable:
 //! 1. Copy the old types into `wire/v<n>.rs`, with a `From` conversion to the current types that fills in what is new.
-//! 2. Change the old reader to `|body| bytes::read::<v<n>::Command>(body).map(Command::from)`, and append the new
-//!    version to the codec's list. The last version is written, and all are read.
+//! 2. In the codec's `versions`, make the old version's reader decode the old type and convert it:
+//!    `|body| bytes::read::<v<n>::Command>(body).map(Command::from)`. Then append the new version to the list.
 //! 3. Regenerate the golden files (`UPDATE_GOLDEN=1`). Keep the old ones as `<name>.v<n>.txt`; they must stay readable.
 //!
-//! Members write a new version only after all of them can read it. The cluster's version, not the binary's, decides
-//! which one is written.
+//! A codec reads all versions in its list, and writes the last one. So far every codec has only version 1. Before a
+//! second is added, the choice must depend on the cluster's version: a member may write a new version only after all
+//! members can read it.
 
 pub(crate) mod bytes;
 pub mod snapshot;
@@ -25,15 +29,22 @@ use crate::quota_state::outcome::{BatchResponse, LeaseNotification, Outcome};
 pub const MAX_COMMAND_BYTES: usize = 16 << 20;
 /// Max size of a response, which is at most a few times as large as its command.
 pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// Max size of a notification, which has only a few small numbers.
+const MAX_NOTIFICATION_BYTES: usize = 64;
 
 const COMMAND: Codec<Command> =
     Codec { kind: b'C', name: "command", max_bytes: MAX_COMMAND_BYTES, versions: &[(1, bytes::read)] };
 const OUTCOME: Codec<Outcome> =
     Codec { kind: b'O', name: "outcome", max_bytes: MAX_RESPONSE_BYTES, versions: &[(1, bytes::read)] };
+// `A` stands for answer.
 const RESPONSE: Codec<BatchResponse> =
     Codec { kind: b'A', name: "response", max_bytes: MAX_RESPONSE_BYTES, versions: &[(1, bytes::read)] };
-const NOTIFICATION: Codec<LeaseNotification> =
-    Codec { kind: b'N', name: "notification", max_bytes: 64, versions: &[(1, bytes::read)] };
+const NOTIFICATION: Codec<LeaseNotification> = Codec {
+    kind: b'N',
+    name: "notification",
+    max_bytes: MAX_NOTIFICATION_BYTES,
+    versions: &[(1, bytes::read)],
+};
 
 /// Encodes a command.
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, WireError> {

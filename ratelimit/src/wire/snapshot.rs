@@ -2,9 +2,12 @@
 //! continues from the previous one, so a changed, missing, reordered or foreign chunk is detected. The data is only
 //! verified once [`Reader::chunk`] has returned `None`.
 //!
+//! An *item* is any serializable value, encoded with postcard. A *section* is a number that the caller chooses for each
+//! type of item. The sizes below are in bytes, and numbers are little-endian.
+//!
 //! ```text
 //! header  magic (8) · version (2) · cluster (16) · checksum (4)
-//! chunk   section (1) · items (4) · length (4) · checksum (4) · items, each in postcard
+//! chunk   section (1) · item count (4) · length of the items (4) · checksum (4) · items
 //! trailer a chunk of section 255 with the item count of each section
 //! ```
 
@@ -24,7 +27,7 @@ const VERSION: u16 = 1;
 const HEADER_BYTES: usize = 8 + 2 + 16 + 4;
 const CHUNK_HEADER_BYTES: usize = 1 + 4 + 4 + 4;
 /// The section number of the trailer.
-const END: u8 = u8::MAX;
+const TRAILER_SECTION: u8 = u8::MAX;
 
 /// Item counts by section.
 type Totals = BTreeMap<u8, u64>;
@@ -38,9 +41,9 @@ pub struct Writer<W> {
     /// The section of the chunk being filled.
     section: u8,
     /// The number of items in the chunk being filled.
-    items: u32,
+    item_count: u32,
     /// The checksum of the last chunk, from which the next checksum continues.
-    chain: u32,
+    last_checksum: u32,
     totals: Totals,
     /// The number of bytes written.
     at_byte: u64,
@@ -53,8 +56,8 @@ impl<W: Write> Writer<W> {
             output,
             chunk: vec![0; CHUNK_HEADER_BYTES],
             section: 0,
-            items: 0,
-            chain: 0,
+            item_count: 0,
+            last_checksum: 0,
             totals: Totals::new(),
             at_byte: 0,
         };
@@ -62,15 +65,15 @@ impl<W: Write> Writer<W> {
         header.extend_from_slice(&MAGIC);
         header.extend_from_slice(&VERSION.to_le_bytes());
         header.extend_from_slice(&cluster);
-        writer.chain = checksum(0, &[&header]);
-        header.extend_from_slice(&writer.chain.to_le_bytes());
+        writer.last_checksum = checksum(0, &[&header]);
+        header.extend_from_slice(&writer.last_checksum.to_le_bytes());
         writer.put(&header)?;
         Ok(writer)
     }
 
     /// Adds an item to a section. Sections may appear in any order and more than once. Section 255 is reserved.
     pub fn item<T: Serialize + ?Sized>(&mut self, section: u8, item: &T) -> Result<(), SnapshotError> {
-        if section == END {
+        if section == TRAILER_SECTION {
             return Err(self.error(SnapshotErrorKind::Section { got: section }));
         }
         if section != self.section {
@@ -91,7 +94,7 @@ impl<W: Write> Writer<W> {
             self.flush()?;
             self.chunk.extend_from_slice(&item);
         }
-        self.items += 1;
+        self.item_count += 1;
         *self.totals.entry(section).or_default() += 1;
         Ok(())
     }
@@ -99,9 +102,9 @@ impl<W: Write> Writer<W> {
     /// Writes the trailer and returns the output. Readers reject a snapshot without a trailer.
     pub fn finish(mut self) -> Result<W, SnapshotError> {
         self.flush()?;
-        self.section = END;
+        self.section = TRAILER_SECTION;
         bytes::append(&self.totals, &mut self.chunk);
-        self.items = 1;
+        self.item_count = 1; // The trailer's only item is the map of counts.
         self.flush()?;
         self.output.flush().map_err(|error| self.error(SnapshotErrorKind::Io(error.kind())))?;
         Ok(self.output)
@@ -109,23 +112,24 @@ impl<W: Write> Writer<W> {
 
     /// Writes the chunk being filled, unless it is empty.
     fn flush(&mut self) -> Result<(), SnapshotError> {
-        if self.items == 0 {
+        if self.item_count == 0 {
             return Ok(());
         }
         let length = u32::try_from(self.chunk.len() - CHUNK_HEADER_BYTES).expect("the chunk size is bounded");
         let (head, body) = self.chunk.split_at_mut(CHUNK_HEADER_BYTES);
         // The module documentation has the layout. The checksum covers the nine bytes before it, and the body.
         head[0] = self.section;
-        head[1..5].copy_from_slice(&self.items.to_le_bytes());
+        head[1..5].copy_from_slice(&self.item_count.to_le_bytes());
         head[5..9].copy_from_slice(&length.to_le_bytes());
-        self.chain = checksum(self.chain, &[&head[..9], body]);
-        head[9..].copy_from_slice(&self.chain.to_le_bytes());
+        self.last_checksum = checksum(self.last_checksum, &[&head[..9], body]);
+        head[9..].copy_from_slice(&self.last_checksum.to_le_bytes());
 
+        // `put` borrows all of `self`, so the buffer is moved out for the call, and then reused.
         let mut chunk = std::mem::take(&mut self.chunk);
         self.put(&chunk)?;
         chunk.truncate(CHUNK_HEADER_BYTES);
         self.chunk = chunk;
-        self.items = 0;
+        self.item_count = 0;
         Ok(())
     }
 
@@ -146,7 +150,7 @@ pub struct Reader<R> {
     input: R,
     cluster: [u8; 16],
     /// The checksum of the last chunk, from which the next checksum continues.
-    chain: u32,
+    last_checksum: u32,
     totals: Totals,
     /// The offset of the next chunk.
     at_byte: u64,
@@ -159,7 +163,7 @@ pub struct Reader<R> {
 pub struct Chunk {
     /// The section number.
     pub section: u8,
-    items: u32,
+    item_count: u32,
     body: Vec<u8>,
     at_byte: u64,
 }
@@ -167,8 +171,14 @@ pub struct Chunk {
 impl<R: Read> Reader<R> {
     /// Reads the header.
     pub fn begin(input: R) -> Result<Self, SnapshotError> {
-        let mut reader =
-            Self { input, cluster: [0; 16], chain: 0, totals: Totals::new(), at_byte: 0, ended: false };
+        let mut reader = Self {
+            input,
+            cluster: [0; 16],
+            last_checksum: 0,
+            totals: Totals::new(),
+            at_byte: 0,
+            ended: false,
+        };
         let mut header = [0; HEADER_BYTES];
         reader.fill(&mut header)?;
         // The magic is in bytes 0..8, the version in 8..10, the cluster in 10..26, and the checksum in the rest.
@@ -179,8 +189,8 @@ impl<R: Read> Reader<R> {
         if version != VERSION {
             return Err(reader.error(SnapshotErrorKind::Version { known: VERSION, got: version }));
         }
-        reader.chain = checksum(0, &[&header[..HEADER_BYTES - 4]]);
-        if reader.chain.to_le_bytes() != header[HEADER_BYTES - 4..] {
+        reader.last_checksum = checksum(0, &[&header[..HEADER_BYTES - 4]]);
+        if reader.last_checksum.to_le_bytes() != header[HEADER_BYTES - 4..] {
             return Err(reader.error(SnapshotErrorKind::Checksum));
         }
         reader.cluster.copy_from_slice(&header[10..26]);
@@ -201,30 +211,31 @@ impl<R: Read> Reader<R> {
 
         let mut head = [0; CHUNK_HEADER_BYTES];
         self.fill(&mut head)?;
-        let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+        // The section is in byte 0, the item count in 1..5, the length in 5..9, and the checksum in the rest.
+        let u32_at = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let section = head[0];
-        let items = word(1);
-        let length = word(5);
-        let stored_checksum = word(9);
+        let item_count = u32_at(1);
+        let length = u32_at(5);
+        let stored_checksum = u32_at(9);
         if length as usize > MAX_CHUNK_BYTES {
             return Err(self.error(SnapshotErrorKind::TooLong { bytes: u64::from(length) }));
         }
 
         let mut body = vec![0; length as usize];
         self.fill(&mut body)?;
-        let chain = checksum(self.chain, &[&head[..9], &body]);
-        if chain != stored_checksum {
+        let computed_checksum = checksum(self.last_checksum, &[&head[..9], &body]);
+        if computed_checksum != stored_checksum {
             return Err(self.error(SnapshotErrorKind::Checksum));
         }
 
-        let chunk = Chunk { section, items, body, at_byte: self.at_byte };
-        self.chain = chain;
+        let chunk = Chunk { section, item_count, body, at_byte: self.at_byte };
+        self.last_checksum = computed_checksum;
         self.at_byte += (CHUNK_HEADER_BYTES + chunk.body.len()) as u64;
-        if section == END {
+        if section == TRAILER_SECTION {
             self.verify_trailer(&chunk)?;
             return Ok(None);
         }
-        *self.totals.entry(section).or_default() += u64::from(items);
+        *self.totals.entry(section).or_default() += u64::from(item_count);
         Ok(Some(chunk))
     }
 
@@ -235,6 +246,7 @@ impl<R: Read> Reader<R> {
         if expected != self.totals {
             return Err(self.error(SnapshotErrorKind::Totals { expected, got: self.totals.clone() }));
         }
+        // Try to read one more byte. There must be none.
         match self.input.read(&mut [0]) {
             Ok(0) => {
                 self.ended = true;
@@ -245,6 +257,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
+    /// Reads exactly enough bytes to fill `into`.
     fn fill(&mut self, into: &mut [u8]) -> Result<(), SnapshotError> {
         self.input.read_exact(into).map_err(|error| {
             if error.kind() == ErrorKind::UnexpectedEof {
@@ -266,7 +279,7 @@ impl Chunk {
         let failed = |error| SnapshotError { at_byte: self.at_byte, kind: SnapshotErrorKind::Items(error) };
         let mut items = Vec::new();
         let mut rest = self.body.as_slice();
-        for _ in 0..self.items {
+        for _ in 0..self.item_count {
             let (item, after) = bytes::take(rest).map_err(failed)?;
             items.push(item);
             rest = after;

@@ -1,9 +1,13 @@
-//! The columns of a row. Batches, journals and snapshots store three strings per row. Additional columns are appended
-//! to the first and third, so that rows without them stay readable.
+//! The text columns of a row, which is a usage total in the ledger.
+//!
+//! Batches, journals and snapshots store only three strings per row: `consumer`, `model` and `backend`. The other
+//! columns are appended to the first and the third string, each after a separator (␟). A stored row that lacks them
+//! stays readable, and its missing columns are empty.
 //!
 //! ```text
-//! consumer ␟ key ␟ user ␟ end user ␟ organization ␟ team  |  model  |  backend ␟ served model ␟ route ␟ region ␟ tags
-//!                                                                              ␟ account ␟ billed model ␟ price source
+//! consumer:  consumer ␟ key ␟ user ␟ end user ␟ organization ␟ team
+//! model:     model
+//! backend:   backend ␟ served model ␟ route ␟ region ␟ tags ␟ account ␟ billed model ␟ price source
 //! ```
 
 use super::{MAX_DETAILED_BYTES, PROVISIONAL_TAG, RowKey, Rows};
@@ -14,6 +18,8 @@ pub(super) const SEPARATOR: char = '\u{1f}';
 const MAX_VALUE_BYTES: usize = 256;
 /// The same limit for all tags of a row together.
 const MAX_TAGS_BYTES: usize = 1_000;
+/// The initial capacity of a joined string.
+const TYPICAL_JOINED_BYTES: usize = 96;
 
 /// A text column of the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +48,7 @@ pub enum Column {
     Region,
     /// A JSON object whose names and values need no escaping.
     Tags,
-    /// The provider account that was billed. Names a key only by its last characters.
+    /// The provider account that was billed. If that is an API key, only its last characters appear.
     Account,
     /// The model that the provider billed, or [`SEARCH`].
     BilledModel,
@@ -68,14 +74,14 @@ pub enum PriceSource {
     CatalogServed,
     /// The catalog's price for the model that was sent to the backend.
     CatalogRequested,
-    /// A fallback price.
+    /// A price from a fallback price list. The row is tagged as provisional.
     Fallback,
     /// Throughput that was bought in advance.
     Provisioned,
 }
 
 impl PriceSource {
-    /// All sources that have a name.
+    /// All sources except `None`, whose name is empty.
     pub const ALL: [Self; 7] = [
         Self::PriceList,
         Self::Provider,
@@ -157,27 +163,29 @@ impl Column {
 }
 
 impl RowKey {
-    /// Builds a key with all columns. Only valid for [archived](Rows::archive) tables.
+    /// Builds a key with all columns. It may be used only if the cluster [archives](Rows::archive) its rows in
+    /// segments, because otherwise the table does not accept strings this long.
     pub fn detailed(texts: &ColumnValues<'_>, hour: u32) -> Self {
-        let model = Column::Model as usize;
-        let account = Column::Account as usize;
+        let model_index = Column::Model as usize;
+        let billing_index = Column::Account as usize;
 
-        // The billing columns come last. They are left out if they are empty or do not fit.
-        let mut backend = join(texts, &Column::ALL[model + 1..]);
-        let has_billing = texts[account..].iter().any(|text| !text.is_empty());
+        // The three billing columns, from `Account` on, are left out if they are all empty or do not fit.
+        let mut backend = join(texts, &Column::ALL[model_index + 1..]);
+        let has_billing = texts[billing_index..].iter().any(|text| !text.is_empty());
         if !has_billing || backend.len() > MAX_DETAILED_BYTES {
-            backend = join(texts, &Column::ALL[model + 1..account]);
+            backend = join(texts, &Column::ALL[model_index + 1..billing_index]);
         }
 
-        let consumer = join(texts, &Column::ALL[..model]);
-        Self { consumer, model: texts[model].to_owned(), backend, hour }
+        let consumer = join(texts, &Column::ALL[..model_index]);
+        Self { consumer, model: texts[model_index].to_owned(), backend, hour }
     }
 
-    /// The same key with another billed model and price source, and with another account if there is one. A key without
-    /// the detailed columns stays as it is.
+    /// A copy of the key with the billed model and price source replaced, and the account too if one is given. A key
+    /// that was not built by [`RowKey::detailed`] has no such columns, and is returned unchanged.
     #[must_use]
     pub fn billed(&self, account: Option<&str>, model: &str, source: PriceSource) -> Self {
-        if !self.backend.contains(SEPARATOR) {
+        let is_detailed = self.backend.contains(SEPARATOR);
+        if !is_detailed {
             return self.clone();
         }
         let mut texts = split([&self.consumer, &self.model, &self.backend]);
@@ -197,17 +205,21 @@ impl RowKey {
     }
 }
 
-/// Adds [`PROVISIONAL_TAG`] to a JSON object of tags, or removes it. It is always the last member of the object.
+/// Adds [`PROVISIONAL_TAG`] to a JSON object of tags, or removes it. The tag marks a cost that comes from a fallback
+/// price. It is always the last member, as in `{"a":"b","tollgate.price":"provisional"}`. A row without tags has an
+/// empty string instead of `{}`.
 fn with_provisional_tag(tags: &str, is_provisional: bool) -> String {
     let (name, value) = PROVISIONAL_TAG;
     let tag = format!(r#""{name}":"{value}""#);
     let members = tags.strip_prefix('{').and_then(|tags| tags.strip_suffix('}')).unwrap_or_default();
 
     match members.strip_suffix(&tag) {
+        // The tag is present and must be removed.
         Some(others) if !is_provisional => {
             let others = others.trim_end_matches(',');
             if others.is_empty() { String::new() } else { format!("{{{others}}}") }
         }
+        // The tag is missing and must be added.
         None if is_provisional => {
             let comma = if members.is_empty() { "" } else { "," };
             format!("{{{members}{comma}{tag}}}")
@@ -218,7 +230,7 @@ fn with_provisional_tag(tags: &str, is_provisional: bool) -> String {
 
 /// Joins the values of `columns` into one string. A value that cannot be stored becomes [`Rows::OTHER`].
 fn join(texts: &ColumnValues<'_>, columns: &[Column]) -> String {
-    let mut joined = String::with_capacity(96);
+    let mut joined = String::with_capacity(TYPICAL_JOINED_BYTES);
     for column in columns {
         let max_bytes = if *column == Column::Tags { MAX_TAGS_BYTES } else { MAX_VALUE_BYTES };
         let text = texts[*column as usize];
@@ -226,7 +238,7 @@ fn join(texts: &ColumnValues<'_>, columns: &[Column]) -> String {
         joined.push_str(if is_storable { text } else { Rows::OTHER });
         joined.push(SEPARATOR);
     }
-    joined.pop();
+    joined.pop(); // Remove the last separator.
     joined
 }
 

@@ -1,9 +1,12 @@
-//! Usage totals by consumer, model, backend and hour. Rows only grow, and operators' corrections are stored separately.
-//! Old hours are rolled up into days, months and years (`rollup`), and any period can be queried (`query`). A cluster
-//! that writes segments does no rollups and periodically exports the whole table instead (`entries`).
+//! The quota state's table of usage. A *row* is the total for one consumer, model, backend and hour. Its totals only
+//! grow, so operators' corrections (`Change`) are stored separately.
 //!
-//! Names are interned (`names`), so a row takes about 200 bytes regardless of its names. All collections are bounded.
-//! Usage that does not fit is recorded under [`Rows::OTHER`], so totals stay correct.
+//! The table is kept small in one of two ways. A cluster that writes segments exports the whole table periodically
+//! (module `entries`). Any other cluster rolls old hours up into days, months and years (module `rollup`).
+//!
+//! A *name* is the consumer, model or backend string of a row. Names are interned (module `names`), so a row takes
+//! about 200 bytes regardless of their length. All collections are bounded. Usage that does not fit goes to an
+//! *overflow row*, whose names are [`Rows::OTHER`], so that totals stay correct.
 
 mod columns;
 mod entries;
@@ -29,15 +32,15 @@ pub use rollup::Retention;
 /// The name and value of the tag that marks a row as priced by a fallback price list.
 pub const PROVISIONAL_TAG: (&str, &str) = ("tollgate.price", "provisional");
 
-/// Max named rows, and max corrections. Beyond this, new usage goes to the hour's [`Rows::OTHER`] row. Lower in tests,
-/// which reach the limit.
+/// Max rows with real names, and likewise max corrections. Beyond this, new usage goes to its hour's overflow row.
+/// Tests use a lower limit, so that they can reach it.
 const MAX_ROWS: usize = if cfg!(test) { 20_000 } else { 2_000_000 };
-/// Max hourly overflow rows. Beyond this, usage goes to one overflow row per year, and there are fewer than 9,000
-/// possible years.
+/// Max overflow rows for single hours. Beyond this, usage goes to one overflow row per year. Those need no limit,
+/// because there are fewer than 9,000 possible years.
 const MAX_OTHER_ROWS: usize = 4_000;
 /// Max length of a name.
 const MAX_NAME_BYTES: usize = 256;
-/// Max length of a name that contains all columns.
+/// Max length of a name in a cluster that writes segments. There, a name packs several columns (module `columns`).
 const MAX_DETAILED_BYTES: usize = 2_048;
 
 /// Identifies a row.
@@ -124,13 +127,13 @@ impl Row {
         })
     }
 
-    /// Whether the row has tokens but no known price. A row counts as priced if its model got a price during the row's
-    /// period.
+    /// Whether the row has tokens, but none of its requests had a price. If a price was added during the row's period,
+    /// the row counts as priced, although its earlier requests cost nothing.
     pub fn is_unpriced(&self) -> bool {
         self.prices == 0 && self.cost_nano_usd == 0 && self.usage.total > 0
     }
 
-    /// Whether all totals are zero.
+    /// Whether all totals are zero. `prices` is a version and not a total, so it is ignored.
     pub(crate) fn is_empty(&self) -> bool {
         Self { prices: 0, ..*self } == Self::default()
     }
@@ -151,11 +154,13 @@ impl Change {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rows {
     names: Names,
+    /// The usage of settled requests.
     settled: BTreeMap<RowId, Row>,
+    /// Operators' corrections.
     changes: BTreeMap<RowId, Change>,
     /// The day of the last rollup.
     rolled_up_on: u32,
-    /// See [`Rows::archive`].
+    /// The cluster writes segments, so there are no rollups and names may be longer.
     is_archived: bool,
 }
 
@@ -165,6 +170,7 @@ struct RowId {
     consumer: NameId,
     model: NameId,
     backend: NameId,
+    /// The period that the row covers.
     term: TimePeriod,
 }
 
@@ -173,27 +179,27 @@ impl Rows {
     /// that is too long or does not fit in the name table.
     pub const OTHER: &'static str = "_other";
 
-    /// Adds a row from a batch.
+    /// Adds usage that a node has reported.
     pub fn add(&mut self, key: &RowKey, row: &Row) {
         let row_id = self.row_id(key);
-        slot(&mut self.settled, row_id).merge(row);
+        row_or_overflow(&mut self.settled, row_id).merge(row);
     }
 
     /// Records an operator's correction. The row's settled totals are not modified.
     pub fn change(&mut self, key: &RowKey, change: &Change) {
         let row_id = self.row_id(key);
-        slot(&mut self.changes, row_id).merge(change);
+        row_or_overflow(&mut self.changes, row_id).merge(change);
     }
 
     /// Adds all of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (other_id, row) in &other.settled {
             let row_id = self.import_row_id(other_id, &other.names);
-            slot(&mut self.settled, row_id).merge(row);
+            row_or_overflow(&mut self.settled, row_id).merge(row);
         }
         for (other_id, change) in &other.changes {
             let row_id = self.import_row_id(other_id, &other.names);
-            slot(&mut self.changes, row_id).merge(change);
+            row_or_overflow(&mut self.changes, row_id).merge(change);
         }
     }
 
@@ -205,6 +211,7 @@ impl Rows {
         rows.into_iter()
     }
 
+    /// The internal key for `key`, whose names are interned if they are new.
     fn row_id(&mut self, key: &RowKey) -> RowId {
         RowId {
             consumer: self.intern(&key.consumer),
@@ -224,7 +231,8 @@ impl Rows {
         }
     }
 
-    /// Returns a name's ID. A full table gets no new rows, so it interns no new names.
+    /// Returns a name's ID, and interns the name if it is new. A full table gets no new rows, so there a new name
+    /// becomes [`Rows::OTHER`].
     fn intern(&mut self, name: &str) -> NameId {
         if self.settled.len() < MAX_ROWS {
             let max_bytes = if self.is_archived { MAX_DETAILED_BYTES } else { MAX_NAME_BYTES };
@@ -245,8 +253,8 @@ impl Rows {
     }
 }
 
-/// The value for `row_id`, or the overflow row if the table is full.
-fn slot<T: Default>(table: &mut BTreeMap<RowId, T>, row_id: RowId) -> &mut T {
+/// The value for `row_id`, which is created if needed. If the table has no room for it, returns an overflow row.
+fn row_or_overflow<T: Default>(table: &mut BTreeMap<RowId, T>, row_id: RowId) -> &mut T {
     if table.len() < MAX_ROWS || table.contains_key(&row_id) {
         return table.entry(row_id).or_default();
     }

@@ -1,5 +1,9 @@
 //! Sums one table with filters and grouping, for tests and simulations. Nodes answer queries with `tollgate_ledger`,
 //! which also reads segments.
+//!
+//! The table has one *row* of usage per consumer, model, backend and hour. Old rows are *rolled up*, that is, merged
+//! into one row per day, month or year. An `Entry` is a row with its names, its period (`term`) and the operators'
+//! corrections to it.
 
 use std::collections::BTreeMap;
 
@@ -56,21 +60,22 @@ pub struct Line {
     pub term: Option<TimePeriod>,
     /// The settled usage.
     pub row: Row,
-    /// Requests in rows without a price. Their cost is unknown and not included in `row`.
+    /// Requests in rows without a price. They are counted in `row`, but their cost is unknown and missing from it.
     pub unpriced_requests: u64,
     /// Operators' corrections.
     pub change: Change,
     /// The period of the newest row in this line. Corrections do not count.
     pub last: Option<TimePeriod>,
-    /// The line includes rolled-up rows that are coarser than the query, so it covers more hours than requested: all of
-    /// `term`, if set.
+    /// The line includes usage from outside the requested hours or period, because a rolled-up row cannot be split. For
+    /// example, a query for one hour of a day that was rolled up returns the whole day.
     pub coarse: bool,
 }
 
 impl Rows {
     /// Runs a query. The result is ordered by consumer, key, model, backend and time.
     pub fn query(&self, query: &Query) -> Vec<Line> {
-        query.sum(&self.entries(&mut Cursor::default(), usize::MAX))
+        let all_entries = self.entries(&mut Cursor::default(), usize::MAX);
+        query.sum(&all_entries)
     }
 }
 
@@ -82,11 +87,13 @@ impl Query {
         let mut lines: BTreeMap<_, Line> = BTreeMap::new();
         for entry in entries.iter().filter(|entry| self.matches(entry)) {
             let values = entry.values();
+            // Find the line for this entry. A dimension that is not grouped by is `None`, so its values share a line.
             let name_if = |is_grouped: bool, column: Column| is_grouped.then_some(values[column as usize]);
             let consumer = name_if(is_by(GroupBy::Consumer) || is_by(GroupBy::Key), Column::Consumer);
             let key = name_if(is_by(GroupBy::Key), Column::Key);
             let model = name_if(is_by(GroupBy::Model), Column::Model);
             let backend = name_if(is_by(GroupBy::Backend), Column::Backend);
+            // The enclosing period of the requested length, or the entry's own period if that is longer.
             let term = granularity.map(|granularity| entry.term.within(granularity));
             let line = lines.entry((consumer, key, model, backend, term)).or_insert_with(|| Line {
                 consumer: consumer.map(str::to_owned),
@@ -102,8 +109,9 @@ impl Query {
             if entry.row.is_unpriced() {
                 line.unpriced_requests = line.unpriced_requests.saturating_add(entry.row.requests);
             }
-            if !entry.row.is_empty() {
-                line.last = Some(line.last.map_or(entry.term, |last| last.max(entry.term)));
+            // An entry with an empty row has only a correction.
+            if !entry.row.is_empty() && line.last.is_none_or(|last| last <= entry.term) {
+                line.last = Some(entry.term);
             }
 
             let is_too_long = granularity.is_some_and(|granularity| entry.term.granularity > granularity);

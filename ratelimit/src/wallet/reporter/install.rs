@@ -3,6 +3,12 @@
 //! An *item* is the entry for one lease in a batch to the leader. A local bucket always has a current *balance*, which
 //! has no lease until the first grant. Its *allowance* is what a budget that is not strict lets a node spend without a
 //! lease.
+//!
+//! A lease has a `Role`: it pays now (`Current`), is for a later window (`Next`), or only settles open reservations
+//! (`Ended`). An item's `ItemTarget` says what was sent: an update for a known lease (`Lease`), or a request for a new
+//! one in the current or a later window (`Current`, `Next`).
+//!
+//! Windows are in *cluster time*, which is the leader's clock. A node spends by *node time*, its own monotonic clock.
 
 use std::sync::Arc;
 
@@ -44,11 +50,11 @@ impl Clocks {
         self.now.plus(moment.since(self.at))
     }
 
-    /// The node time at which cluster time reaches `moment` according to this node's own clock, which now shows `own`.
-    /// The result stays between `earliest` and `latest`. With only those bounds, a distant node would lose most of a
-    /// one-second window.
-    fn likeliest(self, moment: Timestamp, own: Timestamp) -> NodeTime {
-        let at = NodeTime((self.now.0 + moment.0).saturating_sub(own.0));
+    /// The node time at which cluster time probably reaches `moment`, if `wall_clock`, this node's own reading of the
+    /// cluster time, is right. The result stays between `earliest` and `latest`. Those are a round trip apart, so with
+    /// only them a distant node would lose most of a one-second window.
+    fn likeliest(self, moment: Timestamp, wall_clock: Timestamp) -> NodeTime {
+        let at = NodeTime((self.now.0 + moment.0).saturating_sub(wall_clock.0));
         at.max(self.earliest(moment)).min(self.latest(moment))
     }
 }
@@ -67,13 +73,16 @@ impl LocalBucketState {
             Verdict::Granted => {}
             Verdict::Share { size } => {
                 self.responded_at = now;
-                if let Some(lease) = self.find(state.lease) {
-                    self.set_share_size(lease, size, item.target.wanted());
+                if let Some(position) = self.find(state.lease) {
+                    self.set_share_size(position, size, item.target.wanted());
                 }
             }
-            // The local bucket is about to ask for a share, so it needs neither a retry nor a cached denial.
+            // Other nodes hold the rest of the bucket. If that makes the local bucket switch to a share, it needs
+            // neither a retry nor a cached denial.
             Verdict::Wait | Verdict::Held if self.note_contention(now) => {}
+            // The leader is recalling the rest from other nodes, so ask again soon.
             Verdict::Wait => self.retry_at = now.plus(MIN_RETRY_MS.max(2 * round_trip_ms)),
+            // Running requests on other nodes have reserved the rest.
             Verdict::Held => self.deny(context, Denied::Contended, now.plus(CONTENDED_TTL_MS), now),
             // The window has already ended at the leader, so request the current one.
             Verdict::Exhausted { until } if until <= clocks.at => self.end_window(state.lease, now),
@@ -85,6 +94,7 @@ impl LocalBucketState {
                 self.deny(context, Denied::TooLarge { limit }, now.plus(max_cache_ms), now);
             }
             Verdict::Unreachable => self.deny(context, Denied::Unreachable, now.plus(CONTENDED_TTL_MS), now),
+            // The budget was deleted, so the denial has no expiry.
             Verdict::NotKept => {
                 self.pause_sharing(now);
                 self.deny_all(NodeTime(u64::MAX), now);
@@ -94,8 +104,8 @@ impl LocalBucketState {
 
     /// Records that the leader has applied the totals of `item`.
     pub(super) fn mark_reported(&mut self, id: LeaseId, item: &Item, sent_at: NodeTime) {
-        let Some(index) = self.find(id) else { return };
-        let tracked = &mut self.leases[index];
+        let Some(position) = self.find(id) else { return };
+        let tracked = &mut self.leases[position];
 
         let Item { settled, overrun, returned, .. } = *item;
         if settled != tracked.reported.settled || overrun != tracked.reported.overrun {
@@ -112,16 +122,19 @@ impl LocalBucketState {
         }
     }
 
-    /// Whether there is something to report that no dirty flag will signal: allowance spend from before the lease
-    /// arrived, or a lease that ended while the batch was in flight. A lease with open reservations is reported when
-    /// they end.
+    /// Whether the local bucket needs another report, although no request will notify the reporter of it.
     pub(super) fn has_unreported(&self, context: ItemContext) -> bool {
+        // A request for a new lease carries no totals, so spend from before that lease arrived is still unreported.
         let current = self.current();
-        let is_left = |tracked: &TrackedLease| {
+        let has_earlier_spend = context.target == ItemTarget::Current && current.totals() != current.reported;
+
+        // A lease may have ended while the batch was in flight. If only open reservations remain of it, their
+        // settlement will notify the reporter.
+        let can_return_or_close = |tracked: &TrackedLease| {
             tracked.handle.balance.lease.avail() > 0 || tracked.handle.balance.is_final()
         };
-        let has_earlier_spend = context.target == ItemTarget::Current && current.totals() != current.reported;
-        has_earlier_spend || self.leases.iter().any(|tracked| tracked.role == Role::Ended && is_left(tracked))
+        let mut ended = self.leases.iter().filter(|tracked| tracked.role == Role::Ended);
+        has_earlier_spend || ended.any(can_return_or_close)
     }
 
     /// Installs the leader's totals for a lease, and sets the period in which the lease may be spent.
@@ -132,7 +145,7 @@ impl LocalBucketState {
         clocks: Clocks,
     ) {
         let LeaseState { lease, window, granted, covered, scarce, .. } = *state;
-        let index = match (self.find(lease), context.target) {
+        let position = match (self.find(lease), context.target) {
             (Some(known), _) => known,
             (None, ItemTarget::Current) => self.install_current(lease, window),
             (None, ItemTarget::Next) => {
@@ -141,27 +154,30 @@ impl LocalBucketState {
             (None, ItemTarget::Lease(_)) => return, // The lease was dropped in the meantime.
         };
 
-        let own_time =
+        let wall_clock =
             if self.is_sharing() { self.current().handle.shared.cluster_time(clocks.now) } else { None };
-        let tracked = &mut self.leases[index];
+        let tracked = &mut self.leases[position];
         tracked.window = Some(window);
         let more = tracked.install(granted, covered);
         let balance = &tracked.handle.balance;
-        // An unlimited allowance means a shadow budget. No request waits for it, so it is never scarce.
+        // Spend from a scarce (nearly exhausted) bucket is reported sooner. That is pointless for a shadow budget,
+        // which has an unlimited allowance and never makes a request wait.
         balance.set_scarce(scarce && self.local_bucket.terms().allowance() != MAX_AMOUNT);
 
         // Convert the window to node time. An ordinary lease gets the period that is certainly within the window. A
         // share goes by this node's own clock, which loses less of a short window.
-        let (from, mut until) = match own_time {
+        let (from, mut until) = match wall_clock {
             _ if window.end == Timestamp::NEVER => (clocks.latest(window.start), NodeTime(u64::MAX)),
-            Some(own) => (clocks.likeliest(window.start, own), clocks.likeliest(window.end, own)),
+            Some(time) => (clocks.likeliest(window.start, time), clocks.likeliest(window.end, time)),
             None => (clocks.latest(window.start), clocks.earliest(window.end)),
         };
+        // The lease's role may have changed since the item was sent. A current lease is usable at once, from time 0.
         match (context.target, tracked.role) {
             (ItemTarget::Next, Role::Next) => balance.set_period(from, until),
             (ItemTarget::Current, Role::Current) => {
-                // The leader says that this window is current, whatever this node's clock says. But a partition can
-                // delay the response for any length of time.
+                // By the cautious estimate above, the window is already over, although the leader has just called it
+                // current. Allow a little more time, so that the waiting requests can be served. The extension is
+                // capped, because a partition can delay a response for any length of time.
                 if until <= clocks.now && window.end != Timestamp::NEVER {
                     let extended = clocks.latest(window.end).max(clocks.now.plus(1));
                     until = extended.min(until.plus(MAX_EXTENSION_MS));
@@ -171,6 +187,7 @@ impl LocalBucketState {
             (ItemTarget::Lease(_) | ItemTarget::Next, Role::Current) => {
                 balance.set_period(NodeTime(0), until);
             }
+            // A lease for a later window keeps the period that it got on arrival, and an ended lease needs none.
             (ItemTarget::Lease(_) | ItemTarget::Current, Role::Next) | (_, Role::Ended) => return,
         }
         self.adjust_allowances();
@@ -179,7 +196,8 @@ impl LocalBucketState {
         }
     }
 
-    /// Installs a window's first lease: into the current balance if that has no lease, or else into a new one.
+    /// Installs a window's first lease: into the current balance if that has no lease, or else into a new one. Returns
+    /// its position in `leases`.
     fn install_current(&mut self, lease: LeaseId, window: Span) -> usize {
         let is_prefetched =
             |tracked: &&mut TrackedLease| tracked.role == Role::Next && tracked.window == Some(window);
@@ -196,14 +214,15 @@ impl LocalBucketState {
         self.find(lease).expect("the lease ID was just set")
     }
 
-    /// Installs a later window's lease. `asked` is the size of the share that was asked for, or 0 for an ordinary
-    /// lease.
+    /// Installs a later window's lease, and returns its position in `leases`. `asked` is the size of the share that was
+    /// asked for, or 0 for an ordinary lease.
     fn install_next(&mut self, lease: LeaseId, window: Span, asked: Amount, asked_at: NodeTime) -> usize {
         let shared = Arc::clone(&self.current().handle.shared);
         let fresh = self.local_bucket.new_handle(0, &shared);
         fresh.id.set(lease).expect("a fresh balance has no lease");
-        // The lease is not needed if the local bucket has since returned its lease or is already in that window.
         let current = self.current();
+        // The lease is closed unused if the local bucket has since returned its current lease, has already moved to
+        // that window, or has switched between shares and ordinary leases.
         let is_share = asked > 0;
         let is_wanted =
             current.id().is_some() && current.window != Some(window) && is_share == self.is_sharing();
@@ -232,9 +251,10 @@ impl LocalBucketState {
         }
     }
 
+    /// Makes a lease unusable from `now` on, so that the next batch asks for one in the new window.
     fn end_window(&mut self, lease: LeaseId, now: NodeTime) {
-        if let Some(tracked) = self.find(lease) {
-            self.leases[tracked].handle.balance.set_period(NodeTime(0), now);
+        if let Some(position) = self.find(lease) {
+            self.leases[position].handle.balance.set_period(NodeTime(0), now);
         }
     }
 
@@ -246,6 +266,7 @@ impl LocalBucketState {
         } else {
             expires_at
         };
+        // Only a request that had a need, for a waiting request, can be denied. One that merely restocked has none.
         if let Some(request) = context.request.filter(|request| request.need > 0) {
             let query = DenialQuery { amount: request.amount, need: request.need };
             self.local_bucket.deny(query, reason, expires_at, now);
@@ -255,12 +276,12 @@ impl LocalBucketState {
     /// Stops using a lease that the leader no longer has.
     pub(super) fn drop_lease(&mut self, target: ItemTarget, shared: &Arc<SharedState>) {
         let ItemTarget::Lease(id) = target else { return };
-        let Some(tracked) = self.find(id) else { return };
-        if self.leases[tracked].role == Role::Current {
-            self.leases[tracked].handle.balance.lease.withdraw(Amount::MAX);
+        let Some(position) = self.find(id) else { return };
+        if self.leases[position].role == Role::Current {
+            self.leases[position].handle.balance.lease.withdraw(Amount::MAX);
             self.release_lease(shared); // The unused allowance carries over.
         } else {
-            self.leases[tracked].handle.balance.withdraw_all();
+            self.leases[position].handle.balance.withdraw_all();
         }
         self.leases.retain(|tracked| tracked.id() != Some(id));
     }
@@ -274,6 +295,7 @@ impl LocalBucketState {
         shared: &Arc<SharedState>,
     ) {
         match (context.target, rejected) {
+            // A deleted budget has no next window, so the prefetch is not repeated.
             (ItemTarget::Next, Rejected::UnknownBudget) => self.next = NextLease::Done,
             (ItemTarget::Next, _) => self.next = self.postpone_prefetch(now),
             (ItemTarget::Lease(_), _) => self.drop_lease(context.target, shared),

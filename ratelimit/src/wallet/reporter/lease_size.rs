@@ -1,11 +1,14 @@
 //! Decides how much a local bucket asks the leader for, and how much of its lease it returns unasked.
 //!
-//! A lease is what a lost machine costs. If the bucket refills within a minute, that loss passes quickly, and the lease
-//! follows what requests *reserve*. If it refills slowly, the loss stays. The unreserved part of the lease then follows
-//! what requests *spend*, which is often a thousandth of what they reserve.
+//! If a machine is lost, its leases count as spent. A bucket that refills within a minute soon recovers from that, so
+//! its leases are sized for what requests *reserve*. A *slow* bucket takes longer, so its leases are kept small: their
+//! unreserved part is sized for what requests *spend*, which is often a thousandth of what they reserve.
 //!
-//! A lease request has a *need*, without which a waiting request cannot start, and a *want*, which also covers the
-//! requests that are expected. The leader recalls other nodes' leases only for a need.
+//! - A lease request has a *need*, without which a waiting request cannot start, and a *want*, which also covers the
+//!   requests that are expected. The leader recalls other nodes' leases only for a need.
+//! - To *restock* is to ask for more before any request has to wait.
+//! - The *target* is the unreserved balance that a lease of a slow bucket should have.
+//! - The *backlog* is the amount that requests are waiting for, and `typical` is the size of the last reservation.
 
 use super::local_bucket_state::{LeaseRequest, LocalBucketState, MINOR_DIVISOR};
 use crate::time::NodeTime;
@@ -28,9 +31,11 @@ const SHRINK_ROUND_TRIPS: u64 = 20;
 const KEPT_TARGETS: u64 = 2;
 /// A lease that shrinks keeps the cost of this many requests, for occasional callers.
 const KEPT_REQUESTS: u64 = 4;
-/// A lease that shrinks also keeps one reservation of at most the limit divided by this, so that such a caller is
-/// served without a quorum.
+/// A lease that shrinks also keeps enough for one whole reservation, if that is at most the limit divided by this
+/// (0.08%). An occasional caller can then be served even while the cluster has no quorum.
 const KEPT_RESERVATION_DIVISOR: u64 = 1_250;
+/// The number of running requests is assumed to rise by up to a quarter.
+const FLUCTUATION_DIVISOR: u64 = 4;
 
 /// The periodic check for a part of the lease that no request needs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +50,7 @@ impl LocalBucketState {
     pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
         let terms = self.local_bucket.terms();
         if terms.allowance() == MAX_AMOUNT {
-            return None; // A shadow budget needs no grants.
+            return None; // Only a shadow budget, which never refuses a request, may spend without limit and lease.
         }
 
         let tracked = self.current();
@@ -57,12 +62,15 @@ impl LocalBucketState {
         let need = amount.saturating_sub(sizing.avail);
         let is_need_due = need > 0 && now >= self.retry_at;
 
-        // A provider's capacity is leased only as it is needed, because an idle lease would keep it from refilling.
+        // A paced bucket stands for a provider's capacity. It is leased only as it is needed, because an idle lease
+        // would keep it from refilling.
         if terms.refill == Refill::Paced {
             return is_need_due.then_some(LeaseRequest { want: need, need, amount });
         }
         if self.is_sharing() {
-            // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
+            // A share of a rolling bucket refills by itself. With one-second windows, waiting requests may take what is
+            // still free in this window. The need is sent as 0, because the next window's share arrives sooner than
+            // the result of a recall would.
             let may_ask =
                 !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
             if need == 0 || !may_ask {
@@ -71,6 +79,7 @@ impl LocalBucketState {
             return Some(LeaseRequest { want: self.backlog, need: 0, amount });
         }
         if is_need_due {
+            // After a recall, other nodes are short too, so ask for no more than the need.
             let want = if tracked.recalled { need } else { self.want(sizing, now).max(need) };
             return Some(LeaseRequest { want, need, amount });
         }
@@ -95,17 +104,19 @@ impl LocalBucketState {
             return has_spend.then_some(LeaseRequest { want: want.max(1), need: 0, amount });
         }
 
-        let lacking = self.distant_floor(now).saturating_sub(sizing.avail);
-        let want = want.max(lacking);
-        // Spending may have risen since the last grant. After a partial grant, asking sooner would not help.
+        let below_min = self.min_for_distant_leader(now).saturating_sub(sizing.avail);
+        let want = want.max(below_min);
+        // The lease is too small if more than half of the wanted balance is missing, as happens when spending rises.
+        // That does not count after a partial grant, because the leader had no more to give.
         let is_outgrown =
             self.last_shortfall == 0 && want > sizing.avail && self.local_bucket.refill().is_slow();
-        let is_low = lacking > 0 || is_outgrown || sizing.avail < self.last_grant.div_ceil(2);
+        let is_half_used = sizing.avail < self.last_grant.div_ceil(2);
+        let is_low = below_min > 0 || is_outgrown || is_half_used;
         let should_ask = is_low && want > 0 && self.is_used(now, sizing.round_trip_ms);
         should_ask.then_some(LeaseRequest { want, need: 0, amount })
     }
 
-    /// The amount to add to the lease.
+    /// The amount to add to the lease, for new requests or for running streams that will extend their reservations.
     fn want(&self, sizing: Sizing, now: NodeTime) -> Amount {
         let for_requests = self.want_for_requests(sizing);
         // Streams get an amount in advance only while no other node is short of this bucket.
@@ -114,62 +125,67 @@ impl LocalBucketState {
             return for_requests;
         }
 
-        let level = self.local_bucket.wanted_for_streams().saturating_add(sizing.backlog);
-        let for_streams = level.min(MAX_AMOUNT).saturating_sub(sizing.avail);
+        let wanted_balance = self.local_bucket.wanted_for_streams().saturating_add(sizing.backlog);
+        let for_streams = wanted_balance.min(MAX_AMOUNT).saturating_sub(sizing.avail);
         for_requests.max(for_streams)
     }
 
     /// The amount to add for the requests that are waiting or expected.
     fn want_for_requests(&self, sizing: Sizing) -> Amount {
         if self.local_bucket.refill().is_slow() {
-            let level = self.target_balance(sizing).saturating_add(sizing.backlog);
-            return level.min(MAX_AMOUNT).saturating_sub(sizing.avail);
+            let wanted_balance = self.target_balance(sizing).saturating_add(sizing.backlog);
+            return wanted_balance.min(MAX_AMOUNT).saturating_sub(sizing.avail);
         }
         if self.current().id().is_some() {
             return self.demand.want(sizing);
         }
 
-        // The first lease has no measured rate to go by.
-        let need = if sizing.backlog > 0 { sizing.backlog } else { self.demand.want(sizing) };
-        let in_advance = need.max(sizing.typical).saturating_mul(REQUESTS_IN_ADVANCE);
-        in_advance.min(self.local_bucket.limit() / PRECAUTION_DIVISOR).max(need)
+        // The first lease has no reliable rate to go by. It covers a fixed number of requests, up to a small part of
+        // the limit, but never less than what is required now.
+        let required = if sizing.backlog > 0 { sizing.backlog } else { self.demand.want(sizing) };
+        let in_advance = required.max(sizing.typical).saturating_mul(REQUESTS_IN_ADVANCE);
+        in_advance.min(self.local_bucket.limit() / PRECAUTION_DIVISOR).max(required)
     }
 
     /// The amount to request for the next window.
     pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
         let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
         if self.local_bucket.refill().is_slow() {
+            // Cover at least one reservation, but no more than a few requests actually cost.
             let one_request = sizing.typical.min(self.cost_of_kept_requests());
             return self.target_balance(sizing).max(one_request).max(1);
         }
         self.demand.want(sizing).max(sizing.typical).max(self.local_bucket.wanted_for_streams())
     }
 
-    /// The unreserved balance that a lease of a slow bucket should have: the largest of a minimum, the spend during an
-    /// election, and the reservations that are expected.
+    /// The unreserved balance that a lease of a slow bucket should have. It is the largest of three amounts: a minimum,
+    /// what the node spends during a leader election, and what new requests are expected to reserve.
     fn target_balance(&self, sizing: Sizing) -> Amount {
         let recent_spend = self.spend.expected_in_ms(COVERED_SPEND_MS);
         let for_election = recent_spend.min(self.local_bucket.limit() / PRECAUTION_DIVISOR);
 
-        // Where many requests run at once, their number fluctuates. A single request gives no reason to expect another.
+        // Leave room for more concurrent requests. One running request is not counted, because it gives no reason to
+        // expect another. For example, 9 running requests of 100 each give (900 - 100) / 4 = 200.
         let held = self.current().handle.balance.lease.parts().held().unwrap_or(0);
-        let for_concurrency = held.saturating_sub(sizing.typical) / 4;
-        // Reservations are far larger than spend, so they count only as far as spend or concurrency justifies them.
+        let for_concurrency = held.saturating_sub(sizing.typical) / FLUCTUATION_DIVISOR;
+
+        // Leasing all expected reservations would put too much at risk, because they are far larger than the spend. Cap
+        // them at the recent spend or the room for concurrency, whichever is larger.
         let expected = self.demand.want(Sizing { avail: 0, backlog: 0, ..sizing });
         let for_reservations = expected.min(recent_spend.max(for_concurrency));
 
         self.min_target_balance().max(for_election).max(for_reservations)
     }
 
-    /// The target without a measured rate: the next requests, as far as their loss would be negligible.
+    /// The smallest target: enough for `REQUESTS_IN_ADVANCE` requests, but only a negligible part of the limit.
     fn min_target_balance(&self) -> Amount {
         let in_advance = self.current().handle.balance.typical().saturating_mul(REQUESTS_IN_ADVANCE);
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
-    /// The balance to keep if the leader is in another region, where even a rare caller's next request should find a
-    /// lease.
-    fn distant_floor(&self, now: NodeTime) -> Amount {
+    /// The balance to keep because the leader may be in another region: one request's worth, so that even a rare caller
+    /// does not wait for a slow round trip. It is 0 in a cluster with one region.
+    fn min_for_distant_leader(&self, now: NodeTime) -> Amount {
         let handle = &self.current().handle;
         // The wallet is given the cluster time only if the cluster has several regions or a regional group.
         let is_distant = handle.shared.cluster_time(now).is_some();
@@ -186,9 +202,10 @@ impl LocalBucketState {
         self.cost_of_kept_requests()
             .max(for_target)
             .max(for_reservation)
-            .saturating_add(self.distant_floor(now))
+            .saturating_add(self.min_for_distant_leader(now))
     }
 
+    /// What `KEPT_REQUESTS` requests cost, judging by the last one that was settled.
     fn cost_of_kept_requests(&self) -> Amount {
         self.current().handle.usage.last_cost().saturating_mul(KEPT_REQUESTS)
     }
@@ -223,13 +240,14 @@ impl LocalBucketState {
         self.shrinking = Shrinking { checked_at: now, is_due: self.unneeded(now, round_trip_ms) > 0 };
         if !self.shrinking.is_due {
             let handle = &self.current().handle;
+            // Track the lowest balance afresh for the next check. If there is an amount to return, `shrink` does this.
             handle.usage.begin_period(handle.balance.lease.avail());
         }
         self.shrinking.is_due
     }
 
-    /// Withdraws the unneeded amount. This waits for a batch that can report it, so that a node whose batch is stuck
-    /// keeps its lease.
+    /// Takes the unneeded amount out of the lease. This is called only while a batch is built, which then returns the
+    /// amount. A node that cannot send batches therefore keeps its lease.
     pub(super) fn shrink(&mut self, now: NodeTime, round_trip_ms: u64) {
         if !self.shrinking.is_due {
             return;
@@ -241,6 +259,8 @@ impl LocalBucketState {
         let avail = handle.balance.lease.avail();
         handle.usage.begin_period(avail);
         self.shrinking.checked_at = now;
+        // Restocking starts below half of the last grant. Lower that mark, or the smaller lease would be restocked at
+        // once.
         self.set_last_grant(self.last_grant.min(avail).max(1));
     }
 }

@@ -1,5 +1,9 @@
-//! The state that the reporter, which talks to the leader, keeps for one local bucket: its leases, waiters and spend
-//! rate. A *balance* holds a lease and an *allowance*, which is what the node may spend without a lease.
+//! The state that the reporter, which talks to the leader, keeps for one local bucket: its leases, its waiting requests
+//! and its spend rate. The module `schedule` decides when this state next needs attention.
+//!
+//! A *balance* holds a lease and an *allowance*, which is what the node may spend without a lease. There is always a
+//! current balance, but its lease has no ID until the first grant. To *restock* is to ask for more before any request
+//! has to wait. To *withdraw* is to make an amount unspendable, so that it can be returned to the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,29 +23,9 @@ use crate::wallet::shared::SharedState;
 const KEPT_AFTER_RECALL_MS: u64 = 50;
 /// For this long after a recall, the lease is not restocked, and amounts that requests release are returned to the
 /// leader.
-const RECALL_COOLDOWN_MS: u64 = 500;
-/// Interval between checks for such released amounts.
-const SURPLUS_CHECK_MS: u64 = 50;
+pub(super) const RECALL_COOLDOWN_MS: u64 = 500;
 /// An amount below the limit divided by this is negligible.
 pub(super) const MINOR_DIVISOR: u64 = 10_000;
-/// The next window's lease is requested in the last tenth of a window.
-const PREFETCH_DIVISOR: u64 = 10;
-/// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
-/// enough in a short one.
-const PREFETCH_RETRY_DIVISOR: u64 = 4;
-/// Min delay before a prefetch is retried.
-const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
-/// An idle lease that cannot be returned is checked again after half its idle time, but at most this late. The backoff
-/// matters because there may be a million such leases.
-const MAX_IDLE_RECHECK_MS: u64 = 60_000;
-/// A horizon is the time that a lease is sized to last. A lease that is unused for this many horizons is returned,
-/// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the leader recalls it if
-/// other nodes need it.
-const IDLE_HORIZONS: u64 = 12;
-/// The lease of an agent session is returned sooner, because its idle timeout starts only then.
-const MAX_SESSION_LEASE_MS: u64 = 30_000;
-/// A lease that is unused for this many horizons needs no successor in the next window.
-const UNUSED_HORIZONS: u64 = 2;
 
 /// The amounts to request from the leader: `need` unblocks a waiting request, and `want` also covers expected ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +46,8 @@ pub(super) enum NextLease {
     Done,
 }
 
-/// How a node fared when the leader last told all denied nodes that an amount had become free.
+/// The outcome of the last *race*. When an amount becomes free, the leader notifies all nodes that it has denied, and
+/// they race to ask for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Race {
     NotEntered,
@@ -74,9 +59,10 @@ enum Race {
 #[derive(Debug)]
 pub(super) struct LocalBucketState {
     pub(super) local_bucket: Arc<LocalBucket>,
+    /// The current balance, those of later windows, and retired ones that are not closed yet.
     pub(super) leases: Vec<TrackedLease>,
     pub(super) used_allowance: UsedAllowance,
-    /// Waiting tickets, oldest first, with the amount that each needs from this local bucket.
+    /// The amount that each waiting request needs from this local bucket, by ticket number. The oldest is first.
     pub(super) waiting: BTreeMap<u64, Amount>,
     /// The sum of the amounts in `waiting`.
     pub(super) backlog: Amount,
@@ -92,7 +78,7 @@ pub(super) struct LocalBucketState {
     pub(super) last_shortfall: Amount,
     /// No restocking is requested before this time, because the last attempt got nothing.
     pub(super) quiet_until: NodeTime,
-    /// A need is not requested again before this time, because the leader is recalling from other nodes.
+    /// A lease for a waiting request is not requested again before this time.
     pub(super) retry_at: NodeTime,
     last_race: Race,
     /// When to report unleased spend again, in case the leader had no window for it.
@@ -101,18 +87,20 @@ pub(super) struct LocalBucketState {
     pub(super) reported_at: Option<NodeTime>,
     /// When the leader last responded to a need.
     pub(super) responded_at: NodeTime,
-    /// Until this time, other nodes are short of this bucket.
+    /// The end of the cooldown after a recall, during which other nodes are assumed to need this bucket.
     pub(super) recalled_until: NodeTime,
+    /// When a request last took from the current balance or waited for it.
     pub(super) used_at: NodeTime,
     /// The total taken from the current lease when demand was last sampled.
     taken_before: Amount,
     pub(super) next: NextLease,
+    /// The time of this local bucket's entry in the reporter's timers.
     pub(super) timer: Option<NodeTime>,
     /// Whether the local bucket is in the reporter's `urgent`, `reports` and `minor` lists, respectively.
     pub(super) in_urgent: bool,
     pub(super) in_reports: bool,
     pub(super) in_minor: bool,
-    /// The last batch draft that included this entry. It appears at most once per draft.
+    /// The number of the last batch draft that included this local bucket, so that no draft includes it twice.
     pub(super) last_draft: u64,
 }
 
@@ -159,6 +147,7 @@ impl LocalBucketState {
         current.expect("a local bucket always has a current balance")
     }
 
+    /// The position of a lease in `leases`.
     pub(super) fn find(&self, id: LeaseId) -> Option<usize> {
         self.leases.iter().position(|tracked| tracked.id() == Some(id))
     }
@@ -173,22 +162,23 @@ impl LocalBucketState {
         self.taken_before = tracked.taken();
         tracked.handle.balance.set_low_watermark(self.last_grant / 2);
         self.leases.push(tracked);
+        // A retired balance without a lease has nothing to close at the leader.
         self.leases.retain(|tracked| tracked.role != Role::Ended || tracked.id().is_some());
+        // The prefetch state, the backoffs and the limit on leasing for streams were for the previous lease.
         self.next = NextLease::NotBefore(NodeTime(0));
-        // The backoff was for the previous lease, so reset it.
         self.quiet_until = NodeTime(0);
         self.recalled_until = NodeTime(0);
         self.local_bucket.streams.set_obtainable(Amount::MAX);
         self.adjust_allowances();
     }
 
-    /// Retires the current balance. Open reservations still settle into it. Its allowance is withdrawn first, because
-    /// the successor's allowance depends on how much was used. The rest of its lease is withdrawn before the next
-    /// report.
+    /// Retires the current balance. Open reservations still settle into it, and the rest of its lease is withdrawn
+    /// before the next report.
     pub(super) fn retire_current(&mut self) {
         self.retire_share();
         let old = self.current_mut();
         old.role = Role::Ended;
+        // Withdraw the unused allowance. What is left was used, and is deducted from the successor's allowance.
         old.handle.balance.allowance.withdraw(Amount::MAX);
         if let Some(window) = old.window {
             let used = old.allowance_size();
@@ -196,8 +186,8 @@ impl LocalBucketState {
         }
     }
 
-    /// The part of a window's allowance that earlier balances have not used. A balance without a lease may belong to
-    /// any window.
+    /// The part of a window's allowance that earlier balances have not used. `None` stands for a balance without a
+    /// lease, which may belong to any window. It gets the least that remains in any of them.
     fn remaining_allowance(&self, window: Option<Span>) -> Amount {
         self.local_bucket.terms().allowance().saturating_sub(self.used_allowance.within(window))
     }
@@ -241,10 +231,12 @@ impl LocalBucketState {
     pub(super) fn release_lease(&mut self, shared: &Arc<SharedState>) {
         self.stop_sharing(NodeTime(0));
         self.retire_current();
+        // End prefetched leases too. The new balance may be spent without a lease, and that spend could not be assigned
+        // to a prefetched lease.
         for tracked in self.leases.iter_mut().filter(|tracked| tracked.role == Role::Next) {
-            tracked.role = Role::Ended; // Unleased spend could not be assigned to a prefetched lease.
+            tracked.role = Role::Ended;
         }
-        let fresh = self.local_bucket.new_handle(0, shared);
+        let fresh = self.local_bucket.new_handle(0, shared); // `make_current` sets the allowance.
         self.make_current(TrackedLease::new(fresh, Role::Current));
         self.local_bucket.clear_denials(); // Without a lease, no notification would clear them.
     }
@@ -274,11 +266,11 @@ impl LocalBucketState {
     pub(super) fn leave_queue(&mut self, ticket: u64) {
         if let Some(amount) = self.waiting.remove(&ticket) {
             self.backlog = if self.waiting.is_empty() { 0 } else { self.backlog.saturating_sub(amount) };
-            self.keep_for_first(0);
+            self.keep_for_first(0); // Set aside no more than the new first waiter needs.
         }
     }
 
-    /// Clears the dirty flags, so that later spend is noticed again.
+    /// Marks every balance as read, so that the next spend from it notifies the reporter again.
     pub(super) fn clear_dirty(&self) {
         self.leases.iter().for_each(|tracked| tracked.handle.balance.clear_dirty());
     }
@@ -305,17 +297,19 @@ impl LocalBucketState {
         if want > 0 {
             self.last_shortfall = want.saturating_sub(more);
         }
-        // After an empty grant, the next report asks again. A low-balance notification for every request would not
-        // help.
+        // After an empty grant, leave the low watermark as it is. Setting it would make the next request notify the
+        // reporter again, although the next regular report asks anyway.
         if more == 0 {
             return;
         }
-        self.recalled_until = NodeTime(0); // This grant came after the recall, for a waiter.
+        // End the cooldown of an earlier recall, or this grant would be returned as a surplus.
+        self.recalled_until = NodeTime(0);
         if self.last_race == Race::Entered {
             self.last_race = Race::Won;
         }
         if more >= want && self.local_bucket.refill().is_slow() {
-            // The balance has reached its target, however much or little was missing.
+            // A slow bucket's lease is topped up to a target, so the grant may be tiny. Base the low watermark on the
+            // whole balance that is left once the waiters are served.
             let avail = self.current().handle.balance.lease.avail();
             self.set_last_grant(avail.saturating_sub(self.backlog).max(1));
         } else {
@@ -323,8 +317,9 @@ impl LocalBucketState {
         }
     }
 
-    /// Schedules another request, because an amount has become free. The winner of the last such race lets the others
-    /// go first. Otherwise the nodes nearest to the leader would get every one of a slow bucket's last units.
+    /// Schedules another lease request, because the leader says that an amount has become free. In a bucket that
+    /// refills slowly, the winner of the last race waits one round trip. Otherwise the node nearest to the leader would
+    /// win every time.
     pub(super) fn enter_race(&mut self, now: NodeTime, round_trip_ms: u64) {
         let yields =
             self.last_race == Race::Won && !self.waiting.is_empty() && self.local_bucket.refill().is_slow();
@@ -334,6 +329,7 @@ impl LocalBucketState {
         self.quiet_until = self.retry_at;
     }
 
+    /// Sets `last_grant`, and has the reporter notified when the balance falls below half of it (the low watermark).
     pub(super) fn set_last_grant(&mut self, amount: Amount) {
         self.last_grant = amount;
         self.current().handle.balance.set_low_watermark(amount / 2);
@@ -358,9 +354,10 @@ impl LocalBucketState {
     /// Withdraws what recalled leases do not need now, and pauses restocking.
     pub(super) fn give_back_recalled(&mut self, now: NodeTime) {
         if self.is_sharing() {
-            return;
+            return; // A share shrinks to the size in the leader's response instead.
         }
         if self.current().recalled {
+            // The leader has nothing to spare, so stop leasing in advance for running streams.
             self.local_bucket.streams.set_obtainable(0);
             self.quiet_until = now.plus(RECALL_COOLDOWN_MS);
             self.recalled_until = now.plus(RECALL_COOLDOWN_MS);
@@ -387,36 +384,16 @@ impl LocalBucketState {
     /// another node, so none of it is kept.
     fn amount_to_keep(&self) -> Amount {
         let balance = &self.current().handle.balance;
-        let next = self.waiting.first_key_value().map_or(balance.typical(), |(_, amount)| *amount);
-        if balance.lease.avail() < next {
+        let next_request = if self.waiting.is_empty() { balance.typical() } else { self.first_waiting() };
+        if balance.lease.avail() < next_request {
             0
         } else {
             self.demand.expected_in_ms(KEPT_AFTER_RECALL_MS).max(self.backlog)
         }
     }
 
-    fn horizons_ms(&self, count: u64, round_trip_ms: u64) -> u64 {
-        count.saturating_mul(self.demand.horizon_ms(self.sizing(round_trip_ms)))
-    }
-
-    fn release_after_ms(&self, round_trip_ms: u64) -> u64 {
-        let of_session =
-            self.local_bucket.idle_ms().map_or(u64::MAX, |idle_ms| (idle_ms / 4).min(MAX_SESSION_LEASE_MS));
-        self.horizons_ms(IDLE_HORIZONS, round_trip_ms).min(of_session)
-    }
-
-    /// Whether the local bucket was used recently.
-    pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
-        now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
-    }
-
-    /// Whether the local bucket has been unused for long enough to return its lease.
-    pub(super) fn is_idle(&self, now: NodeTime, round_trip_ms: u64) -> bool {
-        now.since(self.used_at) >= self.release_after_ms(round_trip_ms) && self.waiting.is_empty()
-    }
-
-    /// Whether the whole lease can be returned: nothing is waiting or reserved, and no allowance spend is still
-    /// uncovered.
+    /// Whether the whole lease can be returned: nothing is waiting or reserved, and the leader has charged all spend
+    /// from the allowance to the bucket.
     pub(super) fn can_release(&self) -> bool {
         let tracked = self.current();
         let balance = &tracked.handle.balance;
@@ -425,23 +402,21 @@ impl LocalBucketState {
         tracked.id().is_some() && !is_needed && is_free && !tracked.has_uncovered_overrun()
     }
 
-    /// Whether the unreported spend can wait, because it is negligible and spend was reported recently.
+    /// Whether the unreported spend can wait, because it is negligible and spend was reported in the last `minor_ms`.
     pub(super) fn can_defer_report(&self, now: NodeTime, minor_ms: u64) -> bool {
         let tracked = self.current();
         let totals = tracked.totals();
         let reported = tracked.reported;
         let unreported =
             (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
-        self.reported_at.is_some_and(|reported_at| now.since(reported_at) < minor_ms)
-            && unreported < self.local_bucket.limit() / MINOR_DIVISOR
-            && self.leases.len() == 1
-            && !tracked.recalled
-            && self.waiting.is_empty()
-            && now >= self.recalled_until
-            && tracked.handle.balance.is_open_at(now)
+        let is_negligible = unreported < self.local_bucket.limit() / MINOR_DIVISOR;
+        let was_reported_recently = self.reported_at.is_some_and(|at| now.since(at) < minor_ms);
+        let is_contended = tracked.recalled || now < self.recalled_until || !self.waiting.is_empty();
+        let is_changing_lease = self.leases.len() != 1 || !tracked.handle.balance.is_open_at(now);
+        is_negligible && was_reported_recently && !is_contended && !is_changing_lease
     }
 
-    /// Whether the entry has no lease, no waiter and nothing to report.
+    /// Whether the local bucket has no lease, no waiter and nothing to report.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
             && self.leases.len() == 1
@@ -449,49 +424,9 @@ impl LocalBucketState {
             && !self.has_unleased_spend()
     }
 
-    /// Whether the entry is equivalent to a new one.
+    /// Whether this state can be dropped, because a new one would be equivalent.
     pub(super) fn is_evictable(&self) -> bool {
         self.is_empty() && self.used_allowance.is_empty()
-    }
-
-    /// When to request the next window's lease, if at all.
-    pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
-        let NextLease::NotBefore(not_before) = self.next else { return None };
-        if self.is_sharing() {
-            return None;
-        }
-        let window = self.current().window?;
-        let until = self.current().handle.balance.until();
-        let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
-        let at = NodeTime(until.0.saturating_sub(early_ms)).max(not_before);
-        (window.end != crate::time::Timestamp::NEVER && at < until).then_some(at)
-    }
-
-    /// Postpones the prefetch, because the next window's lease is not available or not needed now.
-    pub(super) fn postpone_prefetch(&self, now: NodeTime) -> NextLease {
-        let left_ms = self.current().handle.balance.until().since(now);
-        NextLease::NotBefore(now.plus((left_ms / PREFETCH_RETRY_DIVISOR).max(MIN_PREFETCH_RETRY_MS)))
-    }
-
-    /// The time of the entry's next timer event.
-    pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
-        let tracked = self.current();
-        let until = tracked.handle.balance.until();
-
-        let next = self.leases.iter().find(|tracked| tracked.role == Role::Next);
-        let rollover = next.map(|next| next.handle.balance.from().max(until));
-        let window_end = (tracked.window.is_some() && until > now).then_some(until);
-        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
-        let idle_at = || self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms));
-        let idle = tracked.id().is_some().then(idle_at);
-        let needs_retry = !self.waiting.is_empty() && !self.is_sharing();
-        let retry = needs_retry.then_some(self.retry_at.max(now.plus(1)));
-        let owed = if self.has_unleased_spend() { self.owed_at } else { None };
-        let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
-        let shrink = self.shrink_check_at(now, round_trip_ms);
-
-        let events = [rollover, window_end, idle, retry, owed, surplus, shrink];
-        events.into_iter().chain([self.prefetch_at(), self.shares_due_at(now)]).flatten().min()
     }
 }
 

@@ -1,14 +1,16 @@
 //! The reporter: the part of the wallet that talks to the leader. It has one owner and at most one batch in flight. A
 //! request that the current lease can pay for never reaches this code.
 //!
-//! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`. An *item* is the
-//! entry for one lease in a batch to the leader. A *row* is a usage total for the ledger.
+//! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`. A *batch* is one
+//! message to the leader. It has *items*, each about one lease, and *rows*, which are usage totals for the ledger.
 
+mod demand_history;
 mod install;
 mod lease_share;
 mod lease_size;
 mod local_bucket_state;
 mod receive;
+mod schedule;
 mod send;
 mod sharing;
 mod tick;
@@ -33,7 +35,7 @@ pub use wait::{Enqueued, Ticket, WaitResult};
 
 /// Entries checked for eviction each time a local bucket is added to a wallet that is at least half full.
 const SWEEP_ENTRIES: usize = 64;
-/// Each local bucket is visited once in this many ticks.
+/// The periodic sweep checks every entry for eviction once in this many calls of `sweep_on_tick`.
 const TICKS_PER_SWEEP: usize = 1_024;
 /// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
@@ -46,11 +48,12 @@ pub(super) struct Reporter {
     shared: Arc<SharedState>,
     /// Indexes into `entries`, by bucket name.
     names: BTreeMap<BucketName, u32>,
+    /// `None` marks an evicted entry, whose index is reused.
     entries: Vec<Option<LocalBucketState>>,
     /// Vacant indexes in `entries`.
-    unused: Vec<u32>,
+    vacant: Vec<u32>,
     /// The index that `sweep` checked last.
-    swept: usize,
+    sweep_cursor: usize,
     /// Local buckets to include in the next batch without delay.
     urgent: VecDeque<u32>,
     /// Local buckets to include in the next regular report.
@@ -60,19 +63,25 @@ pub(super) struct Reporter {
     minor_at: NodeTime,
     /// Local buckets whose idle leases, or the unneeded parts of their leases, the next report returns.
     released: BTreeSet<u32>,
+    /// When the next regular report is due.
     report_at: NodeTime,
+    /// When spend from nearly exhausted buckets is next reported. That happens more often than regular reports.
     report_soon_at: NodeTime,
+    /// When a batch is sent even if it is empty, to keep the leases valid.
     heartbeat_at: NodeTime,
     /// When rows were last collected.
     rows_at: NodeTime,
     /// Rows for the next report.
     rows: BTreeMap<RowKey, Row>,
+    /// The sequence number of the last batch.
     sequence: u64,
-    /// The number of batch drafts, including empty ones.
+    /// Counts the attempts to build a batch, including those that found nothing to send. An entry whose `last_draft`
+    /// equals this is part of the latest attempt.
     drafts: u64,
     in_flight: Option<InFlightBatch>,
-    /// Leases with a `Changed` notification since the in-flight batch was built. The leader sends at most one such
-    /// notification per denial.
+    /// Leases for which the leader has announced that more is available, since the in-flight batch was built. A denial
+    /// in the response to that batch may be older than the announcement, which is not repeated, so the denial is
+    /// ignored.
     changed: BTreeSet<LeaseId>,
     /// The max items per batch. It is halved whenever the leader refuses a batch as too large.
     max_items: usize,
@@ -91,8 +100,9 @@ pub(super) struct Reporter {
     timers: BTreeSet<(NodeTime, u32)>,
     /// Indexes into `entries`, by lease.
     leases: BTreeMap<LeaseId, u32>,
-    /// See the fields of `Stats` for these two counters.
+    /// See [`Stats::rejected`].
     rejected: u64,
+    /// See [`Stats::unsure_rows`].
     unsure_rows: u64,
 }
 
@@ -125,8 +135,8 @@ impl Reporter {
             shared,
             names: BTreeMap::new(),
             entries: Vec::new(),
-            unused: Vec::new(),
-            swept: 0,
+            vacant: Vec::new(),
+            sweep_cursor: 0,
             urgent: VecDeque::new(),
             reports: VecDeque::new(),
             minor: Vec::new(),
@@ -175,7 +185,7 @@ impl Reporter {
         if self.names.len() >= MAX_LOCAL_BUCKETS {
             return Err(WalletFull { max: MAX_LOCAL_BUCKETS });
         }
-        let index = self.unused.pop().unwrap_or_else(|| {
+        let index = self.vacant.pop().unwrap_or_else(|| {
             self.entries.push(None);
             u32::try_from(self.entries.len() - 1).expect("the max number of local buckets fits in a u32")
         });
@@ -189,6 +199,7 @@ impl Reporter {
         self.entries.get_mut(index as usize)?.as_mut()
     }
 
+    /// Checks the next few entries for eviction. The wallet calls this periodically.
     pub(in crate::wallet) fn sweep_on_tick(&mut self) {
         self.sweep(self.entries.len().div_ceil(TICKS_PER_SWEEP));
     }
@@ -196,22 +207,23 @@ impl Reporter {
     /// Visits `count` local buckets, and evicts those that are unreferenced and have no lease.
     pub(super) fn sweep(&mut self, count: usize) {
         for _ in 0..count.min(self.entries.len()) {
-            self.swept = (self.swept + 1) % self.entries.len();
-            let Some(entry) = &self.entries[self.swept] else { continue };
+            self.sweep_cursor = (self.sweep_cursor + 1) % self.entries.len();
+            let Some(entry) = &self.entries[self.sweep_cursor] else { continue };
             // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses
             // it.
-            let in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
+            let is_in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
             // A reference count of 1 means that only this entry refers to the local bucket.
-            if entry.is_evictable() && !in_flight && Arc::strong_count(&entry.local_bucket) == 1 {
+            if entry.is_evictable() && !is_in_flight && Arc::strong_count(&entry.local_bucket) == 1 {
                 let index = entry.local_bucket.index;
                 self.names.remove(entry.local_bucket.name());
                 self.set_timer(index, None);
                 self.entries[index as usize] = None;
-                self.unused.push(index);
+                self.vacant.push(index);
             }
         }
     }
 
+    /// Replaces the local bucket's timer. `None` cancels it.
     fn set_timer(&mut self, index: u32, at: Option<NodeTime>) {
         let Some(entry) = self.entries.get_mut(index as usize).and_then(Option::as_mut) else { return };
         if entry.timer == at {
@@ -235,6 +247,7 @@ impl Reporter {
         }
     }
 
+    /// Queues the local bucket for the next batch, and asks for that batch to be built now.
     fn make_urgent(&mut self, index: u32) {
         let Some(entry) = self.entries.get_mut(index as usize).and_then(Option::as_mut) else { return };
         if !entry.in_urgent {
@@ -244,6 +257,7 @@ impl Reporter {
         self.shared.set_urgent();
     }
 
+    /// Queues the local bucket for the next batch, without making that batch urgent.
     fn report_later(&mut self, index: u32) {
         let Some(entry) = self.entries.get_mut(index as usize).and_then(Option::as_mut) else { return };
         if !entry.in_reports {
@@ -271,7 +285,8 @@ impl Reporter {
     }
 }
 
-/// A larger allowance applies immediately. A smaller one applies to the part that is not in use.
+/// Applies a changed budget definition. Cached denials were for the old one, so they are dropped. The allowance, which
+/// is what a node may spend without a lease, grows at once, but shrinks only by the part that is not in use.
 fn change_terms(entry: &mut LocalBucketState, terms: &Terms) {
     entry.local_bucket.set_terms(terms);
     entry.local_bucket.clear_denials();
@@ -280,7 +295,8 @@ fn change_terms(entry: &mut LocalBucketState, terms: &Terms) {
 
 #[cfg(test)]
 impl Reporter {
-    /// The amount held in each lease. Panics if a lease's counters violate invariant 2.
+    /// The amount reserved from each lease. Panics if a lease's counters exceed what was granted (invariant 2 in the
+    /// crate documentation).
     pub(super) fn held(&self) -> BTreeMap<LeaseId, crate::unit::Amount> {
         let leases = self.entries.iter().flatten().flat_map(|entry| &entry.leases);
         let held = |tracked: &tracked::TrackedLease| {

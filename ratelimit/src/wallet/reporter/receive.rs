@@ -1,7 +1,10 @@
 //! Applies the leader's responses and notifications. Grants carry totals, so handling a response twice has no effect.
 //!
 //! An *item* is the entry for one lease in a batch to the leader. A *row* is a usage total for the ledger.
-//! `fault::planted` guards deliberate bugs that test the simulator.
+//! A *session* is this run of the node's process, which owns the leases. Every applied batch extends the time for which
+//! they may be spent, `valid_until`.
+//!
+//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
 use std::sync::Arc;
 
@@ -12,13 +15,19 @@ use super::send::{self, HEARTBEATS, InFlightBatch, ItemContext, ItemTarget};
 use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
 use crate::quota_state::FENCED_AFTER_MS;
-use crate::quota_state::command::{Item, Keep, SessionId};
+use crate::quota_state::command::{Batch, Item, Keep, SessionId};
 use crate::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, NotificationReason, Verdict,
 };
+use crate::quota_state::rows::{Row, RowKey};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::window::Refill;
+
+/// The value of `valid_until` while the session has had no response. Requests then wait for the leader.
+const NO_RESPONSE_YET: NodeTime = NodeTime(0);
+/// A value of `valid_until` that lies in the past. Requests that need a lease are then refused at once.
+const EXPIRED: NodeTime = NodeTime(1);
 
 impl Reporter {
     /// Applies the response to the in-flight batch, and ignores any other. Returns the waits that have ended.
@@ -37,7 +46,7 @@ impl Reporter {
             BatchVerdict::OutOfSequence { expected } if expected < flight.batch.sequence => {
                 // The leader is missing earlier batches. Resend this one under the number that it expects.
                 self.sequence = expected;
-                let batch = crate::quota_state::command::Batch { sequence: expected, ..flight.batch };
+                let batch = Batch { sequence: expected, ..flight.batch };
                 self.in_flight = Some(InFlightBatch { batch, resend_at: now, ..flight });
             }
             // Another process has used this session, or the session is closed.
@@ -55,17 +64,7 @@ impl Reporter {
         now: NodeTime,
         results: &mut Vec<WaitResult>,
     ) {
-        // Cap the sample, so that even after a long suspend a lost response is retried before the leases expire.
-        let max_ms = (self.settings.validity_ms / HEARTBEATS / send::RESEND_ROUND_TRIPS).max(1);
-        let sample_ms = now.since(flight.sent_at).clamp(1, max_ms);
-        if flight.copies == 1 {
-            self.round_trip_ms = (3 * self.round_trip_ms + sample_ms).div_ceil(4);
-        } else if !fault::planted(PlantedFault::SequenceUnchecked) {
-            // It is unknown which copy got the response (Karn's algorithm), so the timeout doubles until a batch needs
-            // no resend. The `SequenceUnchecked` fault skips this, because that fault only shows when batches are
-            // resent.
-            self.round_trip_ms = sample_ms.min(2 * self.round_trip_ms);
-        }
+        self.update_round_trip(flight, now);
         if fault::planted(PlantedFault::RowsSentTwice) && flight.copies > 1 {
             self.requeue_rows(flight.batch.rows.clone());
         }
@@ -78,8 +77,8 @@ impl Reporter {
         }
 
         let valid_until = flight.sent_at.plus(self.settings.validity_ms);
-        // The validity never moves back. It is at least 1, because 0 means that the leader has never responded.
-        self.shared.set_valid_until(valid_until.max(self.shared.valid_until()).max(NodeTime(1)));
+        // The validity never moves back, and never stays at `NO_RESPONSE_YET`.
+        self.shared.set_valid_until(valid_until.max(self.shared.valid_until()).max(EXPIRED));
         self.heartbeat_at = flight.sent_at.plus(self.settings.validity_ms / HEARTBEATS);
 
         let clocks = Clocks { at: response.at, sent_at: flight.sent_at, now };
@@ -87,12 +86,34 @@ impl Reporter {
         for ((item, context), item_response) in items {
             self.handle_item(item, *context, item_response, clocks);
         }
+        // Serve the requests that were waiting for these leases.
         for context in &flight.contexts {
             self.serve(context.index, now, results);
         }
     }
 
-    /// Stops using the leases that the leader may have forfeited while this node was silent.
+    /// Updates the estimate of the round-trip time, from which the resend timeout is derived.
+    fn update_round_trip(&mut self, flight: &InFlightBatch, now: NodeTime) {
+        // The cap keeps the resend timeout within one heartbeat interval, even after the process was suspended.
+        let heartbeat_ms = self.settings.validity_ms / HEARTBEATS;
+        let max_ms = (heartbeat_ms / send::RESEND_ROUND_TRIPS).max(1);
+        let sample_ms = now.since(flight.sent_at).clamp(1, max_ms);
+        if flight.copies == 1 {
+            // A moving average, in which the new sample has a weight of one quarter.
+            self.round_trip_ms = (3 * self.round_trip_ms + sample_ms).div_ceil(4);
+            return;
+        }
+        // This fault only shows when batches are resent, so it keeps the timeout short.
+        if fault::planted(PlantedFault::SequenceUnchecked) {
+            return;
+        }
+        // It is unknown which copy got the response, so the sample is only an upper bound. As in Karn's algorithm, the
+        // estimate doubles until a batch needs no resend.
+        self.round_trip_ms = sample_ms.min(2 * self.round_trip_ms);
+    }
+
+    /// Stops using the leases on buckets that refill continuously. While this node was fenced, the leader may have
+    /// counted them as spent, so that the bucket could refill for other nodes.
     fn retire_rolling_leases(&mut self) {
         let mut retired = Vec::new();
         for entry in self.entries.iter_mut().flatten().filter(|entry| entry.current().id().is_some()) {
@@ -107,13 +128,17 @@ impl Reporter {
         }
     }
 
+    /// Applies the response to one item to its local bucket.
     fn handle_item(&mut self, item: &Item, context: ItemContext, response: &ItemResponse, clocks: Clocks) {
         let round_trip_ms = self.round_trip_ms;
-        let validity_ms = self.settings.validity_ms;
+        // A denial is cached for at most one heartbeat interval, in case the notification that ends it is lost.
+        let max_cache_ms = self.settings.validity_ms / HEARTBEATS;
         let shared = Arc::clone(&self.shared);
-        // The response is stale if a notification about its lease has overtaken it.
+        // The response may be out of date if a `Changed` notification for its lease arrived before it.
         let is_stale = matches!(response, ItemResponse::Lease(state) if self.changed.contains(&state.lease));
         let Some(entry) = self.entry(context.index) else { return };
+
+        // Forget what was spent without a lease in windows that have ended.
         let window = entry.current().window;
         entry.used_allowance.forget_before(clocks.at, window);
         if let ItemTarget::Lease(id) = context.target {
@@ -125,33 +150,29 @@ impl Reporter {
         match response {
             ItemResponse::Lease(state) => {
                 entry.install((item, context), state, clocks);
-                // A later notification makes a denial stale.
+                // A stale denial is ignored, because the notification said that more has become available.
                 let is_denial = matches!(
                     state.verdict,
                     Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. }
                 );
                 if !(is_stale && is_denial) {
-                    entry.apply_verdict(
-                        (item, context),
-                        state,
-                        clocks,
-                        (round_trip_ms, validity_ms / HEARTBEATS),
-                    );
+                    entry.apply_verdict((item, context), state, clocks, (round_trip_ms, max_cache_ms));
                 }
 
                 let entry_is_sharing = entry.is_sharing();
-                let has_more = item.keep == Keep::Open && entry.has_unreported(context);
-                if let Some(tracked) = entry.find(state.lease) {
-                    // A notification for a share asks for another item. Marking the lease as recalled sends one.
-                    let is_prompted = is_stale && entry.leases[tracked].is_share();
-                    if state.recalled || is_prompted {
-                        entry.leases[tracked].recalled = true;
+                let needs_report = item.keep == Keep::Open && entry.has_unreported(context);
+                if let Some(position) = entry.find(state.lease) {
+                    // For a share, `Changed` means that its size must change, and only the response to another item has
+                    // the new size. Marking the lease as recalled sends that item.
+                    let must_resize = is_stale && entry.leases[position].is_share();
+                    if state.recalled || must_resize {
+                        entry.leases[position].recalled = true;
                     }
                     self.leases.insert(state.lease, context.index);
                 }
                 if state.recalled || entry_is_sharing {
                     self.make_urgent(context.index);
-                } else if has_more {
+                } else if needs_report {
                     self.report_later(context.index);
                 }
             }
@@ -160,7 +181,8 @@ impl Reporter {
                 self.forget_lease(context.target);
             }
             ItemResponse::Rejected(rejected) => {
-                if item.target.wanted() > 0 {
+                let was_for_share = item.target.wanted() > 0;
+                if was_for_share {
                     entry.pause_sharing(clocks.now);
                 }
                 entry.reject(context, rejected, clocks.now, &shared);
@@ -188,10 +210,10 @@ impl Reporter {
             }
             self.make_urgent(context.index);
         }
-        self.heartbeat_at = now;
+        self.heartbeat_at = now; // The refused batch did not extend the validity, so send the next one at once.
     }
 
-    fn requeue_rows(&mut self, rows: Vec<(crate::quota_state::rows::RowKey, crate::quota_state::rows::Row)>) {
+    fn requeue_rows(&mut self, rows: Vec<(RowKey, Row)>) {
         for (key, row) in rows {
             self.rows.entry(key).or_default().merge(&row);
         }
@@ -207,7 +229,7 @@ impl Reporter {
             self.unsure_rows += flight.batch.rows.len() as u64;
         }
         self.is_lost = true;
-        self.shared.set_valid_until(NodeTime(1)); // A time in the past, so the leases have expired.
+        self.shared.set_valid_until(EXPIRED);
         let shared = Arc::clone(&self.shared);
         for entry in self.entries.iter_mut().flatten() {
             entry.drop_all_leases(&shared);
@@ -230,27 +252,30 @@ impl Reporter {
         self.sequence = 0;
         self.applied_at = None;
         self.heartbeat_at = now;
-        self.shared.set_valid_until(NodeTime(0)); // The new session has had no response yet.
+        self.shared.set_valid_until(NO_RESPONSE_YET);
         self.shared.set_urgent();
     }
 
+    /// Applies a notification from the leader, and asks for a batch that replies to it.
     pub(in crate::wallet) fn notify(&mut self, notification: &LeaseNotification, now: NodeTime) {
         if notification.session != self.session {
             return;
         }
+        // Remember this for `handle_item`, because the response to the in-flight batch may be older.
         if notification.reason == NotificationReason::Changed && self.in_flight.is_some() {
             self.changed.insert(notification.lease);
         }
         let Some(index) = self.leases.get(&notification.lease).copied() else { return };
         let round_trip_ms = self.round_trip_ms;
         let Some(entry) = self.entry(index) else { return };
-        let Some(tracked) = entry.find(notification.lease) else { return };
+        let Some(position) = entry.find(notification.lease) else { return };
         match notification.reason {
-            NotificationReason::Recalled => entry.leases[tracked].recalled = true,
+            NotificationReason::Recalled => entry.leases[position].recalled = true,
             // The share's size must change, and the node learns it by sending an item, as after a recall.
-            NotificationReason::Changed if entry.leases[tracked].is_share() => {
-                entry.leases[tracked].recalled = true;
+            NotificationReason::Changed if entry.leases[position].is_share() => {
+                entry.leases[position].recalled = true;
             }
+            // An amount has become free, so ask for it again, in competition with the other nodes that were denied.
             NotificationReason::Changed => entry.enter_race(now, round_trip_ms),
         }
         self.make_urgent(index);

@@ -3,6 +3,11 @@
 //!
 //! A batch has *items*, each with the totals and the request for one lease, and *rows* of usage for the ledger. `index`
 //! identifies a local bucket in the reporter.
+//!
+//! A lease request has a `need`, without which a waiting request cannot start, and a `want`, which also covers expected
+//! requests. *Unleased spend* is what a budget that is not strict has let this node spend before it had a lease. Leases
+//! may be spent only for a *validity period* after each batch, so an idle node sends empty batches as *heartbeats*. A
+//! *draining* node is shutting down, and reports everything without delay.
 
 use std::mem;
 
@@ -12,6 +17,7 @@ use super::sharing::is_item_due;
 use super::tracked::{Role, TrackedLease};
 use crate::quota_state::command::{Batch, Item, Keep, LeaseId, Target};
 use crate::quota_state::limits;
+use crate::quota_state::rows::{Row, RowKey};
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
 
@@ -25,7 +31,7 @@ const UNLEASED_RETRY_MS: u64 = 1_000;
 /// Heartbeats per validity period, so that two may be lost.
 pub(super) const HEARTBEATS: u64 = 3;
 
-/// How many times negligible spend is checked within `report_minor_ms`.
+/// Negligible ("minor") spend may stay unreported for `report_minor_ms`. It is checked this many times in that period.
 const MINOR_CHECKS: u64 = 6;
 
 /// A batch is resent after this many average round trips.
@@ -35,6 +41,7 @@ pub(super) const RESEND_ROUND_TRIPS: u64 = 4;
 #[derive(Debug)]
 pub(super) struct InFlightBatch {
     pub(super) batch: Batch,
+    /// One per item, in the same order.
     pub(super) contexts: Vec<ItemContext>,
     /// When the first copy was sent. The leader applied the batch after this time, whichever copy it received.
     pub(super) sent_at: NodeTime,
@@ -54,8 +61,11 @@ pub(super) struct ItemContext {
 /// The lease that an item refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ItemTarget {
+    /// A lease that this node has.
     Lease(LeaseId),
+    /// A new lease in the current window.
     Current,
+    /// A new lease in a later window.
     Next,
 }
 
@@ -86,18 +96,20 @@ impl Reporter {
         self.collect_changes(now);
         let draft = self.draft(now);
         let rows = self.take_rows();
+        // A standby wallet has no leases to keep valid, so it sends no heartbeats.
         let is_standby = self.heartbeats == Heartbeats::WithLeases && self.leases.is_empty();
         if is_standby && now >= self.shared.valid_until() {
-            // The leases expired because this wallet sent no heartbeats. Go back to the state before the first
-            // response, so that the next request asks the leader instead of assuming that it is unreachable.
+            // The validity ran out only for lack of heartbeats. 0 means that the leader has not responded yet, so the
+            // next request asks the leader instead of assuming that it is unreachable.
             self.shared.set_valid_until(NodeTime(0));
         }
-        if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || is_standby) {
+        let is_heartbeat_due = now >= self.heartbeat_at && !is_standby;
+        if draft.items.is_empty() && rows.is_empty() && !is_heartbeat_due {
             return None;
         }
 
         self.sequence += 1;
-        self.changed.clear();
+        self.changed.clear(); // The response to this batch is newer than any notification so far.
         let batch = Batch { session: self.session, sequence: self.sequence, items: draft.items, rows };
         self.in_flight = Some(InFlightBatch {
             batch: batch.clone(),
@@ -109,7 +121,10 @@ impl Reporter {
         Some(batch)
     }
 
-    /// See `Wallet::amend`. The added items report nothing, so the journal needs no record of them.
+    /// Adds urgent requests for first leases to the in-flight batch, and returns the batch if it has grown.
+    ///
+    /// A batch is first sent only after the journal has been flushed, and this is called in between. The added items
+    /// report no spend, so they need no flush of their own.
     pub(in crate::wallet) fn amend(&mut self, now: NodeTime) -> Option<Batch> {
         self.collect_low();
         if self.urgent.is_empty() {
@@ -119,22 +134,25 @@ impl Reporter {
         let flight = self.in_flight.as_mut()?;
         let mut draft =
             Draft { items: mem::take(&mut flight.batch.items), contexts: mem::take(&mut flight.contexts) };
-        let before = draft.items.len();
-        let drafts = self.drafts;
+        let items_before = draft.items.len();
+        let draft_number = self.drafts;
         for index in mem::take(&mut self.urgent) {
             let has_room = draft.items.len() < self.max_items;
             match self.entry(index) {
-                Some(entry) if has_room && entry.last_draft != drafts && entry.has_nothing_to_report() => {
+                Some(entry)
+                    if has_room && entry.last_draft != draft_number && entry.has_nothing_to_report() =>
+                {
                     entry.in_urgent = false;
                     self.add_to(&mut draft, index, now);
                 }
+                // Leave it for the next batch.
                 Some(_) | None => self.urgent.push_back(index),
             }
         }
         let flight = self.in_flight.as_mut()?;
         flight.batch.items = draft.items;
         flight.contexts = draft.contexts;
-        (flight.batch.items.len() > before).then(|| flight.batch.clone())
+        (flight.batch.items.len() > items_before).then(|| flight.batch.clone())
     }
 
     /// Collects the local buckets that requests have marked: those with a low balance immediately, and those with new
@@ -142,6 +160,7 @@ impl Reporter {
     fn collect_changes(&mut self, now: NodeTime) {
         self.collect_low();
         let draining = self.shared.is_draining();
+        // Spend from nearly exhausted buckets is reported at a shorter interval than other spend.
         if now >= self.report_soon_at || draining {
             self.report_soon_at = now.plus(self.settings.report_soon_ms);
             for index in self.shared.take_spent_soon() {
@@ -152,6 +171,7 @@ impl Reporter {
             return;
         }
         self.report_at = now.plus(self.settings.report_ms);
+        // These local buckets have an idle lease, or part of a lease, to return.
         for index in mem::take(&mut self.released) {
             self.report_later(index);
         }
@@ -165,13 +185,15 @@ impl Reporter {
         }
     }
 
+    /// Makes the local buckets with a low balance urgent.
     fn collect_low(&mut self) {
         for index in self.shared.take_low() {
             self.make_urgent(index);
         }
     }
 
-    /// Defers negligible spend to a later report, because there may be many occasional users.
+    /// Queues the local buckets with new spend for the next report. Those with negligible spend go to the `minor` list
+    /// instead, so that many occasional users do not fill every report.
     fn triage_spent(&mut self, now: NodeTime) {
         let draining = self.shared.is_draining();
         let recheck_ms = self.settings.report_minor_ms / MINOR_CHECKS;
@@ -199,7 +221,7 @@ impl Reporter {
         }
     }
 
-    fn take_rows(&mut self) -> Vec<(crate::quota_state::rows::RowKey, crate::quota_state::rows::Row)> {
+    fn take_rows(&mut self) -> Vec<(RowKey, Row)> {
         let mut rows = Vec::with_capacity(self.rows.len().min(MAX_ROWS));
         while rows.len() < MAX_ROWS {
             let Some(row) = self.rows.pop_first() else { break };
@@ -213,11 +235,11 @@ impl Reporter {
         let mut draft = Draft::default();
         self.drafts += 1;
         while draft.items.len() < self.max_items {
-            let next = self.urgent.pop_front();
-            let Some(index) = next.or_else(|| self.reports.pop_front()) else { break };
+            let urgent_index = self.urgent.pop_front();
+            let Some(index) = urgent_index.or_else(|| self.reports.pop_front()) else { break };
 
             let Some(entry) = self.entry(index) else { continue };
-            if next.is_some() {
+            if urgent_index.is_some() {
                 entry.in_urgent = false;
             } else {
                 entry.in_reports = false;
@@ -234,11 +256,11 @@ impl Reporter {
     fn add_to(&mut self, draft: &mut Draft, index: u32, now: NodeTime) {
         let round_trip_ms = self.round_trip_ms;
         let draining = self.shared.is_draining();
-        let drafts = self.drafts;
-        let Some(entry) = self.entry(index).filter(|entry| entry.last_draft != drafts) else { return };
-        entry.last_draft = drafts;
+        let draft_number = self.drafts;
+        let Some(entry) = self.entry(index).filter(|entry| entry.last_draft != draft_number) else { return };
+        entry.last_draft = draft_number;
         if draining {
-            entry.retire();
+            entry.prepare_to_close();
         }
         entry.add_items(draft, now, round_trip_ms);
         self.reschedule(index, now);
@@ -251,8 +273,8 @@ impl LocalBucketState {
         self.leases.iter().all(|tracked| tracked.id().is_none()) && !self.has_unleased_spend()
     }
 
-    /// Ends all leases, because the node is draining.
-    fn retire(&mut self) {
+    /// Makes all balances unspendable, because the node is draining. `add_items` then closes their leases.
+    fn prepare_to_close(&mut self) {
         for tracked in &mut self.leases {
             tracked.handle.balance.withdraw_all();
             if tracked.id().is_some() && tracked.role == Role::Next {
@@ -264,7 +286,7 @@ impl LocalBucketState {
     /// Brings the local bucket up to date, and adds its items to the draft.
     fn add_items(&mut self, draft: &mut Draft, now: NodeTime, round_trip_ms: u64) {
         let index = self.local_bucket.index;
-        self.local_bucket.streams.clear_reported();
+        self.local_bucket.streams.clear_reported(); // Running streams may notify the reporter again.
         self.sample_demand(now);
         self.start_sharing(now);
         self.maintain_shares(now);
@@ -283,7 +305,8 @@ impl LocalBucketState {
             let closes = tracked.role == Role::Ended || draining;
             let Some(id) = tracked.id() else { continue };
             let Some(mut item) = update_item(tracked, request, closes, now) else { continue };
-            if item.target.wanted() > 0 {
+            let is_share = item.target.wanted() > 0;
+            if is_share {
                 item.need = request_size; // For a share, `need` is its smallest useful size.
             }
             draft.push(item, ItemContext { index, target: ItemTarget::Lease(id), request });
@@ -296,7 +319,7 @@ impl LocalBucketState {
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: None });
         }
 
-        // Ask for a lease in the current window.
+        // Ask for a lease in the current window. Unleased spend needs one too, because it is reported through a lease.
         let has_usable_lease = self.current().id().is_some() && current_is_open;
         if (request.is_some() && !has_usable_lease) || self.has_unleased_spend() {
             let item = request_item(Target::Current(self.local_bucket.name().clone()), request);
@@ -308,18 +331,20 @@ impl LocalBucketState {
         if self.next == NextLease::Due && !draining {
             self.next = NextLease::Done;
             let want = self.want_next(round_trip_ms);
-            let request = LeaseRequest { want, need: 0, amount: 1 };
+            let request = LeaseRequest { want, need: 0, amount: 1 }; // Without a need, `amount` is unused.
             let item = request_item(Target::Next(self.local_bucket.name().clone()), Some(request));
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: Some(request) });
         }
 
+        // These items are the reply to any recall.
         for tracked in &mut self.leases {
             tracked.recalled = false;
         }
     }
 }
 
-/// The item that updates a lease, or `None` if the leader is up to date.
+/// The item that updates a lease, or `None` if the leader is up to date. With `closes`, the rest of the lease is
+/// returned, and the lease is closed once no reservation is open.
 fn update_item(
     tracked: &mut TrackedLease,
     lease_request: Option<LeaseRequest>,

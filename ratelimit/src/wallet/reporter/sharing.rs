@@ -1,15 +1,18 @@
-//! Decides when a local bucket uses standing shares instead of ordinary leases, and how large they should be. See
-//! `quota_state::shares`. A local bucket switches when requests keep waiting for a bucket that refills within seconds,
-//! and switches back when it is idle or its share is too small for a request.
+//! Decides when a local bucket uses shares instead of ordinary leases, and keeps those shares up to date. Sharing
+//! starts when requests keep waiting for a bucket that refills within seconds. It stops when the share is idle, or too
+//! small for a request. The leader's side is in `quota_state::shares`.
 //!
-//! If the bucket is too small to give every node a share for one request, a share that waits for a rare request starves
-//! other nodes. Then only a node with about one request per refill keeps a share.
+//! There are two kinds of share:
 //!
-//! There are two kinds of share. The node refills the share of a rolling bucket by itself. With `Refill::EverySecond`,
-//! it gets a separate share of each window in advance. An *item* is the entry for one lease in a batch to the leader.
+//! - The share of a rolling bucket is the current lease, which this node refills by itself.
+//! - With one-second windows (`Refill::EverySecond`), the node gets a separate share of each window in advance.
+//!
+//! A share has three sizes: `wanted` is what the node needs now, `asked` is what it last told the leader that it needs,
+//! and `size` is what the leader allows. Its *capacity* is what it has actually been granted so far. The *fill time*
+//! (`fill_ms`) is the time that the bucket needs to refill completely. The *backlog* is the amount that requests are
+//! waiting for. An *item* is the entry for one lease in a batch to the leader.
 
-use std::collections::VecDeque;
-
+use super::demand_history::{DemandHistory, RecentDemand, SAMPLE_MS};
 use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::tracked::{Role, TrackedLease};
 use crate::budget::Enforcement;
@@ -19,15 +22,8 @@ use crate::window::Refill;
 
 /// A second wait within this time starts sharing, and this long without a request ends it.
 const BUSY_MS: u64 = 3_000;
-/// Fewer requests than this say nothing about their rate.
+/// Traffic counts as steady only after this many recent requests, because one request has no rate.
 const MIN_STEADY_REQUESTS: u64 = 2;
-/// Demand is averaged over this time, in samples of `SAMPLE_MS`.
-const HISTORY_MS: u64 = 8_000;
-const SAMPLE_MS: u64 = 250;
-/// A share is sized to serve its waiting requests within this time, on top of new ones.
-const CATCH_UP_MS: u64 = 2_000;
-/// The wanted size shrinks only after demand has been lower for this long.
-const SHRINK_AFTER_MS: u64 = 2_000;
 /// If the cluster has no larger share to give, requests that would wait longer than this are refused.
 const MAX_QUEUE_MS: u64 = 3_000;
 /// The time that shares need to reach their sizes. Until then, a small share does not indicate overload.
@@ -40,7 +36,9 @@ const GIVE_UP_ON_PROMISE_MS: u64 = 5_000;
 const PAUSE_MS: u64 = 10_000;
 /// Shares of one-second windows are requested this long ahead, which leaves time to move them between regions.
 const LEAD_MS: u64 = 4_000;
-/// The interval between items for a share that has something to report.
+/// The length of a window with `Refill::EverySecond`.
+const WINDOW_MS: u64 = 1_000;
+/// The interval between items for a share that has only minor news.
 const REPORT_MS: u64 = 1_000;
 /// Min time between two refills of a share.
 const MIN_REFILL_MS: u64 = 10;
@@ -52,47 +50,33 @@ pub(super) enum Sharing {
     Off {
         /// When a request last began to wait.
         waited_at: Option<NodeTime>,
-        /// Sharing starts at the next chance before this time.
+        /// Sharing is due until this time. It starts with the first batch that is built before then.
         start_before: NodeTime,
         /// Sharing does not start before this time.
         paused_until: NodeTime,
     },
     /// The local bucket uses shares.
-    On(Box<DemandHistory>),
+    On(Box<ShareState>),
 }
 
-/// The demand for a local bucket that uses shares.
+/// The state of a local bucket that uses shares.
 #[derive(Debug)]
-pub(super) struct DemandHistory {
+pub(super) struct ShareState {
+    /// How the bucket refilled when sharing started. Sharing stops if this changes.
     refill: Refill,
-    /// The time in which the bucket refills completely.
     fill_ms: u64,
-    /// The amounts that earlier leases paid for and that were refused for overload.
-    earlier: Amount,
-    /// Past totals of all amounts that requests asked for, oldest first.
-    history: VecDeque<(NodeTime, Amount)>,
-    /// The size to ask for.
-    wanted: Amount,
-    /// When demand last justified `wanted`.
-    justified_at: NodeTime,
-    /// The share that pays for requests now.
-    last_share: Option<GrantedShare>,
+    demand: DemandHistory,
+    /// The share that pays for requests now. `None` until its size is known.
+    current_share: Option<GrantedShare>,
     /// Since when no share has been large enough for a request.
     too_small_since: Option<NodeTime>,
 }
 
-/// The size of a share, and the size that was asked for.
+/// The size that the leader allowed a share, and the size that the node had asked for.
 #[derive(Clone, Copy, Debug)]
 struct GrantedShare {
     size: Amount,
     asked: Amount,
-}
-
-/// What requests have asked for in the last `elapsed_ms`.
-#[derive(Clone, Copy)]
-struct RecentDemand {
-    asked: Amount,
-    elapsed_ms: u64,
 }
 
 /// What the recent demand calls for.
@@ -104,29 +88,31 @@ enum ShareDecision {
 }
 
 impl Sharing {
+    /// Uses ordinary leases until `at` at least. With `NodeTime(0)`, sharing may start at any time.
     pub(super) const fn paused_until(at: NodeTime) -> Self {
         Self::Off { waited_at: None, start_before: NodeTime(0), paused_until: at }
     }
 }
 
 impl LocalBucketState {
-    const fn share_demand(&self) -> Option<&DemandHistory> {
-        if let Sharing::On(demand) = &self.sharing { Some(demand) } else { None }
+    const fn share_state(&self) -> Option<&ShareState> {
+        if let Sharing::On(state) = &self.sharing { Some(state) } else { None }
     }
 
     pub(super) const fn is_sharing(&self) -> bool {
-        self.share_demand().is_some()
+        self.share_state().is_some()
     }
 
-    /// Whether this node refills the current lease.
+    /// Whether the current lease is a share of a rolling bucket, which this node refills.
     pub(super) fn is_refilling(&self) -> bool {
-        self.share_demand().is_some_and(|demand| demand.refill != Refill::EverySecond)
+        self.share_state().is_some_and(|state| state.refill != Refill::EverySecond)
     }
 
     /// Records that a request has begun to wait. A second wait soon after the first makes sharing due.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
+        // If not every node can have a share, the waits must be close enough together to keep one in use.
         let busy_ms = match self.local_bucket.terms().refill.fast_fill_ms() {
-            Some(fill_ms) if !self.is_divisible() => max_request_interval_ms(fill_ms).min(BUSY_MS),
+            Some(fill_ms) if !self.has_room_for_all_nodes() => max_request_interval_ms(fill_ms).min(BUSY_MS),
             Some(_) | None => BUSY_MS,
         };
         let Sharing::Off { waited_at, start_before, .. } = &mut self.sharing else { return };
@@ -136,8 +122,8 @@ impl LocalBucketState {
         *waited_at = Some(now);
     }
 
-    /// Records that others hold the rest of the bucket, which makes sharing due at once in one-second windows. Returns
-    /// whether the local bucket will ask for a share instead of retrying.
+    /// Records that other nodes hold the rest of the bucket. With one-second windows, that makes sharing due at once.
+    /// Returns whether sharing will start, in which case the lease request need not be retried.
     pub(super) fn note_contention(&mut self, now: NodeTime) -> bool {
         if self.local_bucket.terms().refill == Refill::EverySecond
             && let Sharing::Off { start_before, .. } = &mut self.sharing
@@ -149,7 +135,10 @@ impl LocalBucketState {
 
     fn should_start_sharing(&self, now: NodeTime) -> bool {
         let Sharing::Off { start_before, paused_until, .. } = self.sharing else { return false };
-        (paused_until..start_before).contains(&now) && self.current().id().is_some() && self.can_share(now)
+        let is_due = now < start_before;
+        let is_paused = now < paused_until;
+        let has_lease = self.current().id().is_some();
+        is_due && !is_paused && has_lease && self.can_share(now)
     }
 
     fn bucket_capacity(&self) -> Amount {
@@ -158,20 +147,21 @@ impl LocalBucketState {
     }
 
     /// Whether every node of the cluster can have a share for one request.
-    fn is_divisible(&self) -> bool {
+    fn has_room_for_all_nodes(&self) -> bool {
         self.request_size().saturating_mul(self.current().handle.shared.node_count())
             <= self.bucket_capacity()
     }
 
-    /// Whether a share is possible: the budget is strict and refills within seconds, the first waiter fits into the
-    /// bucket, and the wallet has shares enabled (it then has the cluster time) and is not shutting down.
+    /// Whether the budget, the first waiting request and the wallet all allow a share.
     fn can_share(&self, now: NodeTime) -> bool {
         let terms = self.local_bucket.terms();
         let shared = &self.current().handle.shared;
+        // The wallet is given the cluster time only while shares are enabled.
+        let has_shares_enabled = shared.cluster_time(now).is_some();
         terms.enforcement == Enforcement::Strict
             && terms.refill.fast_fill_ms().is_some()
             && self.first_waiting() <= self.bucket_capacity()
-            && shared.cluster_time(now).is_some()
+            && has_shares_enabled
             && !shared.is_draining()
     }
 
@@ -181,21 +171,13 @@ impl LocalBucketState {
             return;
         }
         let refill = self.local_bucket.terms().refill;
-        let fill_ms = refill.fast_fill_ms().unwrap_or(1);
-        let history = [(now, self.current().taken() + self.backlog)].into();
+        let fill_ms = refill.fast_fill_ms().unwrap_or(1); // `can_share` has checked that there is a fill time.
         let wanted = self.backlog.max(1);
-        let demand = DemandHistory {
-            refill,
-            fill_ms,
-            earlier: 0,
-            history,
-            wanted,
-            justified_at: now,
-            last_share: None,
-            too_small_since: None,
-        };
-        self.sharing = Sharing::On(Box::new(demand));
+        let demand = DemandHistory::new(self.current().taken() + self.backlog, wanted, now);
+        let state = ShareState { refill, fill_ms, demand, current_share: None, too_small_since: None };
+        self.sharing = Sharing::On(Box::new(state));
         self.local_bucket.clear_denials();
+        // Cancel a due prefetch of an ordinary lease for the next window.
         self.next = NextLease::NotBefore(now);
         if refill != Refill::EverySecond {
             self.current_mut().start_share(wanted);
@@ -222,36 +204,38 @@ impl LocalBucketState {
         }
     }
 
-    /// Keeps the demand that the current lease has served, before it is retired.
+    /// Prepares for the retirement of the current lease.
     pub(super) fn retire_share(&mut self) {
         let taken = self.current().taken();
         if self.is_refilling() {
+            // The lease is the rolling bucket's only share, so sharing ends with it. It may restart without a pause.
             self.stop_sharing(NodeTime(0));
-        } else if let Sharing::On(demand) = &mut self.sharing {
-            demand.earlier = demand.earlier.saturating_add(taken);
+        } else if let Sharing::On(state) = &mut self.sharing {
+            // Sharing continues in the next window, so what this lease served still counts as demand.
+            state.demand.add_past_demand(taken);
         }
     }
 
-    /// Ends the share of a window that has begun, because its size is now final.
+    /// Turns the share of a window that has begun into an ordinary lease, because its size is now final.
     pub(super) fn finalize_share(&mut self, tracked: &mut TrackedLease) {
-        if let Sharing::On(demand) = &mut self.sharing
+        if let Sharing::On(state) = &mut self.sharing
             && let Some(share) = &tracked.share
         {
-            demand.last_share = Some(GrantedShare { size: tracked.capacity(), asked: share.asked });
+            state.current_share = Some(GrantedShare { size: tracked.capacity(), asked: share.asked });
         }
         tracked.end_share();
     }
 
-    /// Refills and resizes the shares. Returns whether the leader should be told something now.
+    /// Refills and resizes the shares, or stops sharing. Returns whether the leader should be told something now.
     pub(super) fn maintain_shares(&mut self, now: NodeTime) -> bool {
-        let Some(&DemandHistory { refill, fill_ms, .. }) = self.share_demand() else { return false };
-        let is_valid = self.can_share(now) && self.local_bucket.terms().refill == refill;
-        if is_valid && self.is_refilling() {
+        let Some(&ShareState { refill, fill_ms, .. }) = self.share_state() else { return false };
+        let may_continue = self.can_share(now) && self.local_bucket.terms().refill == refill;
+        if may_continue && self.is_refilling() {
             self.current_mut().refill_share(fill_ms, now);
         }
 
-        let wanted = match self.measure_demand(now) {
-            ShareDecision::Want(wanted) if is_valid => wanted,
+        let wanted = match self.decide_share(fill_ms, now) {
+            ShareDecision::Want(wanted) if may_continue => wanted,
             ShareDecision::Want(_) => {
                 self.stop_sharing(now);
                 return true;
@@ -263,6 +247,7 @@ impl LocalBucketState {
         };
 
         for tracked in &mut self.leases {
+            // A share whose `wanted` is 0 has ended, and must stay that way.
             if let Some(share) = &mut tracked.share
                 && share.wanted > 0
             {
@@ -270,54 +255,71 @@ impl LocalBucketState {
             }
             tracked.trim_share();
         }
-        self.leases.iter().any(|tracked| is_item_due(tracked, now))
-            || !self.windows_to_request(now).is_empty()
+        let has_news = self.leases.iter().any(|tracked| is_item_due(tracked, now));
+        has_news || !self.windows_to_request(now).is_empty()
     }
 
-    /// The size of the first waiting request or, if that is smaller, of the latest one.
+    /// The amount that a share needs for one request: the larger of the first waiting request and a typical request.
     pub(super) fn request_size(&self) -> Amount {
         self.first_waiting().max(self.current().handle.balance.typical()).max(1)
     }
 
     /// Samples the demand, and decides whether to go on sharing and with what size.
-    fn measure_demand(&mut self, now: NodeTime) -> ShareDecision {
-        let current = self.current();
-        let has_waiter = self.first_waiting() > 0;
-        let backlog = self.backlog;
-        let unused_ms = now.since(self.used_at);
-        let taken = current.taken();
-        let held = current.handle.balance.lease.parts().held().unwrap_or(0);
-        let request = self.request_size();
-        let is_divisible = self.is_divisible();
-        let is_too_small = !self.shares().any(|tracked| tracked.capacity() >= request);
-        let give_up_ms = self.give_up_ms(request);
-        let Sharing::On(demand) = &mut self.sharing else { return ShareDecision::StopUntil(now) };
-
-        // Give up if no share can pay for a waiting request. Ordinary leases have priority in a rolling bucket, but
-        // come too late for a window that is shared ahead.
-        if is_too_small {
-            let since = *demand.too_small_since.get_or_insert(now);
-            if has_waiter && demand.refill != Refill::EverySecond && now.since(since) > give_up_ms {
-                return ShareDecision::StopUntil(now.plus(PAUSE_MS));
-            }
-        } else {
-            demand.too_small_since = None;
+    fn decide_share(&mut self, fill_ms: u64, now: NodeTime) -> ShareDecision {
+        let request_size = self.request_size();
+        if self.should_give_up(request_size, now) {
+            return ShareDecision::StopUntil(now.plus(PAUSE_MS));
         }
 
-        // Stop if the share is idle, or if its rare requests keep other nodes from having one.
-        let recent = demand.record(taken.saturating_add(backlog), now);
-        let steady_requests = recent.elapsed_ms / max_request_interval_ms(demand.fill_ms);
-        let is_wasteful = !is_divisible && recent.asked / request < steady_requests.max(MIN_STEADY_REQUESTS);
-        let is_idle = unused_ms >= BUSY_MS.max(demand.fill_ms);
-        if backlog == 0 && held == 0 && (is_wasteful || is_idle) {
+        let Some(recent) = self.sample_share_demand(now) else { return ShareDecision::StopUntil(now) };
+        let reserved = self.current().handle.balance.lease.parts().held().unwrap_or(0);
+        let has_requests = self.backlog > 0 || reserved > 0;
+        let is_idle = now.since(self.used_at) >= BUSY_MS.max(fill_ms);
+        if !has_requests && (is_idle || self.is_wasteful(recent, request_size, fill_ms)) {
             return ShareDecision::StopUntil(now);
         }
 
-        // In-flight requests occupy a rolling share, but not the share of a later window.
-        let occupied = if demand.refill == Refill::EverySecond { 0 } else { held };
-        let size = demand.size_for(recent, backlog).saturating_add(occupied);
-        demand.update_wanted(size.clamp(request.min(MAX_AMOUNT), MAX_AMOUNT), now);
-        ShareDecision::Want(demand.wanted)
+        // Running requests occupy part of a rolling share, but no part of a later window's share.
+        let occupied = if self.is_refilling() { reserved } else { 0 };
+        let size = recent.share_size(self.backlog, fill_ms).saturating_add(occupied);
+        let Sharing::On(state) = &mut self.sharing else { return ShareDecision::StopUntil(now) };
+        state.demand.update_wanted_size(size.clamp(request_size.min(MAX_AMOUNT), MAX_AMOUNT), now);
+        ShareDecision::Want(state.demand.wanted_size())
+    }
+
+    /// Tracks how long every share has been too small for a request, and returns whether to try ordinary leases.
+    ///
+    /// That helps only in a rolling bucket, where the leader serves ordinary leases before shares. A one-second window
+    /// is divided into shares before it begins, so a request for an ordinary lease would come too late.
+    fn should_give_up(&mut self, request_size: Amount, now: NodeTime) -> bool {
+        let is_large_enough = self.shares().any(|tracked| tracked.capacity() >= request_size);
+        let would_lease_help = self.first_waiting() > 0 && self.is_refilling();
+        let give_up_ms = self.give_up_ms(request_size);
+        let Sharing::On(state) = &mut self.sharing else { return false };
+        if is_large_enough {
+            state.too_small_since = None;
+            return false;
+        }
+        let too_small_since = *state.too_small_since.get_or_insert(now);
+        would_lease_help && now.since(too_small_since) > give_up_ms
+    }
+
+    /// Updates the demand history, and returns the recent demand. `None` if the local bucket is not sharing.
+    fn sample_share_demand(&mut self, now: NodeTime) -> Option<RecentDemand> {
+        let current_demand = self.current().taken().saturating_add(self.backlog);
+        let Sharing::On(state) = &mut self.sharing else { return None };
+        Some(state.demand.sample(current_demand, now))
+    }
+
+    /// Whether this node uses its share too rarely to keep it.
+    ///
+    /// A bucket of 2 requests cannot give each of 5 nodes a share. A node that holds one and rarely uses it leaves
+    /// busier nodes without any. So in such a bucket, a node must serve about one request per fill time.
+    fn is_wasteful(&self, recent: RecentDemand, request_size: Amount, fill_ms: u64) -> bool {
+        let recent_requests = recent.amount / request_size;
+        let required_requests =
+            (recent.elapsed_ms / max_request_interval_ms(fill_ms)).max(MIN_STEADY_REQUESTS);
+        !self.has_room_for_all_nodes() && recent_requests < required_requests
     }
 
     fn shares(&self) -> impl Iterator<Item = &TrackedLease> {
@@ -325,21 +327,21 @@ impl LocalBucketState {
     }
 
     /// How long to wait for a share that can pay for a request of this size.
-    fn give_up_ms(&self, request: Amount) -> u64 {
+    fn give_up_ms(&self, request_size: Amount) -> u64 {
         let largest_promised = self.shares().filter_map(|tracked| tracked.share.as_ref()?.size).max();
         match largest_promised {
-            Some(size) if size < request => GIVE_UP_ON_SMALL_SHARE_MS,
+            Some(size) if size < request_size => GIVE_UP_ON_SMALL_SHARE_MS,
             Some(_) | None => GIVE_UP_ON_PROMISE_MS,
         }
     }
 
-    /// Records the leader's response for a share.
-    pub(super) fn set_share_size(&mut self, lease: usize, size: Amount, asked: Amount) {
-        let tracked = &mut self.leases[lease];
+    /// Records that the leader allows `size` for the share at `position` in `leases`, after a request for `asked`.
+    pub(super) fn set_share_size(&mut self, position: usize, size: Amount, asked: Amount) {
+        let tracked = &mut self.leases[position];
         if tracked.role == Role::Current
-            && let Sharing::On(demand) = &mut self.sharing
+            && let Sharing::On(state) = &mut self.sharing
         {
-            demand.last_share = Some(GrantedShare { size, asked });
+            state.current_share = Some(GrantedShare { size, asked });
         }
         if let Some(share) = &mut tracked.share {
             share.size = Some(size);
@@ -347,34 +349,37 @@ impl LocalBucketState {
         tracked.trim_share();
     }
 
-    /// If the bucket is overloaded and a new request should not wait, returns the time that its wait would take.
+    /// Decides whether to refuse a new request instead of queuing it. A queue absorbs a burst, but under sustained
+    /// overload it would only delay every request. For a refusal, returns how many milliseconds the request would have
+    /// waited.
     pub(super) fn refuse_overload(&mut self, amount: Amount, now: NodeTime) -> Option<u64> {
         let taken = self.current().taken();
         let backlog = self.backlog;
-        let Sharing::On(demand) = &mut self.sharing else { return None };
-        let share = demand.last_share?;
-        if share.size == 0 || share.size >= share.asked {
-            return None; // Only a share that is smaller than the node wants shows that the bucket is short.
-        }
-
-        let RecentDemand { asked, elapsed_ms } = demand.record(taken.saturating_add(backlog), now);
-        let time_for = |amount: Amount| amount.saturating_mul(demand.fill_ms) / share.size;
-        // `excess_ms` is how far the share has fallen behind the recent demand. A queue absorbs a burst, but under
-        // sustained overload it would only delay every request.
-        let excess_ms = time_for(asked).saturating_sub(elapsed_ms);
-        let is_overloaded = excess_ms > MAX_QUEUE_MS || (excess_ms > 0 && time_for(backlog) > MAX_QUEUE_MS);
-        let wait_ms = time_for(backlog.saturating_add(amount));
-        if backlog == 0 || !is_overloaded || elapsed_ms < WARM_UP_MS {
+        let Sharing::On(state) = &mut self.sharing else { return None };
+        let share = state.current_share?;
+        // A share that is as large as the node asked for shows no overload. An empty one has no rate to compute with.
+        if share.size >= share.asked || share.size == 0 {
             return None;
         }
-        demand.earlier = demand.earlier.saturating_add(amount);
-        Some(wait_ms.max(1))
+
+        let recent = state.demand.sample(taken.saturating_add(backlog), now);
+        let fill_ms = state.fill_ms;
+        let ms_to_serve = |amount: Amount| amount.saturating_mul(fill_ms) / share.size;
+        // For example, a share that needs 12 s to serve the demand of the last 8 s is 4 s behind.
+        let behind_ms = ms_to_serve(recent.amount).saturating_sub(recent.elapsed_ms);
+        let is_queue_long = ms_to_serve(backlog) > MAX_QUEUE_MS;
+        let is_overloaded = behind_ms > MAX_QUEUE_MS || (behind_ms > 0 && is_queue_long);
+        if backlog == 0 || !is_overloaded || recent.elapsed_ms < WARM_UP_MS {
+            return None;
+        }
+        state.demand.add_past_demand(amount);
+        Some(ms_to_serve(backlog.saturating_add(amount)).max(1))
     }
 
     /// The start of each upcoming one-second window that has no share yet, and the size to ask for.
     pub(super) fn windows_to_request(&self, now: NodeTime) -> Vec<(Timestamp, Amount)> {
-        let Some(demand) = self.share_demand() else { return Vec::new() };
-        if demand.refill != Refill::EverySecond {
+        let Some(state) = self.share_state() else { return Vec::new() };
+        if state.refill != Refill::EverySecond {
             return Vec::new();
         }
         let Some(Timestamp(now_ms)) = self.current().handle.shared.cluster_time(now) else {
@@ -383,77 +388,51 @@ impl LocalBucketState {
 
         let leases = self.leases.iter().filter(|tracked| tracked.role != Role::Ended);
         let covered_until_ms = leases.filter_map(|tracked| tracked.window).map(|window| window.end.0).max();
-        let next_window_ms = (now_ms + 1).next_multiple_of(1_000);
-        let first_ms = covered_until_ms.unwrap_or(0).max(next_window_ms);
-        let starts = (first_ms..=now_ms + LEAD_MS).step_by(1_000);
-        starts.map(|start| (Timestamp(start), demand.wanted)).collect()
+        let next_window_ms = (now_ms + 1).next_multiple_of(WINDOW_MS);
+
+        let mut windows = Vec::new();
+        let mut start_ms = covered_until_ms.unwrap_or(0).max(next_window_ms);
+        while start_ms <= now_ms + LEAD_MS {
+            windows.push((Timestamp(start_ms), state.demand.wanted_size()));
+            start_ms += WINDOW_MS;
+        }
+        windows
     }
 
-    /// When the shares next need attention.
+    /// When `maintain_shares` should run next: for the next refill or the next sample of the demand.
     pub(super) fn shares_due_at(&self, now: NodeTime) -> Option<NodeTime> {
-        let fill_ms = self.share_demand()?.fill_ms;
-        let refill = self.current().next_refill(fill_ms, now).unwrap_or(NodeTime(u64::MAX));
-        Some(refill.clamp(now.plus(MIN_REFILL_MS), now.plus(SAMPLE_MS)))
-    }
-}
-
-impl DemandHistory {
-    /// Records the amount that the current lease has paid for or is owed.
-    fn record(&mut self, current: Amount, now: NodeTime) -> RecentDemand {
-        let total = self.earlier.saturating_add(current);
-        if self.history.back().is_none_or(|(at, _)| now.since(*at) >= SAMPLE_MS) {
-            self.history.push_back((now, total));
-        }
-        while self.history.get(1).is_some_and(|(at, _)| now.since(*at) >= HISTORY_MS) {
-            self.history.pop_front();
-        }
-        let (since, before) = self.history[0];
-        RecentDemand { asked: total.saturating_sub(before), elapsed_ms: now.since(since) }
-    }
-
-    /// The share that serves 10 % more than the recent demand, and the backlog within `CATCH_UP_MS`.
-    fn size_for(&self, recent: RecentDemand, backlog: Amount) -> Amount {
-        let hundredths_per_fill =
-            |amount: Amount, ms: u64| u128::from(amount) * u128::from(self.fill_ms) * 100 / u128::from(ms);
-        let for_rate = hundredths_per_fill(recent.asked, recent.elapsed_ms.max(1_000)) * 11 / 10;
-        let for_backlog = hundredths_per_fill(backlog, CATCH_UP_MS);
-
-        // Round up from 0.15, so that one request per refill, which is 1.1 with the margin, still needs a size of only
-        // 1.
-        Amount::try_from((for_rate + for_backlog + 85) / 100).unwrap_or(MAX_AMOUNT)
-    }
-
-    /// Raises the wanted size at once, but lowers it only after demand has been an eighth lower for `SHRINK_AFTER_MS`.
-    fn update_wanted(&mut self, size: Amount, now: NodeTime) {
-        if size > self.wanted || now.since(self.justified_at) >= SHRINK_AFTER_MS {
-            self.wanted = size;
-            self.justified_at = now;
-        } else if size > self.wanted - self.wanted.div_ceil(8) {
-            self.justified_at = now;
+        let fill_ms = self.share_state()?.fill_ms;
+        let next_sample = now.plus(SAMPLE_MS);
+        match self.current().next_refill(fill_ms, now) {
+            Some(next_refill) => Some(next_refill.clamp(now.plus(MIN_REFILL_MS), next_sample)),
+            None => Some(next_sample),
         }
     }
 }
 
-/// The longest interval between requests at which they use most of a share for one request: a fifth more than the share
-/// takes to refill.
+/// The longest interval between requests that still keeps a one-request share in use: just over 120% of the fill time.
 const fn max_request_interval_ms(fill_ms: u64) -> u64 {
     fill_ms + fill_ms / 5 + 1
 }
 
-/// Whether a share has news for the leader, or has to remind it of what it lacks.
+/// Whether the next batch should have an item for this share. Major news is sent at once, and minor news every
+/// `REPORT_MS`.
 pub(super) fn is_item_due(tracked: &TrackedLease, now: NodeTime) -> bool {
     let Some(share) = &tracked.share else { return false };
-    let is_ending_or_new = share.wanted == 0 || share.asked == 0;
+    let has_ended = share.wanted == 0;
+    let was_never_requested = share.asked == 0;
     let is_short = tracked.capacity() < share.wanted;
+    // The wanted size has grown by more than an eighth since the last item.
     let wants_much_more = is_short && share.wanted > share.asked + share.asked / 8;
-    if is_ending_or_new || tracked.recalled || wants_much_more {
+    if has_ended || was_never_requested || tracked.recalled || wants_much_more {
         return true;
     }
 
+    // A share shrinks by returning an amount, or by settling spend that it has not refilled. Other nodes can use that.
     let totals = tracked.totals();
-    let has_given_up_some = totals.returned != tracked.reported.returned
+    let has_shrunk = totals.returned != tracked.reported.returned
         || totals.settled != tracked.reported.settled + share.refilled;
-    if has_given_up_some {
+    if has_shrunk {
         return true;
     }
 

@@ -2,7 +2,10 @@
 //! other requests cannot take their grants first.
 //!
 //! The reporter is the part of the wallet that talks to the leader, and `index` identifies a local bucket in it. A
-//! request has one *part* per budget.
+//! request has one *part* per budget. A local bucket is *short* if it has less available than the part needs.
+//!
+//! A request gets all its parts at once or none, so it holds nothing while it waits. It is queued only at the local
+//! buckets that are short, and moves to another queue if a different one becomes short in the meantime.
 
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -51,7 +54,8 @@ pub(super) struct Waiter {
 }
 
 impl Waiter {
-    /// Tries to reserve the request's amounts. It may use what is kept for it where it is the first waiter.
+    /// Tries to reserve all the request's parts. Each local bucket sets part of a grant aside for its first waiter, and
+    /// the request may use that amount wherever it is first.
     fn try_reserve(
         &self,
         reporter: &Reporter,
@@ -60,15 +64,16 @@ impl Waiter {
     ) -> Result<WalletReservation, Refused> {
         let parts: SmallVec<[Part<'_>; 4]> =
             self.parts.iter().map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
-        let precedence = |local_bucket: &LocalBucket| match reporter.entries.get(local_bucket.index as usize)
-        {
-            Some(Some(entry)) if entry.is_first(ticket) => Precedence::First,
-            Some(_) | None => Precedence::New,
+        let precedence = |local_bucket: &LocalBucket| {
+            let entry = reporter.entries.get(local_bucket.index as usize).and_then(Option::as_ref);
+            let is_first = entry.is_some_and(|entry| entry.is_first(ticket));
+            if is_first { Precedence::First } else { Precedence::New }
         };
         reserve(&reporter.shared, &parts, precedence, now)
     }
 
-    /// The refusal for a request whose deadline has passed.
+    /// The refusal for a request whose deadline has passed. `NeedsLease` is not a final reason, so it is replaced: by
+    /// `Contended` if the leader has responded during the wait, and otherwise by `Unreachable`.
     fn timeout_refusal(&self, reporter: &Reporter, refused: Refused) -> Refused {
         if !refused.reason.needs_lease() {
             return refused;
@@ -95,7 +100,8 @@ impl Waiter {
 }
 
 impl Reporter {
-    /// Reserves `parts` if that is possible now, or else queues the request at each local bucket that is short.
+    /// Reserves `parts` if that is possible now, or else queues the request at each local bucket that is short. If it
+    /// is queued, `on_ticket` gets its ticket while the lock is still held, before any result can be delivered.
     pub(in crate::wallet) fn enqueue(
         &mut self,
         parts: &[Part<'_>],
@@ -103,42 +109,46 @@ impl Reporter {
         now: NodeTime,
         on_ticket: impl FnOnce(Ticket),
     ) -> Enqueued {
+        // A new window may have begun since the last tick. If so, switch to the lease that was fetched for it.
         for part in parts {
-            if self.entry(part.local_bucket.index).is_some_and(|entry| entry.roll(now)) {
-                self.set_timer(part.local_bucket.index, Some(now)); // Existing waiters are served at the next tick.
+            let index = part.local_bucket.index;
+            let has_switched = self.entry(index).is_some_and(|entry| entry.roll(now));
+            if has_switched {
+                self.set_timer(index, Some(now)); // Existing waiters are served at the next tick.
             }
         }
         let refused = match reserve(&self.shared, parts, |_| Precedence::New, now) {
             Err(refused) if refused.reason.needs_lease() => refused,
-            known @ (Ok(_) | Err(_)) => return Enqueued::Ready(known),
+            result @ (Ok(_) | Err(_)) => return Enqueued::Ready(result),
         };
 
-        // Refuse at once if waiting is pointless.
+        // Refuse at once if a queue is full, or so overloaded that waiting is pointless.
         let short = short_parts(parts, refused.part, now);
-        for part in &short {
-            let index = parts[*part].local_bucket.index;
+        for &part_index in &short {
+            let Part { local_bucket, amount } = parts[part_index];
+            let index = local_bucket.index;
             if self.entry(index).is_some_and(|entry| entry.waiting.len() >= MAX_WAITERS) {
                 let reason = RefusalReason::QueueFull { max: MAX_WAITERS };
-                return Enqueued::Ready(Err(Refused { part: *part, reason }));
+                return Enqueued::Ready(Err(Refused { part: part_index, reason }));
             }
-            let Part { local_bucket, amount } = parts[*part];
             if let Some(until_ms) = self.entry(index).and_then(|entry| entry.refuse_overload(amount, now)) {
                 let reason = RefusalReason::Exhausted { budget: local_bucket.name().budget, until_ms };
-                return Enqueued::Ready(Err(Refused { part: *part, reason }));
+                return Enqueued::Ready(Err(Refused { part: part_index, reason }));
             }
         }
 
         self.next_ticket += 1;
         let ticket = self.next_ticket;
         let waiter = Waiter {
+            // A reservation takes at least 1 from each local bucket.
             parts: parts.iter().map(|part| (Arc::clone(part.local_bucket), part.amount.max(1))).collect(),
             enqueued_at: now,
             deadline,
         };
         self.waiters.insert(ticket, waiter);
         self.deadlines.insert((deadline, ticket));
-        for part in short {
-            let index = parts[part].local_bucket.index;
+        for part_index in short {
+            let index = parts[part_index].local_bucket.index;
             self.queue_at(index, ticket, now);
         }
         on_ticket(Ticket(ticket));
@@ -181,15 +191,15 @@ impl Reporter {
                 break;
             };
             let Some(waiter) = self.waiters.get(&ticket) else {
-                self.dequeue_at(index, ticket);
+                self.dequeue_at(index, ticket); // The request is no longer waiting.
                 continue;
             };
             match waiter.try_reserve(self, ticket, now) {
                 Err(refused) if refused.reason.needs_lease() => {
                     let (short_bucket, _) = &waiter.parts[refused.part];
                     let short_index = short_bucket.index;
-                    // If both local buckets are short, the request stays queued here, so both are requested
-                    // concurrently.
+                    // The request stays first in this queue while this local bucket is short, even if another one is
+                    // short too. Its lease then continues to be requested.
                     if short_index == index || waiter.is_short_at(index, now) {
                         break;
                     }
@@ -197,6 +207,7 @@ impl Reporter {
                     self.dequeue_at(index, ticket);
                     self.queue_at(short_index, ticket, now);
                 }
+                // The request has its reservation, or a refusal that waiting cannot change.
                 result @ (Ok(_) | Err(_)) => {
                     self.remove_waiter(ticket);
                     results.push(WaitResult { ticket: Ticket(ticket), result });
@@ -221,7 +232,7 @@ impl Reporter {
         self.reschedule(index, now);
     }
 
-    /// Ends the waits whose deadline has passed.
+    /// Ends the waits whose deadline has passed. Each request gets one last try.
     pub(super) fn expire(&mut self, now: NodeTime, results: &mut Vec<WaitResult>) {
         while let Some((deadline, ticket)) = self.deadlines.first().copied() {
             if deadline > now {
@@ -232,14 +243,14 @@ impl Reporter {
                 waiter.try_reserve(self, ticket, now).map_err(|refused| waiter.timeout_refusal(self, refused))
             });
             self.remove_waiter(ticket);
-            self.deadlines.remove(&(deadline, ticket));
+            self.deadlines.remove(&(deadline, ticket)); // In case there was no waiter to remove.
             if let Some(result) = last_try {
                 results.push(WaitResult { ticket: Ticket(ticket), result });
             }
         }
     }
 
-    /// Ends all waits.
+    /// Ends all waits, because the node is shutting down or has lost its session. Each request gets one last try.
     pub(super) fn finish_all_waits(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
         while let Some((ticket, waiter)) = self.waiters.first_key_value() {
@@ -252,8 +263,9 @@ impl Reporter {
     }
 }
 
-/// The indexes of all parts that are short, so that their leases are requested together. `known` is always included.
-fn short_parts(parts: &[Part<'_>], known: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
+/// The indexes of all parts that are short, so that their leases are requested together. `refused_part` is always
+/// included, even if another thread has released enough for it since.
+fn short_parts(parts: &[Part<'_>], refused_part: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
     let lacks = |part: &Part<'_>| part.local_bucket.avail(now) < part.amount.max(1);
-    (0..parts.len()).filter(|at| *at == known || lacks(&parts[*at])).collect()
+    (0..parts.len()).filter(|at| *at == refused_part || lacks(&parts[*at])).collect()
 }

@@ -1,0 +1,110 @@
+//! Measures the recent demand for a local bucket that uses shares, and computes the share size that would serve it.
+//!
+//! *Demand* is the total amount of the clients' requests, whether they were served, are waiting, or were refused for
+//! overload. A share of size `n` serves `n` units per *fill time*, which is the time that the bucket needs to refill
+//! completely.
+
+use std::collections::VecDeque;
+
+use crate::time::NodeTime;
+use crate::unit::{Amount, MAX_AMOUNT};
+
+/// Demand is averaged over this time.
+const HISTORY_MS: u64 = 8_000;
+/// The interval between two samples of the demand.
+pub(super) const SAMPLE_MS: u64 = 250;
+/// Demand is averaged over at least this time, so that the first few requests do not look like a high rate.
+const MIN_AVERAGING_MS: u64 = 1_000;
+/// A share is sized for this percentage of the measured demand.
+const MARGIN_PERCENT: u128 = 110;
+/// A share is sized to serve its waiting requests within this time, on top of new ones.
+const CATCH_UP_MS: u64 = 2_000;
+/// A size is rounded up if its fraction is at least this many hundredths. One request per fill time gives 1.10 with the
+/// margin, and that should still be a size of 1.
+const ROUND_UP_FROM_HUNDREDTHS: u128 = 15;
+/// The wanted size shrinks only after demand has been clearly lower for this long.
+const SHRINK_AFTER_MS: u64 = 2_000;
+/// Demand is clearly lower if it is below the wanted size by at least an eighth.
+const SHRINK_DIVISOR: u64 = 8;
+
+/// The demand since a local bucket began to use shares.
+#[derive(Debug)]
+pub(super) struct DemandHistory {
+    /// The demand that the current lease does not show: what earlier leases served, and what was refused.
+    past_demand: Amount,
+    /// The running total of the demand at each sample time, oldest first. Never empty.
+    samples: VecDeque<(NodeTime, Amount)>,
+    /// The share size to ask the leader for.
+    wanted_size: Amount,
+    /// When the demand last called for about `wanted_size`.
+    justified_at: NodeTime,
+}
+
+/// The demand of the last `elapsed_ms`.
+#[derive(Clone, Copy)]
+pub(super) struct RecentDemand {
+    pub(super) amount: Amount,
+    pub(super) elapsed_ms: u64,
+}
+
+impl RecentDemand {
+    /// The share size that serves this demand with a margin, and also the waiting requests (`backlog`).
+    ///
+    /// For example, take a fill time of 1 s, a demand of 80 in 8 s and a backlog of 6. The demand is 10 per fill time,
+    /// or 11 with the margin. Serving the backlog within 2 s takes another 3, so the size is 14.
+    pub(super) fn share_size(self, backlog: Amount, fill_ms: u64) -> Amount {
+        let hundredths_per_fill =
+            |amount: Amount, ms: u64| u128::from(amount) * u128::from(fill_ms) * 100 / u128::from(ms);
+        let averaging_ms = self.elapsed_ms.max(MIN_AVERAGING_MS);
+        let for_rate = hundredths_per_fill(self.amount, averaging_ms) * MARGIN_PERCENT / 100;
+        let for_backlog = hundredths_per_fill(backlog, CATCH_UP_MS);
+
+        let rounding = 100 - ROUND_UP_FROM_HUNDREDTHS;
+        Amount::try_from((for_rate + for_backlog + rounding) / 100).unwrap_or(MAX_AMOUNT)
+    }
+}
+
+impl DemandHistory {
+    /// Starts a history. `current_demand` is as in [`Self::sample`].
+    pub(super) fn new(current_demand: Amount, wanted_size: Amount, now: NodeTime) -> Self {
+        let samples = VecDeque::from([(now, current_demand)]);
+        Self { past_demand: 0, samples, wanted_size, justified_at: now }
+    }
+
+    /// Counts demand that the current lease will not show: that of a retired lease, or of a refused request.
+    pub(super) fn add_past_demand(&mut self, amount: Amount) {
+        self.past_demand = self.past_demand.saturating_add(amount);
+    }
+
+    /// Takes a sample if one is due, and returns the demand since the oldest sample. `current_demand` is the total
+    /// that requests have taken from the current lease, plus what they are waiting for.
+    pub(super) fn sample(&mut self, current_demand: Amount, now: NodeTime) -> RecentDemand {
+        let total = self.past_demand.saturating_add(current_demand);
+        if self.samples.back().is_none_or(|(at, _)| now.since(*at) >= SAMPLE_MS) {
+            self.samples.push_back((now, total));
+        }
+        // Drop the oldest sample only if the second oldest still reaches back far enough.
+        while self.samples.get(1).is_some_and(|(at, _)| now.since(*at) >= HISTORY_MS) {
+            self.samples.pop_front();
+        }
+        let (oldest_at, oldest_total) = self.samples[0];
+        RecentDemand { amount: total.saturating_sub(oldest_total), elapsed_ms: now.since(oldest_at) }
+    }
+
+    /// The share size to ask the leader for.
+    pub(super) const fn wanted_size(&self) -> Amount {
+        self.wanted_size
+    }
+
+    /// Moves the wanted size to `size`, which is what the demand calls for now. It rises at once, but falls only after
+    /// demand has been clearly lower for `SHRINK_AFTER_MS`.
+    pub(super) fn update_wanted_size(&mut self, size: Amount, now: NodeTime) {
+        let clearly_lower = self.wanted_size - self.wanted_size.div_ceil(SHRINK_DIVISOR);
+        if size > self.wanted_size || now.since(self.justified_at) >= SHRINK_AFTER_MS {
+            self.wanted_size = size;
+            self.justified_at = now;
+        } else if size > clearly_lower {
+            self.justified_at = now;
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Decides when a local bucket next needs attention: when its lease counts as idle, when the next window's lease is
+//! requested in advance (*prefetched*), and when its timer fires.
+//!
+//! Idle times are measured in *horizons*. A horizon is the time that a lease is sized to last, from 250 ms for a busy
+//! local bucket to 10 s for a rarely used one.
+
+use super::local_bucket_state::{LocalBucketState, NextLease, RECALL_COOLDOWN_MS};
+use super::tracked::Role;
+use crate::time::{NodeTime, Timestamp};
+
+/// After a recall, the interval between checks for amounts that requests have released, which are returned too.
+const SURPLUS_CHECK_MS: u64 = 50;
+/// The next window's lease is requested in the last tenth of a window.
+const PREFETCH_DIVISOR: u64 = 10;
+/// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
+/// enough in a short one.
+const PREFETCH_RETRY_DIVISOR: u64 = 4;
+/// Min delay before a prefetch is retried.
+const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
+/// An idle lease that cannot be returned is checked again after half its idle time, but at most this late. The backoff
+/// matters because there may be a million such leases.
+const MAX_IDLE_RECHECK_MS: u64 = 60_000;
+/// A lease that is unused for this many horizons is returned. Until then it serves repeat callers, and the leader
+/// recalls it if other nodes need it.
+const IDLE_HORIZONS: u64 = 12;
+/// The max idle time of a lease on a budget per agent session. Such a bucket closes after an idle timeout, which starts
+/// only when its leases have been returned.
+const MAX_SESSION_LEASE_MS: u64 = 30_000;
+/// A lease that is unused for this many horizons needs no successor in the next window.
+const UNUSED_HORIZONS: u64 = 2;
+
+impl LocalBucketState {
+    fn horizons_ms(&self, count: u64, round_trip_ms: u64) -> u64 {
+        count.saturating_mul(self.demand.horizon_ms(self.sizing(round_trip_ms)))
+    }
+
+    /// How long a lease may be unused before it is returned.
+    fn release_after_ms(&self, round_trip_ms: u64) -> u64 {
+        let max_unused_ms = self.horizons_ms(IDLE_HORIZONS, round_trip_ms);
+        match self.local_bucket.idle_ms() {
+            // The lease of an agent session delays the bucket's idle timeout by at most a quarter.
+            Some(timeout_ms) => max_unused_ms.min(timeout_ms / 4).min(MAX_SESSION_LEASE_MS),
+            None => max_unused_ms,
+        }
+    }
+
+    /// Whether the local bucket was used recently.
+    pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
+        now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
+    }
+
+    /// Whether the local bucket has been unused for long enough to return its lease.
+    pub(super) fn is_idle(&self, now: NodeTime, round_trip_ms: u64) -> bool {
+        now.since(self.used_at) >= self.release_after_ms(round_trip_ms) && self.waiting.is_empty()
+    }
+
+    /// When to request the next window's lease, if at all.
+    pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
+        let NextLease::NotBefore(not_before) = self.next else { return None };
+        if self.is_sharing() {
+            return None; // Shares of later windows are requested by `windows_to_request`.
+        }
+        let window = self.current().window?;
+        let until = self.current().handle.balance.until();
+        let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
+        let at = NodeTime(until.0.saturating_sub(early_ms)).max(not_before);
+        (window.end != Timestamp::NEVER && at < until).then_some(at)
+    }
+
+    /// The prefetch state for trying again later, if the next window's lease is not available or not needed now.
+    pub(super) fn postpone_prefetch(&self, now: NodeTime) -> NextLease {
+        let left_ms = self.current().handle.balance.until().since(now);
+        NextLease::NotBefore(now.plus((left_ms / PREFETCH_RETRY_DIVISOR).max(MIN_PREFETCH_RETRY_MS)))
+    }
+
+    /// The time of the local bucket's next timer event, which is the earliest of several candidates.
+    pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
+        let tracked = self.current();
+        let until = tracked.handle.balance.until();
+
+        // The window ends, and the next window's lease takes over if there is one.
+        let next = self.leases.iter().find(|tracked| tracked.role == Role::Next);
+        let rollover = next.map(|next| next.handle.balance.from().max(until));
+        let window_end = (tracked.window.is_some() && until > now).then_some(until);
+
+        // The lease becomes idle. If it is idle already but could not be returned, it is checked again later.
+        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
+        let idle_at = || self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms));
+        let idle = tracked.id().is_some().then(idle_at);
+
+        // A lease request for a waiter, or a report of spend without a lease, is repeated.
+        let needs_retry = !self.waiting.is_empty() && !self.is_sharing();
+        let retry = needs_retry.then_some(self.retry_at.max(now.plus(1)));
+        let unleased_report = if self.has_unleased_spend() { self.owed_at } else { None };
+
+        // Part of the lease may be returned, after a recall or because no request has needed it.
+        let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
+        let shrink = self.shrink_check_at(now, round_trip_ms);
+
+        let events = [rollover, window_end, idle, retry, unleased_report, surplus, shrink];
+        events.into_iter().chain([self.prefetch_at(), self.shares_due_at(now)]).flatten().min()
+    }
+}
