@@ -24,40 +24,45 @@ pub(crate) fn run_all(
     max_failures: usize,
     run: impl Fn(u64) -> Option<Violation> + Sync,
 ) -> Vec<FailedSeed> {
-    std::panic::set_hook(Box::new(|_| {})); // Panics are reported as violations.
-    let next = AtomicU64::new(seeds.start);
+    // `run` catches panics and returns them as violations, so an empty hook keeps them from also being printed.
+    std::panic::set_hook(Box::new(|_| {}));
+    let next_seed = AtomicU64::new(seeds.start);
     let failed: Mutex<Vec<FailedSeed>> = Mutex::default();
-    let lock = || failed.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock_failed = || failed.lock().unwrap_or_else(PoisonError::into_inner);
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end || lock().len() >= max_failures {
+                    let seed = next_seed.fetch_add(1, Ordering::Relaxed);
+                    if seed >= seeds.end || lock_failed().len() >= max_failures {
                         return;
                     }
                     if let Some(violation) = run(seed) {
-                        lock().push(FailedSeed { seed, violation });
+                        lock_failed().push(FailedSeed { seed, violation });
                     }
                 }
             });
         }
     });
-    drop(std::panic::take_hook()); // The caller's own panics must be visible.
+    // Taking the hook restores the default one, so that the caller's own panics are printed again.
+    drop(std::panic::take_hook());
     let mut failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
-    failed.sort_by_key(|failed| failed.seed);
+    failed.sort_by_key(|failure| failure.seed);
     failed
 }
 
+/// Parses a number that may contain underscores, such as `100_000`.
 pub(crate) fn parse_number(text: &str) -> Result<u64, String> {
     text.replace('_', "").parse().map_err(|_| format!("expected a number, got `{text}`"))
 }
 
+/// Parses one seed into a range that contains only that seed.
 pub(crate) fn parse_seed(text: &str) -> Result<Range<u64>, String> {
     let seed = parse_number(text)?;
     Ok(seed..seed.checked_add(1).ok_or_else(|| format!("the seed `{text}` is too large"))?)
 }
 
+/// Parses a range of seeds such as `0..100`. The end is exclusive.
 pub(crate) fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
     let seeds = parse_number(from)?..parse_number(to)?;
@@ -67,6 +72,8 @@ pub(crate) fn parse_range(text: &str) -> Result<Range<u64>, String> {
     Ok(seeds)
 }
 
+/// Finds a planted fault by its variant's name. A planted fault is a deliberate bug that a simulator must detect. Fails
+/// if the program was built without them.
 pub(crate) fn parse_fault<F: Copy + Debug>(name: &str, all: &[F]) -> Result<F, String> {
     crate::planted::require()?;
     let found = all.iter().copied().find(|fault| format!("{fault:?}") == name);

@@ -1,4 +1,4 @@
-//! The state that all tasks of a run share: the random generator, the network, the machines and the results.
+//! The state that all tasks of a Raft simulation share: the random generator, the network, the machines and results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -24,6 +24,8 @@ use crate::world::rng::Rng;
 
 /// Cluster time at the start of a run.
 const EPOCH_MS: u64 = 1_800_000_000_000;
+/// Selects the sequence of random numbers for the world, among those of the run's seed.
+const WORLD_SEQUENCE: u64 = 11;
 
 /// A handle to the shared state of a run.
 #[derive(Clone)]
@@ -31,19 +33,26 @@ pub(super) struct World {
     inner: Arc<Mutex<WorldState>>,
 }
 
+/// Everything in a run that changes.
 pub(super) struct WorldState {
     pub(super) rng: Rng,
+    /// The deliberate bug that this run enables, to show that the checks detect it.
     pub(super) planted: Option<RaftFault>,
     pub(super) network: NetworkState,
+    /// The machines, by node ID.
     pub(super) machines: BTreeMap<u64, Machine>,
+    /// Compares what the nodes apply from their logs.
     pub(super) observer: Observer,
+    /// An independent record of what clients did, against which the cluster's state is checked.
     pub(super) truth: GroundTruth,
     /// Edits and reads, in the history format of the `real` tests.
     pub(super) history: History,
     pub(super) stats: RunStats,
+    /// The first violation of a property.
     pub(super) violation: Option<Violation>,
     /// Set at the end of a run: clients finish their current operation and start no new one.
     pub(super) closing: bool,
+    /// Whether a machine has lost its disk, which happens at most once per run.
     pub(super) has_lost_disk: bool,
     /// The number of log entries between two snapshots.
     snapshot_every: u64,
@@ -55,6 +64,7 @@ pub(super) struct NetworkState {
     /// Blocked directions, as `(from, to)`.
     pub(super) blocked: BTreeSet<(u64, u64)>,
     pub(super) loss_percent: u64,
+    /// Each message gets a random delay from 1 ms up to this value.
     pub(super) max_delay_ms: u64,
     /// A fixed one-way latency, added to every message.
     pub(super) latency_ms: u64,
@@ -65,13 +75,14 @@ pub(super) struct NetworkState {
 pub(super) struct Machine {
     pub(super) log: MemoryDisk,
     pub(super) snapshots: MemoryDirectory,
-    /// Identifies the current run. Every start and every crash increments it.
+    /// Identifies the current run of the node's process. Every start and every crash increments it, so that a task of
+    /// an earlier process can tell that it must end.
     pub(super) run: u64,
     /// The running node, or `None` while the machine is down or starting.
     pub(super) up: Option<RunningNode>,
     /// The offset of its clock.
     pub(super) skew_ms: i64,
-    /// The maximum duration of a sync.
+    /// The maximum time that a sync to disk takes.
     pub(super) sync_ms: u64,
     /// How much longer each sync takes while the disk is slow.
     pub(super) slowdown_ms: u64,
@@ -85,12 +96,13 @@ pub(super) struct RunningNode {
     pub(super) raft: SimRaft,
     pub(super) replica: Replica,
     pub(super) snapshots: SnapshotStore,
+    /// The value of `Machine::run` when this process started.
     pub(super) run: u64,
 }
 
 impl World {
     pub(super) fn new(seed: u64, planted: Option<RaftFault>) -> Self {
-        let mut rng = Rng::new(seed, 11);
+        let mut rng = Rng::new(seed, WORLD_SEQUENCE);
         let snapshot_every = rng.between(20, 150);
         let inner = WorldState {
             rng,
@@ -120,9 +132,14 @@ impl World {
 
     /// Records a violation. The run reports only the first one.
     pub(super) fn fail(&self, violation: Violation) {
-        self.with(|world| _ = world.violation.get_or_insert(violation));
+        self.with(|world| {
+            if world.violation.is_none() {
+                world.violation = Some(violation);
+            }
+        });
     }
 
+    /// Records the violation, if a check has found one.
     pub(super) fn check(&self, result: Result<(), Violation>) {
         if let Err(violation) = result {
             self.fail(violation);
@@ -138,11 +155,12 @@ impl World {
         self.with(|world| world.violation.is_some())
     }
 
+    /// The node's process, or `None` while its machine is down or starting.
     pub(super) fn running(&self, node: u64) -> Option<RunningNode> {
         self.with(|world| world.machines.get(&node)?.up.clone())
     }
 
-    /// Whether this run of the machine is still starting or running.
+    /// Whether the process with this value of `Machine::run` is still starting or running.
     pub(super) fn is_running(&self, node: u64, run: u64) -> bool {
         self.with(|world| world.machines.get(&node).is_some_and(|machine| machine.run == run))
     }

@@ -1,8 +1,11 @@
 //! The entry point of the `real` command. It performs one run per seed, optionally in parallel. Each run is a separate
 //! process, so that a failed run cannot affect the others.
+//!
+//! The program also executes itself in two other roles. The *inner process* performs a run inside the network
+//! namespaces that the outer process has created. The *relay* delays and drops packets between the nodes.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{ExitCode, Stdio};
 
 use futures_util::stream::{self, StreamExt as _};
@@ -26,24 +29,30 @@ pub fn main(args: &[String]) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return cannot_run(&error.to_string()),
     };
-    let result = runtime.block_on(async {
-        if let [arg, nodes, endpoints] = args
-            && arg == RELAY
-        {
-            let nodes = nodes.parse().map_err(|_| "expected the number of nodes")?;
-            let endpoints = if endpoints == "Local" { Endpoints::Local } else { Endpoints::Remote };
-            return relay::run(nodes, endpoints).await.map(|()| 0);
-        }
-        if args.first().is_some_and(|arg| arg == capacity::COMMAND) {
-            return capacity::main(args).await;
-        }
-        let options = Options::parse(args).map_err(|message| format!("{message}\n{USAGE}"))?;
-        match single::outer_pid() {
-            Some(process) => single::run_inner(&options, &process).await,
-            None => start(options).await,
-        }
-    });
-    result.map_or_else(|message| cannot_run(&message), ExitCode::from)
+    match runtime.block_on(dispatch(args)) {
+        Ok(code) => ExitCode::from(code),
+        Err(message) => cannot_run(&message),
+    }
+}
+
+/// Runs this process in the role that its arguments and environment select. Returns the exit code.
+async fn dispatch(args: &[String]) -> Result<u8, String> {
+    if let [arg, nodes, endpoints] = args
+        && arg == RELAY
+    {
+        let nodes = nodes.parse().map_err(|_| "expected the number of nodes")?;
+        let endpoints = if endpoints == "Local" { Endpoints::Local } else { Endpoints::Remote };
+        relay::run(nodes, endpoints).await?;
+        return Ok(0);
+    }
+    if args.first().is_some_and(|arg| arg == capacity::COMMAND) {
+        return capacity::main(args).await;
+    }
+    let options = Options::parse(args).map_err(|message| format!("{message}\n{USAGE}"))?;
+    match single::outer_pid() {
+        Some(outer_pid) => single::run_inner(&options, &outer_pid).await,
+        None => start(options).await,
+    }
 }
 
 fn cannot_run(message: &str) -> ExitCode {
@@ -51,38 +60,45 @@ fn cannot_run(message: &str) -> ExitCode {
     ExitCode::from(EXIT_CANNOT_RUN)
 }
 
+/// Checks the machine, and runs the selected seeds. A signal ends all runs.
 async fn start(mut options: Options) -> Result<u8, String> {
     machine::check_prerequisites()?;
     options.binary = Some(machine::binary(options.binary.as_deref())?);
     options.older = options.older.map(|older| machine::binary(Some(&older))).transpose()?;
     let requested = options.faults.clone();
     let available = machine::available_faults(requested.as_deref(), options.older.is_some())?;
-    let (first, last) = options.seeds;
-    let process = std::process::id().to_string();
-    let out = machine::output_dir(options.out.clone(), &process)?;
-    if last - first == 1 {
+    let (first, end) = options.seeds;
+    let pid = std::process::id().to_string();
+    let out = machine::output_dir(options.out.clone(), &pid)?;
+    if end - first == 1 {
         return single::run_outer(&options, &options.plan(first, &available), &out).await;
     }
     let mut signals = Signals::new()?;
     let options = &options;
     let out = &out;
     let available = &available;
-    let runs = stream::iter(first..last)
-        .map(|seed| run(options, seed, available, out))
+    let runs = stream::iter(first..end)
+        .map(|seed| run_seed(options, seed, available, out))
         .buffer_unordered(options.parallel_runs);
     tokio::select! {
-        codes = runs.collect::<Vec<Option<i32>>>() => {
-            let count = |code: i32| codes.iter().filter(|found| **found == Some(code)).count();
-            let (total, passed, failed) = (codes.len(), count(0), count(1));
-            println!("{total} runs: {passed} passed, {failed} failed, {} could not run", total - passed - failed);
-            Ok(u8::from(passed < total))
-        }
+        codes = runs.collect::<Vec<Option<i32>>>() => Ok(summarize(&codes)),
         interrupted = signals.any() => Ok(interrupted),
     }
 }
 
-/// Runs one seed in its own directory. If it passes, only the report and the console output are kept.
-async fn run(options: &Options, seed: u64, available: &[FaultKind], out: &Path) -> Option<i32> {
+/// Prints how the runs ended, given their exit codes. Returns 0 if all of them passed, and otherwise 1.
+fn summarize(codes: &[Option<i32>]) -> u8 {
+    let count = |code: i32| codes.iter().filter(|found| **found == Some(code)).count();
+    let total = codes.len();
+    let passed = count(0);
+    let failed = count(1);
+    println!("{total} runs: {passed} passed, {failed} failed, {} could not run", total - passed - failed);
+    u8::from(passed < total)
+}
+
+/// Runs one seed as a child process, in its own directory. If it passes, only the report and the console output are
+/// kept. Returns the child's exit code, or `None` if it could not be started or was ended by a signal.
+async fn run_seed(options: &Options, seed: u64, available: &[FaultKind], out: &Path) -> Option<i32> {
     let directory = out.join(format!("seed-{seed}"));
     let output_path = out.join(format!("seed-{seed}.txt"));
     let args = options.to_args(&options.plan(seed, available));
@@ -94,21 +110,21 @@ async fn run(options: &Options, seed: u64, available: &[FaultKind], out: &Path) 
     let _guard = TerminateOnDrop(child.id()?);
     let code = child.wait().await.ok()?.code();
     let text = fs::read_to_string(&output_path).unwrap_or_default();
+    // The child prints a line that starts with `BROKEN` for each violated property.
     let broken: Vec<&str> = text.lines().filter(|line| line.starts_with("BROKEN")).collect();
-    println!(
-        "seed {seed}: {}",
-        match code {
-            Some(0) => "holds".to_owned(),
-            Some(1) => format!("{}; {}", broken.join(", "), output_path.display()),
-            _ => format!("could not run: {}", text.lines().last().unwrap_or_default()),
-        }
-    );
+    let verdict = match code {
+        Some(0) => "holds".to_owned(),
+        Some(1) => format!("{}; {}", broken.join(", "), output_path.display()),
+        _ => format!("could not run: {}", text.lines().last().unwrap_or_default()),
+    };
+    println!("seed {seed}: {verdict}");
     if code == Some(0) {
         keep_only_report(&directory);
     }
     code
 }
 
+/// Sends SIGTERM to the process with this ID when it is dropped.
 struct TerminateOnDrop(u32);
 
 impl Drop for TerminateOnDrop {
@@ -118,9 +134,9 @@ impl Drop for TerminateOnDrop {
 }
 
 fn keep_only_report(directory: &Path) {
-    let others = |entry: &PathBuf| entry.file_name().is_none_or(|name| name != "report.html");
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    for path in entries.filter(others) {
+    let Ok(entries) = fs::read_dir(directory) else { return };
+    for entry in entries.flatten().filter(|entry| entry.file_name() != "report.html") {
+        let path = entry.path();
         let _best_effort = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     }
 }

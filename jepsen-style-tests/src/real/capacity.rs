@@ -1,6 +1,10 @@
-//! `real capacity`: runs a scenario of `capacity_sim` on three real nodes, and prints what the clients and the provider
-//! saw.
+//! `real capacity`: runs a scenario of `capacity_sim` on three real nodes, and prints a row of its results table.
+//!
+//! In a scenario, teams of clients compete for the rate limit of a mock provider, which the gateway divides with a
+//! Capacity resource. The goal `priority` measures how a high-priority team is served beside a team that overloads the
+//! provider. The goal `shares` measures how two teams that both overload it divide its tokens.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::json;
@@ -8,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tollgate_mock_provider::rate_limit::{Demand, RateLimit, Vendor};
 
-use super::client::{self, RequestSpec};
+use super::client::{self, RequestSpec, Speed};
 use super::fleet::Fleet;
 use super::hosts::{Testbed, client_address, provider_address};
 use super::network::{Endpoints, Network};
@@ -22,22 +26,46 @@ use crate::world::rng::Rng;
 /// The first argument.
 pub(super) const COMMAND: &str = "capacity";
 const USAGE: &str = "real capacity VENDOR VARIATION priority|shares [BATCH.csv CHAT.csv]";
+/// In each step of this length, each sender starts at most one request.
 const STEP_MS: u64 = 5;
+const HOUR_MS: u64 = 3_600_000;
 const TIMEOUT: Duration = Duration::from_mins(1);
+/// The nodes of a scenario with at most this round-trip time run in one region, without added latency.
+const MAX_LOCAL_ROUND_TRIP_MS: u64 = 10;
+/// The speed at which the provider generates output. The durations in a scenario assume this speed.
+const MS_PER_OUTPUT_TOKEN: u64 = 10;
+/// Selects the sequence of random numbers for the traffic, among those of the scenario's seed.
+const TRAFFIC_SEQUENCE: u64 = 6;
+/// Prompts repeat this text, which has `FILLER_TOKENS` tokens.
+const FILLER: &str = " the old red ox";
+const FILLER_TOKENS: u64 = 4;
 
-/// A request that has ended. Its status is `None` if its connection broke.
-struct Ended {
-    team: usize,
+/// A request that has ended.
+struct EndedRequest {
+    /// The index of the sender in `Scenario::rates`. There is one sender per team, and a last one that bypasses the
+    /// gateway.
+    sender: usize,
+    /// The request's token counts, and the time that the provider needs for it.
     demand: Demand,
+    /// `None` if the connection broke or the request timed out.
     status: Option<u16>,
-    arrived_ms: u64,
-    /// When the provider would have had to begin with it.
-    began_ms: u64,
+    sent_ms: u64,
+    /// When the request stopped waiting for capacity, estimated as its end minus the time that the provider needs.
+    started_ms: u64,
 }
 
-/// `args` starts with [`COMMAND`].
+/// The provider's counters since it started.
+struct ProviderTotals {
+    accepted_requests: u64,
+    refused_requests: u64,
+    tokens: u64,
+    output_tokens: u64,
+}
+
+/// Runs the command and returns its exit code. `args` starts with [`COMMAND`].
 pub(super) async fn main(args: &[String]) -> Result<u8, String> {
-    let (scenario, name) = parse(&args[1..]).map_err(|message| format!("{message}\n{USAGE}"))?;
+    let (scenario, variation) = parse(&args[1..]).map_err(|message| format!("{message}\n{USAGE}"))?;
+    // The process that the user started only creates the network namespaces, and runs this command again inside them.
     let Some(pid) = single::outer_pid() else {
         machine::check_prerequisites()?;
         return single::run_on_new_hosts(NODES, args.iter().map(Into::into).collect()).await;
@@ -45,7 +73,11 @@ pub(super) async fn main(args: &[String]) -> Result<u8, String> {
     let testbed = Testbed {
         network: Network::new(&pid, NODES),
         nodes: NODES,
-        distance_ms: if scenario.round_trip_ms > 10 { scenario.round_trip_ms / 2 } else { 0 },
+        distance_ms: if scenario.round_trip_ms > MAX_LOCAL_ROUND_TRIP_MS {
+            scenario.round_trip_ms / 2
+        } else {
+            0
+        },
         is_idle: false,
         binary: machine::binary(None)?,
         older: None,
@@ -55,21 +87,28 @@ pub(super) async fn main(args: &[String]) -> Result<u8, String> {
         directory: machine::output_dir(None, &pid)?,
     };
     let outcome = run(&scenario, &testbed).await?;
-    let has_two_backlogs = scenario.teams[0].weight > 1;
-    let row = if has_two_backlogs {
-        table::row(&args[1], &name, None, Some(outcome.share(0)))
+    let vendor = &args[1];
+    // Only the goal `shares` gives the first team a higher weight.
+    let measures_shares = scenario.teams[0].weight > 1;
+    let row = if measures_shares {
+        let first_team_share = outcome.share(0);
+        table::row(vendor, &variation, None, Some(first_team_share))
     } else {
-        table::row(&args[1], &name, Some(&outcome), None)
+        table::row(vendor, &variation, Some(&outcome), None)
     };
     println!("{row}");
     println!("logs in {}", testbed.directory.display());
     Ok(0)
 }
 
+/// Returns the scenario that the arguments select, and the name of its variation.
 fn parse(args: &[String]) -> Result<(Scenario, String), String> {
     let [vendor, name, goal, traces @ ..] = args else { return Err("expected three arguments".to_owned()) };
+    // Parse the vendor's name as part of a rate limit. The limit itself is a placeholder.
     let vendor = format!("{vendor}:rpm=1").parse::<RateLimit>().map_err(|error| error.to_string())?.vendor;
-    let variations = table::variations(&table::base(vendor, table::read_traces(traces)?.as_ref()));
+    // The optional CSV files have the request sizes of the two teams.
+    let traces = table::read_traces(traces)?;
+    let variations = table::variations(&table::base(vendor, traces.as_ref()));
     let Some((_, scenario)) = variations.iter().find(|(known, _)| known == name) else {
         return Err(format!(
             "expected one of {:?}",
@@ -83,54 +122,84 @@ fn parse(args: &[String]) -> Result<(Scenario, String), String> {
     }
 }
 
+/// Starts the provider and the nodes, sends the traffic, and measures the period after the warm-up.
 async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> {
-    let limits = ["rpm", "tpm", "otpm"].iter().zip(scenario.provider.per_minute);
-    let limits: Vec<_> = limits.filter_map(|(name, limit)| Some(format!("{name}={}", limit?))).collect();
-    let rate_limit = format!("{:?}:{}", scenario.provider.vendor, limits.join(",")).to_lowercase();
-    let _provider = testbed.start_provider(&["--rate", "100", "--rate-limit", &rate_limit])?;
+    let tokens_per_s = (1_000 / MS_PER_OUTPUT_TOKEN).to_string();
+    let rate_limit = rate_limit_argument(scenario);
+    let _provider = testbed.start_provider(&["--rate", &tokens_per_s, "--rate-limit", &rate_limit])?;
     let (fleet, _relay) =
         startup::start_nodes(testbed, Vec::new(), resources(scenario), Endpoints::Local).await?;
+
     let start = Instant::now();
-    let at = |ms| sleep_until(start + Duration::from_millis(ms));
-    let totals_at = async |ms| {
-        at(ms).await;
-        let response =
-            client::send(provider_address(), &RequestSpec::admin("/simulate/stats"), TIMEOUT).await;
-        let totals = response.ok_or("the provider did not respond")?.json()["rate_limit"].take();
-        Ok::<_, String>(
-            ["requests", "tokens", "output_tokens", "refused"].map(|name| totals[name].as_u64().unwrap_or(0)),
-        )
-    };
-    let (ended, before, after, outage) = tokio::join!(
+    let (requests, before, after, injected) = tokio::join!(
         send_all(scenario, start),
-        totals_at(WARM_UP_MS),
-        totals_at(WARM_UP_MS + MEASURED_MS),
+        provider_totals_at(start + Duration::from_millis(WARM_UP_MS)),
+        provider_totals_at(start + Duration::from_millis(WARM_UP_MS + MEASURED_MS)),
         inject(scenario.outage, &fleet, start),
     );
     let before = before?;
     let after = after?;
-    let () = outage?;
-    let [requests, tokens, output, refused] = std::array::from_fn(|index| after[index] - before[index]);
-    let mut teams = vec![TeamOutcome::default(); scenario.teams.len()];
-    let is_measured = |ms| (WARM_UP_MS..WARM_UP_MS + MEASURED_MS).contains(&ms);
-    for Ended { team, demand, status, arrived_ms, began_ms } in ended {
-        let Some(team) = teams.get_mut(team).filter(|_| is_measured(began_ms)) else { continue };
-        if status == Some(200) {
-            team.tokens += scenario.unlimited().arrive(demand, 0).unwrap_or(0);
-            team.waits_ms.push(began_ms.saturating_sub(arrived_ms));
-        } else {
-            // Requests on a killed node are lost, whatever the capacity.
-            team.refused +=
-                u64::from(status.is_some() || !matches!(scenario.outage, Some(Outage::LostLeader(_))));
-        }
-    }
+    injected?;
+
+    let accepted = after.accepted_requests - before.accepted_requests;
+    let refused = after.refused_requests - before.refused_requests;
+    let tokens = after.tokens - before.tokens;
+    let output_tokens = after.output_tokens - before.output_tokens;
     Ok(Outcome {
-        teams,
-        used: scenario.used([requests, tokens, output]),
-        throttled: ratio(refused, requests + refused),
+        teams: team_outcomes(scenario, &requests),
+        used: scenario.used([accepted, tokens, output_tokens]),
+        throttled: ratio(refused, accepted + refused),
     })
 }
 
+/// The provider's `--rate-limit`, such as `openai:rpm=4000,tpm=2000000`.
+fn rate_limit_argument(scenario: &Scenario) -> String {
+    let mut limits = Vec::new();
+    for (name, limit) in ["rpm", "tpm", "otpm"].iter().zip(scenario.provider.per_minute) {
+        if let Some(limit) = limit {
+            limits.push(format!("{name}={limit}"));
+        }
+    }
+    format!("{:?}:{}", scenario.provider.vendor, limits.join(",")).to_lowercase()
+}
+
+/// Waits until `at`, and then reads the provider's counters.
+async fn provider_totals_at(at: Instant) -> Result<ProviderTotals, String> {
+    sleep_until(at).await;
+    let response = client::send(provider_address(), &RequestSpec::admin("/simulate/stats"), TIMEOUT).await;
+    let stats = response.ok_or("the provider did not respond")?.json();
+    let counter = |name: &str| stats["rate_limit"][name].as_u64().unwrap_or(0);
+    Ok(ProviderTotals {
+        accepted_requests: counter("requests"),
+        refused_requests: counter("refused"),
+        tokens: counter("tokens"),
+        output_tokens: counter("output_tokens"),
+    })
+}
+
+/// Sums up each team's requests that started in the measured period.
+fn team_outcomes(scenario: &Scenario, requests: &[EndedRequest]) -> Vec<TeamOutcome> {
+    let measured = WARM_UP_MS..WARM_UP_MS + MEASURED_MS;
+    let kills_node = matches!(scenario.outage, Some(Outage::LostLeader(_)));
+    let mut teams = vec![TeamOutcome::default(); scenario.teams.len()];
+    for request in requests.iter().filter(|request| measured.contains(&request.started_ms)) {
+        // The sender that bypasses the gateway is not a team.
+        let Some(team) = teams.get_mut(request.sender) else { continue };
+        match request.status {
+            Some(200) => {
+                // Vendors count tokens differently. A new limiter without limits returns this vendor's count.
+                team.tokens += scenario.unlimited().arrive(request.demand, 0).unwrap_or(0);
+                team.waits_ms.push(request.started_ms.saturating_sub(request.sent_ms));
+            }
+            // Killing a node breaks its connections, whatever the capacity, so these are not refusals.
+            None if kills_node => {}
+            Some(_) | None => team.refused += 1,
+        }
+    }
+    teams
+}
+
+/// Causes the scenario's outage, if it has one, at `FAULT_AT_MS`.
 async fn inject(outage: Option<Outage>, fleet: &Fleet, start: Instant) -> Result<(), String> {
     sleep_until(start + Duration::from_millis(FAULT_AT_MS)).await;
     match outage {
@@ -149,58 +218,82 @@ async fn inject(outage: Option<Outage>, fleet: &Fleet, start: Instant) -> Result
     }
 }
 
-/// Sends at the scenario's rates, without waiting for responses.
-async fn send_all(scenario: &Scenario, start: Instant) -> Vec<Ended> {
+/// Sends requests at the scenario's rates, without waiting for responses. Returns when all requests have ended.
+async fn send_all(scenario: &Scenario, start: Instant) -> Vec<EndedRequest> {
     let rates = scenario.rates();
-    let mut rng = Rng::new(scenario.seed, 6);
+    let mut rng = Rng::new(scenario.seed, TRAFFIC_SEQUENCE);
     let mut requests = JoinSet::new();
-    for now_ms in (0..(WARM_UP_MS + MEASURED_MS) / STEP_MS).map(|step| step * STEP_MS) {
+    for step in 0..(WARM_UP_MS + MEASURED_MS) / STEP_MS {
+        let now_ms = step * STEP_MS;
         sleep_until(start + Duration::from_millis(now_ms)).await;
-        for (index, per_hour) in rates.iter().enumerate() {
-            if !rng.chance(per_hour * STEP_MS, 3_600_000) {
+        for (sender, per_hour) in rates.iter().enumerate() {
+            if !rng.chance(per_hour * STEP_MS, HOUR_MS) {
                 continue;
             }
-            let team = scenario.teams.get(index);
-            let demand = rng.pick(&team.unwrap_or(&scenario.teams[0]).sizes).demand();
-            let to = team.map(|team| rng.pick(&team.nodes)).map_or_else(provider_address, |node| {
-                let is_dead = scenario.outage == Some(Outage::LostLeader(node)) && now_ms >= FAULT_AT_MS;
-                client_address((node + usize::from(is_dead)) % NODES)
-            });
-            let body = body(scenario.provider.vendor, demand, requests.len());
+            let (demand, to) = draw_request(scenario, sender, now_ms, &mut rng);
+            let body = chat_body(scenario.provider.vendor, demand, requests.len());
             requests.spawn(async move {
-                let latency_ms = demand.duration_ms - 10 * demand.output;
-                let spec = RequestSpec {
-                    method: "POST",
-                    token: &format!("key-of-team{index}"),
-                    content_type: "application/json",
-                    script: Some(format!("tokens={},latency={latency_ms}ms", demand.output)),
-                    body,
-                    ..RequestSpec::admin("/v1/chat/completions")
-                };
-                let status = client::send(to, &spec, TIMEOUT).await.map(|response| response.status);
+                let status = send_chat(to, sender, demand, body).await;
                 let ended_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-                let began_ms = ended_ms.saturating_sub(demand.duration_ms).max(now_ms);
-                Ended { team: index, demand, status, arrived_ms: now_ms, began_ms }
+                let started_ms = ended_ms.saturating_sub(demand.duration_ms).max(now_ms);
+                EndedRequest { sender, demand, status, sent_ms: now_ms, started_ms }
             });
         }
     }
     requests.join_all().await
 }
 
-/// The number keeps the prompt out of the provider's cache.
-fn body(vendor: Vendor, demand: Demand, number: usize) -> String {
-    let model = if vendor == Vendor::Bedrock { "claude-simulated" } else { "simulated" };
-    let prompt =
-        format!("{number}{}", " the old red ox".repeat(usize::try_from(demand.input / 4).unwrap_or(0)));
-    json!({"model": model, "max_tokens": demand.max_tokens, "messages": [{"role": "user", "content": prompt}]}).to_string()
+/// Draws the size and the destination of a sender's next request.
+fn draw_request(scenario: &Scenario, sender: usize, now_ms: u64, rng: &mut Rng) -> (Demand, SocketAddr) {
+    let Some(team) = scenario.teams.get(sender) else {
+        // The last sender goes directly to the provider, with requests like the first team's.
+        let demand = rng.pick(&scenario.teams[0].sizes).demand();
+        return (demand, provider_address());
+    };
+    let demand = rng.pick(&team.sizes).demand();
+    let mut node = rng.pick(&team.nodes);
+    let is_dead = scenario.outage == Some(Outage::LostLeader(node)) && now_ms >= FAULT_AT_MS;
+    if is_dead {
+        // The clients of the killed node move to the next one.
+        node = (node + 1) % NODES;
+    }
+    (demand, client_address(node))
 }
 
+/// Sends a chat request that tells the provider to respond as `demand` describes. Returns the response's status.
+async fn send_chat(to: SocketAddr, sender: usize, demand: Demand, body: String) -> Option<u16> {
+    let first_token_ms = demand.duration_ms - MS_PER_OUTPUT_TOKEN * demand.output;
+    let token = format!("key-of-team{sender}");
+    let spec = RequestSpec {
+        method: "POST",
+        path: "/v1/chat/completions",
+        token: &token,
+        content_type: "application/json",
+        body,
+        speed: Speed::Fast,
+        script: Some(format!("tokens={},latency={first_token_ms}ms", demand.output)),
+    };
+    client::send(to, &spec, TIMEOUT).await.map(|response| response.status)
+}
+
+/// A request body with about `demand.input` input tokens. The prompt starts with the request's unique `number`, so that
+/// it misses the provider's prompt cache.
+fn chat_body(vendor: Vendor, demand: Demand, number: usize) -> String {
+    let model = if vendor == Vendor::Bedrock { "claude-simulated" } else { "simulated" };
+    let repeats = usize::try_from(demand.input / FILLER_TOKENS).unwrap_or(0);
+    let prompt = format!("{number}{}", FILLER.repeat(repeats));
+    let messages = json!([{"role": "user", "content": prompt}]);
+    json!({"model": model, "max_tokens": demand.max_tokens, "messages": messages}).to_string()
+}
+
+/// The gateway's configuration as YAML: a consumer for each team, and the Capacity if the scenario has one.
 fn resources(scenario: &Scenario) -> String {
     let mut text = manifest::gateway(&provider_address().to_string());
     text.extend((0..scenario.teams.len()).map(|index| manifest::consumer(&format!("team{index}"), "all")));
     let RateLimit { vendor, per_minute: [requests, tokens, output] } = scenario.provider;
     let limits = match (scenario.limits, vendor) {
         (Limits::None, _) => return text,
+        // A Capacity without limits learns them from the provider's responses.
         (Limits::Learned, _) => json!({}),
         (Limits::Concurrency(slots), _) => json!({"concurrency": slots}),
         (Limits::Declared, Vendor::Anthropic) => {
@@ -211,9 +304,11 @@ fn resources(scenario: &Scenario) -> String {
     let classes = scenario.teams.iter().enumerate().map(|(index, team)| {
         json!({"match": {"user": format!("team{index}")}, "priority": team.priority, "weight": team.weight})
     });
+    // The configuration spells vendors as `Debug` does, except for OpenAI.
+    let token_counting = format!("{vendor:?}").replace("OpenAi", "OpenAI");
     let spec = json!({
         "match": {"backends": ["provider"]}, "limits": limits, "classes": classes.collect::<Vec<_>>(),
-        "tokenCounting": format!("{vendor:?}").replace("OpenAi", "OpenAI"),
+        "tokenCounting": token_counting,
     });
     format!(
         "{text}---\napiVersion: tollgate.dev/v1alpha1\nkind: Capacity\nmetadata: {{name: provider}}\nspec: {spec}\n"

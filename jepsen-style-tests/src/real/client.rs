@@ -20,6 +20,7 @@ pub(super) const ADMIN_TOKEN: &str = "token-of-the-run";
 pub(super) const PROVIDER_KEY: &str = "key-at-the-provider";
 /// The delay between two chunks of a slow client.
 const SLOW_DELAY: Duration = Duration::from_millis(60);
+/// The number of chunks in which a slow client sends its request body.
 const SLOW_CHUNKS: usize = 4;
 
 /// A complete response.
@@ -43,11 +44,12 @@ pub(super) enum Speed {
 pub(super) struct RequestSpec<'a> {
     pub(super) method: &'static str,
     pub(super) path: &'a str,
+    /// The bearer token: an API key, or the admin token.
     pub(super) token: &'a str,
     pub(super) content_type: &'static str,
     pub(super) body: String,
     pub(super) speed: Speed,
-    /// What the simulated provider is to do.
+    /// The `x-simulate` header, which tells the mock provider how to respond, such as `tokens=20,latency=200ms`.
     pub(super) script: Option<String>,
 }
 
@@ -91,10 +93,11 @@ pub(super) async fn send(
 async fn exchange(to: SocketAddr, spec: &RequestSpec<'_>) -> Option<HttpResponse> {
     let stream = TcpStream::connect(to).await.ok()?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
-    let request = spec
-        .script
-        .iter()
-        .fold(Request::builder(), |request, script| request.header("x-simulate", script))
+    let mut builder = Request::builder();
+    if let Some(script) = &spec.script {
+        builder = builder.header("x-simulate", script);
+    }
+    let request = builder
         .method(spec.method)
         .uri(spec.path)
         .header("host", to.to_string())
@@ -109,14 +112,16 @@ async fn exchange(to: SocketAddr, spec: &RequestSpec<'_>) -> Option<HttpResponse
         let body = read_body(response.into_body(), spec.speed).await?;
         Some(HttpResponse { status, body })
     };
+    // Hyper makes progress only while the connection is polled, so poll it together with the response.
     tokio::pin!(result);
     tokio::select! {
         result = &mut result => result,
-        // The connection may close as soon as the last byte is read.
+        // The connection may close while received data is still waiting to be read, so finish reading.
         _ended = connection => result.await,
     }
 }
 
+/// Streams a request body: in one piece, or for a slow client in several, with a delay before each.
 fn chunks(body: String, speed: Speed) -> impl futures_util::Stream<Item = Result<Frame<Bytes>, Infallible>> {
     let body = Bytes::from(body);
     let chunk_size = if speed == Speed::Slow { body.len().div_ceil(SLOW_CHUNKS) } else { body.len() };
@@ -132,10 +137,14 @@ fn chunks(body: String, speed: Speed) -> impl futures_util::Stream<Item = Result
     })
 }
 
+/// Reads a whole response body. Returns `None` if it is cut short.
 async fn read_body(mut body: Incoming, speed: Speed) -> Option<Bytes> {
     let mut all = Vec::new();
     while let Some(frame) = body.frame().await {
-        all.extend_from_slice(frame.ok()?.data_ref().map_or(&[][..], |data| data));
+        let frame = frame.ok()?;
+        if let Some(data) = frame.data_ref() {
+            all.extend_from_slice(data);
+        }
         if speed == Speed::Slow {
             sleep(SLOW_DELAY).await;
         }

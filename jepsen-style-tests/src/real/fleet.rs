@@ -23,10 +23,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// All nodes of a run.
 pub(super) struct Fleet {
+    /// The run's network, binaries and directory.
     pub(super) testbed: Testbed,
     nodes: Vec<Mutex<Node>>,
     /// The disk of each node. Empty unless disk faults are enabled.
     pub(super) disks: Vec<Disk>,
+    /// The standard input of the relay, the process that delays and drops packets. It takes link settings.
     relay: Mutex<ChildStdin>,
 }
 
@@ -34,6 +36,7 @@ pub(super) struct Fleet {
 pub(super) struct Node {
     index: usize,
     process: Child,
+    /// Whether the node runs the binary under test, or an older release that is yet to be upgraded.
     pub(super) version: Version,
 }
 
@@ -42,11 +45,12 @@ impl Fleet {
         Self { testbed, nodes: Vec::new(), disks, relay: Mutex::new(relay) }
     }
 
-    /// Starts the next node.
+    /// Starts the next node. In a run that tests upgrades, it starts with the older binary.
     pub(super) fn add(&mut self) -> Result<(), String> {
         let version = if self.testbed.older.is_some() { Version::Older } else { Version::UnderTest };
         let index = self.nodes.len();
-        let process = self.testbed.start_node(index, version, 0)?;
+        let clock_ahead_s = 0;
+        let process = self.testbed.start_node(index, version, clock_ahead_s)?;
         self.nodes.push(Mutex::new(Node { index, process, version }));
         Ok(())
     }
@@ -60,6 +64,7 @@ impl Fleet {
     pub(super) async fn reset_link(&self, index: usize) -> Result<(), String> {
         self.set_link(index, relay::PERFECT_LINK).await?;
         let network = &self.testbed.network;
+        // In a run with several regions, the relay also adds the latency between them, so the link stays on it.
         if self.testbed.distance_ms > 0 {
             network.route_via_relay(index)
         } else {
@@ -74,7 +79,7 @@ impl Fleet {
 
     /// Sets the latency and loss of a node's link. They apply only while the link goes through the relay.
     pub(super) async fn set_link(&self, index: usize, quality: LinkQuality) -> Result<(), String> {
-        // A packet between two nodes crosses two links, so each adds half of the distance.
+        // A packet between two nodes crosses two links, so each adds half of the latency between regions.
         let delay_ms = quality.delay_ms + self.testbed.distance_ms / 2;
         let command = relay::format_command(index, LinkQuality { delay_ms, ..quality });
         let written = self.relay.lock().await.write_all(command.as_bytes()).await;
@@ -98,15 +103,16 @@ impl Node {
         Ok(())
     }
 
-    /// Stops the node gracefully, and kills it if it does not exit in time. The properties check the effect on clients.
+    /// Stops the node gracefully, and kills it if it does not exit in time.
     pub(super) async fn stop(&mut self) -> Result<(), String> {
         self.send_signal("-TERM")?;
         if self.exits_within(STOP_TIMEOUT).await { Ok(()) } else { self.kill().await }
     }
 
     pub(super) fn send_signal(&self, signal_name: &str) -> Result<(), String> {
-        // A process that has exited has no id. The properties detect the consequences.
-        self.process.id().map_or(Ok(()), |process| signal(signal_name, &process.to_string()))
+        // A process that has exited has no ID. That is no error here: the checks after the run detect a missing node.
+        let Some(pid) = self.process.id() else { return Ok(()) };
+        signal(signal_name, &pid.to_string())
     }
 
     pub(super) async fn exits_within(&mut self, time: Duration) -> bool {

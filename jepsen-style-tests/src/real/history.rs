@@ -1,5 +1,9 @@
 //! The history of a run, as plain data for the properties and the report. Times are in milliseconds since the start of
-//! the run. `Budget` describes the test budgets, such as `scarce` and `swing`.
+//! the run.
+//!
+//! During a run, clients send requests through real nodes to a mock provider, while faults are injected. A simulated
+//! operator regularly raises the limit of the `scarce` budget, and switches the `swing` budget and the guest's API key
+//! off and on. [`Budget`] describes all test budgets.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +22,7 @@ pub struct History {
     pub faults: Vec<FaultRecord>,
     /// The clients' requests.
     pub requests: Vec<Request>,
-    /// The number of batches that nodes accepted.
+    /// The number of batch jobs (`/v1/batches`) that nodes accepted.
     pub batches: u64,
     /// The number of attempts to upload the input file of a batch.
     pub uploads: u64,
@@ -34,7 +38,8 @@ pub struct History {
     pub reads: Vec<Read>,
     /// Periodic samples of the provider's token count.
     pub spendings: Vec<SpendSample>,
-    /// The provider's usage per model. Each combination of budget, node and time slice has its own model name.
+    /// The provider's usage per model, which is the ground truth for the ledger. Each combination of budget, node and
+    /// time slice has its own model name, such as `scarce.2.17`.
     pub truth: BTreeMap<String, ProviderUsage>,
     /// The ledger's usage per model at the end of the run.
     pub ledger: BTreeMap<String, LedgerUsage>,
@@ -44,9 +49,10 @@ pub struct History {
     pub secrets: Vec<String>,
     /// Resource usage, sampled once a minute.
     pub footprints: Vec<Footprint>,
-    /// The one-way latency between regions.
+    /// The one-way latency between regions, or 0 for a single region.
     pub distance_ms: u64,
-    /// By budget, what lost nodes and lost regional groups had forfeited or withheld by the end of the run.
+    /// By budget, the tokens that nobody could spend at the end of the run. They were forfeited (counted as spent) by
+    /// lost nodes, or withheld for lost regional groups.
     pub stranded: BTreeMap<String, u64>,
     /// The nodes that should lease from an open regional group at the end of the run, but do not.
     pub without_group: Vec<usize>,
@@ -164,7 +170,7 @@ pub struct Switch {
     pub from_ms: u64,
     /// When it was acknowledged. `None` means that it was not, so it may or may not have taken effect.
     pub acknowledged_ms: Option<u64>,
-    /// The target.
+    /// What was switched.
     pub what: SwitchTarget,
     /// Whether requests are allowed afterwards.
     pub on: bool,
@@ -194,13 +200,13 @@ pub struct LeaderSample {
     pub node: usize,
 }
 
-/// The value that a read returns.
+/// Which value a read asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReadKind {
     /// The configuration's revision.
     Revision,
-    /// The total tokens in the ledger.
+    /// The total tokens in the ledger, from a linearizable read.
     Ledger,
     /// The same total from the node's local replica, which may be stale.
     Replica,
@@ -279,10 +285,11 @@ impl Budget {
         }
     }
 
-    /// Whether this budget pays for requests to `model`.
+    /// Whether this budget pays for requests to `model`. A model's name starts with the name of its client's budget.
+    /// The scarce budget also pays for the inner budget's requests, because that user is in its organization.
     pub fn pays(self, model: &str) -> bool {
-        let of = |budget: Self| model.split('.').next() == Some(budget.name());
-        of(self) || self == Self::Scarce && of(Self::Inner)
+        let is_named = |budget: Self| model.split('.').next() == Some(budget.name());
+        is_named(self) || (self == Self::Scarce && is_named(Self::Inner))
     }
 }
 
@@ -294,9 +301,10 @@ impl Request {
 }
 
 impl History {
-    /// Whether a node's process was paused or down during the interval, or up to `after_ms` before the interval.
-    pub fn is_stopped(&self, node: usize, (from_ms, until_ms): (u64, u64), after_ms: u64) -> bool {
+    /// Whether a node's process was paused or down during the interval. A fault counts as lasting `recovery_ms` beyond
+    /// its repair.
+    pub fn is_stopped(&self, node: usize, (from_ms, until_ms): (u64, u64), recovery_ms: u64) -> bool {
         let mut stops = self.faults.iter().filter(|fault| fault.stops && fault.nodes.contains(&node));
-        stops.any(|fault| fault.from_ms <= until_ms && from_ms <= fault.until_ms + after_ms)
+        stops.any(|fault| fault.from_ms <= until_ms && from_ms <= fault.until_ms + recovery_ms)
     }
 }

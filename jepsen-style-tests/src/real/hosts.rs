@@ -1,4 +1,6 @@
 //! Starts and queries the provider and the nodes. Their data and logs are in the run's directory.
+//!
+//! Each process runs on its own *host*, which is a network namespace. Nodes are identified by their index.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -34,7 +36,7 @@ const PLANTED_FAULT_VAR: &str = "TOLLGATE_PLANTED_FAULT";
 pub(super) struct Testbed {
     pub(super) network: Network,
     pub(super) nodes: usize,
-    /// The one-way latency between regions.
+    /// The one-way latency between regions, or 0 for a single region.
     pub(super) distance_ms: u64,
     /// Whether the run has no client requests and no configuration changes.
     pub(super) is_idle: bool,
@@ -44,9 +46,9 @@ pub(super) struct Testbed {
     pub(super) older: Option<PathBuf>,
     /// The path of libfaketime, if clock faults are enabled.
     pub(super) faketime: Option<PathBuf>,
-    /// Set if slow flushes are enabled.
+    /// Controls a preloaded library that delays the nodes' disk flushes. Set only if that fault is enabled.
     pub(super) slow_disks: Option<Arc<SlowDisks>>,
-    /// The name of the planted fault to enable.
+    /// The name of the planted fault to enable: a deliberate bug in the nodes, which the run should detect.
     pub(super) planted: Option<String>,
     /// The run's directory.
     pub(super) directory: PathBuf,
@@ -100,9 +102,11 @@ pub(super) async fn reported_leader(index: usize) -> Option<(u64, usize)> {
 }
 
 impl Testbed {
-    pub(super) fn start_provider(&self, more: &[&str]) -> Result<Child, String> {
+    /// Starts the mock provider.
+    pub(super) fn start_provider(&self, extra_args: &[&str]) -> Result<Child, String> {
         let listen = provider_address().to_string();
-        let args = [&["simulate-provider", "--listen", &listen, "--no-auth", "--accounts"], more].concat();
+        let args =
+            [&["simulate-provider", "--listen", &listen, "--no-auth", "--accounts"], extra_args].concat();
         self.start(Host::Provider, "provider", &self.binary, &args)
     }
 
@@ -113,8 +117,9 @@ impl Testbed {
         }
         let name = format!("node-{index}");
         let data = self.data(index).to_string_lossy().into_owned();
-        let [listen, admin, cluster] =
-            [client_address, admin_address, cluster_address].map(|port| port(index).to_string());
+        let listen = client_address(index).to_string();
+        let admin = admin_address(index).to_string();
+        let cluster = cluster_address(index).to_string();
         let mut args = vec!["run", "--node", &name, "--data", &data, "--access-log", "off"];
         args.extend(["--listen", &listen, "--admin", &admin, "--cluster", &cluster]);
         if self.distance_ms > 0 {
@@ -122,37 +127,46 @@ impl Testbed {
         }
         let others: Vec<String> = (0..self.nodes)
             .filter(|other| *other != index)
-            .map(|other| self::cluster_address(other).to_string())
+            .map(|other| cluster_address(other).to_string())
             .collect();
         let token = self.join_token_file();
         let token_text = token.to_string_lossy();
+        // The first node starts without a token and creates the cluster. Every later start joins it.
         if token.exists() {
             args.extend(others.iter().flat_map(|other| ["--join", other]));
             args.extend(["--join-token-file", &token_text]);
         }
-        let binary = self.older.as_ref().filter(|_| version == Version::Older).unwrap_or(&self.binary);
+        let binary = match &self.older {
+            Some(older) if version == Version::Older => older,
+            Some(_) | None => &self.binary,
+        };
         self.start(Host::Node(index), &name, binary, &args)
     }
 
+    /// Starts a process on a host, and appends its output to `NAME.log`. The process is killed when it is dropped.
     fn start(&self, host: Host, name: &str, binary: &Path, args: &[&str]) -> Result<Child, String> {
         let path = self.directory.join(format!("{name}.log"));
         let log = File::options().create(true).append(true).open(&path);
         let log = log.map_err(|error| format!("{}: {error}", path.display()))?;
         let errors = log.try_clone().map_err(|error| format!("{}: {error}", path.display()))?;
+        // The command line is `ip netns exec NAMESPACE BINARY ARGS`.
         let [program, prefix @ ..] = self.network.exec_on(host);
-        // Clear the environment, because API keys and proxy settings would change the nodes' behavior.
         let mut command = Command::new(program);
+        // Clear the environment, because API keys and proxy settings would change the nodes' behavior.
         command.args(prefix).arg(binary).args(args).env_clear().kill_on_drop(true);
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).env("NO_COLOR", "1");
         let mut preloaded = Vec::new();
         if let (Host::Node(_), Some(disks)) = (host, &self.slow_disks) {
-            let [(_, library), (name, directory)] = disks.variables();
+            // The first variable is `LD_PRELOAD`, which is set below because libfaketime needs it too. The second names
+            // the directory from which the library reads its delays.
+            let [(_, library), (directory_variable, directory)] = disks.variables();
             preloaded.push(library.to_owned());
-            command.env(name, directory);
+            command.env(directory_variable, directory);
         }
         if let (Host::Node(index), Some(library)) = (host, &self.faketime) {
             preloaded.push(library.display().to_string());
+            // Libfaketime shifts only the wall clock, and rereads the offset from this file every second.
             command.env("FAKETIME_TIMESTAMP_FILE", self.clock_file(index));
             command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_CACHE_DURATION", "1");
         }
@@ -185,10 +199,12 @@ impl Testbed {
         let mut missing = Vec::new();
         for index in regions::group_members(self.nodes, self.distance_ms) {
             let status = admin_json(index, "/v1/status").await;
-            let all = admin_json(index, "/v1/regions").await;
+            let all_regions = admin_json(index, "/v1/regions").await;
             let name = regions::NAMES[index % regions::NAMES.len()];
-            let is_open = elements(&all).any(|region| region["name"] == name && region["quota"] == "open");
-            if !is_open || status["cluster"]["wallet"]["from"] != "region" {
+            let is_open =
+                elements(&all_regions).any(|region| region["name"] == name && region["quota"] == "open");
+            let leases_from_group = status["cluster"]["wallet"]["from"] == "region";
+            if !is_open || !leases_from_group {
                 missing.push(index);
             }
         }

@@ -48,7 +48,8 @@ pub(super) fn check_prerequisites() -> Result<(), String> {
 }
 
 /// The fault kinds that this machine supports. An unsupported kind is an error if it was requested. If no kinds were
-/// requested, unsupported kinds are skipped with a notice.
+/// requested, unsupported kinds are skipped with a notice. `has_older` says whether `--older` gave a binary to upgrade
+/// from.
 pub(super) fn available_faults(
     requested: Option<&[FaultKind]>,
     has_older: bool,
@@ -63,6 +64,7 @@ pub(super) fn available_faults(
             Some(requested) if requested.contains(&kind) => {
                 return Err(format!("`{name}` faults require {missing}"));
             }
+            // The user chose other kinds, so this one is not needed.
             Some(_) => {}
             None => println!("skipping `{name}` faults, which require {missing}"),
         }
@@ -70,12 +72,14 @@ pub(super) fn available_faults(
     Ok(available)
 }
 
+/// What this machine lacks for a kind of fault, or `None` if it supports the kind.
 fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str> {
     match kind {
         FaultKind::Clock | FaultKind::Boot => {
             find_faketime().is_none().then_some("libfaketime (the Debian package)")
         }
         FaultKind::Disk => command_output("mkfs.ext4", "-V").is_none().then_some("mkfs.ext4 (e2fsprogs)"),
+        // The library that delays flushes is compiled at the start of a run.
         FaultKind::Slow => command_output("cc", "--version").is_none().then_some("a C compiler"),
         FaultKind::Upgrade => (!has_older).then_some("--older with another version's binary"),
         FaultKind::Partition
@@ -88,7 +92,8 @@ fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str>
     }
 }
 
-/// Finds libfaketime. `deploy/test` sets the variable if it has installed the library.
+/// Finds libfaketime, which shifts a process's clock. `deploy/test` sets `TOLLGATE_TEST_FAKETIME` if it has installed
+/// the library. Otherwise it is in an architecture's directory, such as `/usr/lib/x86_64-linux-gnu`.
 pub(super) fn find_faketime() -> Option<PathBuf> {
     if let Some(library) = std::env::var_os("TOLLGATE_TEST_FAKETIME") {
         let library = PathBuf::from(library);
@@ -99,6 +104,7 @@ pub(super) fn find_faketime() -> Option<PathBuf> {
     candidates.find(|path| path.exists())
 }
 
+/// Runs a program and returns its output, or `None` if it is missing or fails.
 fn command_output(program: &str, arg: &str) -> Option<String> {
     let output = Command::new(program).arg(arg).stderr(Stdio::null()).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
@@ -106,13 +112,15 @@ fn command_output(program: &str, arg: &str) -> Option<String> {
 
 /// Resolves the binary's path. The default is the `tollgate` next to this program.
 pub(super) fn binary(requested: Option<&Path>) -> Result<PathBuf, String> {
-    let beside = || Some(std::env::current_exe().ok()?.with_file_name("tollgate"));
-    let path = requested.map(Path::to_owned).or_else(beside).unwrap_or_default();
+    let path = match requested {
+        Some(path) => path.to_owned(),
+        None => std::env::current_exe().map(|this| this.with_file_name("tollgate")).unwrap_or_default(),
+    };
     let found = fs::canonicalize(&path);
     found.map_err(|error| format!("{}: {error}; build it with `cargo build -p tollgate`", path.display()))
 }
 
-/// Fails if `binary` was built without planted faults, because it would ignore `--planted`.
+/// Fails if `binary` was built without planted faults (deliberate bugs), because it would ignore `--planted`.
 pub(super) fn require_planted_faults(binary: &Path) -> Result<(), String> {
     let version = command_output(&binary.to_string_lossy(), "--version").unwrap_or_default();
     if version.contains("planted faults") {

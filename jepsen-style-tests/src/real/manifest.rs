@@ -1,4 +1,7 @@
-//! The YAML configuration of a run.
+//! The YAML configuration of a run. `history::Budget` describes the test budgets. Each of them has a consumer with the
+//! same name.
+//!
+//! Every function returns YAML documents. All but those of `gateway` start with `---`, so they can be appended to it.
 
 use super::client::PROVIDER_KEY;
 use super::history::Budget;
@@ -6,17 +9,22 @@ use super::load::{AMPLE_LIMIT, BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE
 
 /// The full configuration. `provider` is the provider's address, and `limit` is the scarce budget's initial limit.
 pub(super) fn all(provider: &str, limit: u64) -> String {
-    let bounded = format!(
+    let bounded_fields = format!(
         "limit: {BOUNDED_LIMIT}, window: {{lifetime: true}}, enforcement: {{bounded: {{perNode: {PER_NODE}}}}}"
     );
-    let fixed = [
+    let constant_budgets = [
         budget("ample", "organization: ample", &format!("limit: {AMPLE_LIMIT}, window: {{lifetime: true}}")),
         budget("inner", "user: inner", &format!("limit: {INNER_LIMIT}, window: {{lifetime: true}}")),
         budget("brief", "user: brief", &format!("limit: {BRIEF_LIMIT}, window: {{every: minute}}")),
-        budget("bounded", "user: bounded", &bounded),
+        budget("bounded", "user: bounded", &bounded_fields),
     ];
-    let consumers = Budget::ALL.map(|of| consumer(of.name(), of.organization()));
-    gateway(provider) + &fixed.concat() + &scarce(limit) + &swing(true) + &consumers.concat() + &guest()
+    let consumers = Budget::ALL.map(|payer| consumer(payer.name(), payer.organization()));
+    gateway(provider)
+        + &constant_budgets.concat()
+        + &scarce(limit)
+        + &swing(true)
+        + &consumers.concat()
+        + &guest()
 }
 
 /// The consumer that creates batches, and its budget.
@@ -30,17 +38,18 @@ pub(super) fn scarce(limit: u64) -> String {
     budget("scarce", "organization: scarce", &format!("limit: {limit}, window: {{lifetime: true}}"))
 }
 
-/// The budget whose limit is periodically lowered to 1.
+/// The budget whose limit is periodically lowered to 1. It has its normal limit if `is_open` is true.
 pub(super) fn swing(is_open: bool) -> String {
     let limit = if is_open { SWING_LIMIT } else { 1 };
     budget("swing", "user: swing", &format!("limit: {limit}, window: {{lifetime: true}}"))
 }
 
-/// The consumer whose key is periodically revoked.
+/// The consumer whose key is periodically revoked. It is in the organization of the ample budget, which never runs out.
 pub(super) fn guest() -> String {
     consumer("guest", "ample")
 }
 
+/// A gateway that routes every model to the mock provider at the address `provider`.
 pub(super) fn gateway(provider: &str) -> String {
     format!(
         "apiVersion: gateway.networking.k8s.io/v1
@@ -87,6 +96,7 @@ spec:
     )
 }
 
+/// A token budget. `selector` is the content of its `match`, and `fields` has the rest of its `spec`.
 fn budget(name: &str, selector: &str, fields: &str) -> String {
     format!(
         "---

@@ -5,7 +5,13 @@
 //! A partition sets a wrong MAC address in the sender's neighbor table. This method can block a single direction,
 //! affects open connections, notifies neither side, and needs no kernel module.
 //!
-//! A node's link can go through the `relay`, which adds latency to all traffic except that within the node's region.
+//! A node's link can go through the `relay`, a process that adds latency to all traffic except that within the node's
+//! region. The link is then attached to a bridge of its own, and the relay copies packets between two TAP devices:
+//!
+//! ```text
+//! direct:    node ── veth ─────────────────────────────────────────── switch
+//! relayed:   node ── veth ── node's bridge ── tap ─ relay ─ tap ───── switch
+//! ```
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,6 +22,7 @@ use super::relay;
 
 /// A MAC address that no host has.
 const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
+/// The name of both the switch's bridge and its namespace.
 const SWITCH: &str = "switch";
 
 /// A host, identified by its role.
@@ -30,6 +37,7 @@ pub(super) enum Host {
 /// Names and reconfigures the hosts of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
+    /// The start of all namespace names.
     prefix: String,
     nodes: usize,
     /// The number of active faults that block each direction. Faults can overlap.
@@ -66,20 +74,23 @@ impl Host {
     }
 }
 
-/// Where the clients and the provider are.
+/// Whether the relay also affects a node's traffic with the clients and the provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Endpoints {
-    /// Beyond each node's link, with its latency and its faults.
+    /// They are far from every node, so their traffic has the latency and the faults of the node's link.
     Remote,
-    /// In every region.
+    /// They count as part of every node's region, so their traffic is not affected.
     Local,
 }
 
 /// Whether an Ethernet frame stays within one region. Nodes are assigned to three regions round-robin.
 pub(super) fn is_within_a_region(frame: &[u8], endpoints: Endpoints) -> bool {
+    // A frame starts with the destination's and the source's MAC address, of six bytes each. The last byte of an
+    // address is `Host::number`, which is lower for nodes than for the provider and the clients.
     let to = frame[5];
     let from = frame[11];
-    if to.max(from) < Host::Provider.number() { to % 3 == from % 3 } else { endpoints == Endpoints::Local }
+    let is_between_nodes = to.max(from) < Host::Provider.number();
+    if is_between_nodes { to % 3 == from % 3 } else { endpoints == Endpoints::Local }
 }
 
 impl Network {
@@ -89,24 +100,27 @@ impl Network {
 
     /// Creates all namespaces and links.
     pub(super) fn create(self) -> Result<NetworkGuard, String> {
-        let guard = NetworkGuard(self); // Also cleans up after a partial failure.
+        // Create the guard first, so that it also cleans up after a partial failure.
+        let guard = NetworkGuard(self);
         let network = &guard.0;
         let switch = network.namespace(SWITCH);
         ip(&["netns", "add", &switch])?;
         ip(&["-n", &switch, "link", "add", SWITCH, "type", "bridge"])?;
         ip(&["-n", &switch, "link", "set", SWITCH, "up"])?;
+        // Connect each host with a veth pair. One end is its `eth0`, and the other is a port of the switch.
         for host in network.hosts() {
             let name = network.host_namespace(host);
-            let peer = host.name();
+            let port = host.name();
             ip(&["netns", "add", &name])?;
             let mac = host.mac_address();
             let veth = ["-n", &name, "link", "add", "eth0", "address", &mac, "type", "veth"];
-            ip(&[veth.as_slice(), &["peer", "name", &peer, "netns", &switch]].concat())?;
-            ip(&["-n", &switch, "link", "set", &peer, "master", SWITCH, "up"])?;
+            ip(&[veth.as_slice(), &["peer", "name", &port, "netns", &switch]].concat())?;
+            ip(&["-n", &switch, "link", "set", &port, "master", SWITCH, "up"])?;
             ip(&["-n", &name, "addr", "add", &format!("{}/24", host.address()), "dev", "eth0"])?;
             ip(&["-n", &name, "link", "set", "eth0", "up"])?;
             ip(&["-n", &name, "link", "set", "lo", "up"])?;
         }
+        // Prepare each node's path through the relay: one TAP device on the node's bridge, and one on the switch.
         for index in 0..network.nodes {
             let node_bridge = relay_bridge(index);
             ip(&["-n", &switch, "link", "add", &node_bridge, "type", "bridge"])?;
@@ -143,11 +157,13 @@ impl Network {
         self.attach(index, SWITCH)
     }
 
+    /// Moves the switch's end of a node's veth pair to `bridge`.
     fn attach(&self, index: usize, bridge: &str) -> Result<(), String> {
-        let peer = Host::Node(index).name();
-        ip(&["-n", &self.namespace(SWITCH), "link", "set", &peer, "master", bridge])
+        let port = Host::Node(index).name();
+        ip(&["-n", &self.namespace(SWITCH), "link", "set", &port, "master", bridge])
     }
 
+    /// Makes node `from` send its packets for node `to` to this MAC address.
     fn set_neighbor(&self, from: usize, to: usize, mac: &str) -> Result<(), String> {
         let name = self.host_namespace(Host::Node(from));
         let address = Host::Node(to).address().to_string();
@@ -181,7 +197,7 @@ impl Network {
 impl Drop for NetworkGuard {
     fn drop(&mut self) {
         let network = &self.0;
-        // Kill the clients' host first, because its process starts nodes.
+        // Kill the processes on the clients' host first, because the test runs there and could start new nodes.
         let mut names = vec![network.host_namespace(Host::Clients)];
         names.extend(
             network.hosts().filter(|host| *host != Host::Clients).map(|host| network.host_namespace(host)),

@@ -10,8 +10,14 @@ pub(super) const USAGE: &str =
     "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..END [--at-once N]] [--together N]
      [--faults partition,kill,pause,restart,clock,link,disk,slow,torn,members,upgrade,boot | none]
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
+/// A run ends with a period without faults. A shorter run than this has no time for a fault before that.
+const MIN_SECONDS: u64 = FINAL_QUIET_MS / 1_000 + 10;
+const MAX_SECONDS: u64 = 86_400;
+/// Selects the sequence of random numbers for the plan. The fault schedule and the clients use the low numbers.
+const PLAN_SEQUENCE: u64 = u64::MAX;
 
-/// The command-line options. Values that are not given are drawn from each seed.
+/// The command-line options. `nodes`, `max_concurrent` and `faults` are `None` if they were not given, and
+/// [`Options::plan`] then chooses them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
     pub(super) nodes: Option<usize>,
@@ -31,7 +37,7 @@ pub(super) struct Options {
     pub(super) binary: Option<PathBuf>,
     /// An older binary that nodes run until they are upgraded.
     pub(super) older: Option<PathBuf>,
-    /// The planted fault to enable. The binary must be built with `planted-faults`.
+    /// The planted fault (a deliberate bug) to enable. The binary must be built with `planted-faults`.
     pub(super) planted: Option<String>,
     /// The directory for the history, logs and report. The default is a new temporary directory.
     pub(super) out: Option<PathBuf>,
@@ -45,8 +51,7 @@ impl Options {
             let mut value = || args.next().ok_or_else(|| format!("expected a value after {arg}"));
             match arg.as_str() {
                 "--nodes" => options.nodes = Some(parse_size(value()?, 2, 12)?),
-                // A shorter run has no time for a fault.
-                "--seconds" => options.seconds = parse_number(value()?, FINAL_QUIET_MS / 1_000 + 10, 86_400)?,
+                "--seconds" => options.seconds = parse_number(value()?, MIN_SECONDS, MAX_SECONDS)?,
                 "--seed" => {
                     let seed = parse_number(value()?, 0, u64::MAX - 1)?;
                     options.seeds = (seed, seed + 1);
@@ -71,45 +76,79 @@ impl Options {
     }
 
     /// The plan for a seed. `available` lists the fault kinds that this machine supports.
+    ///
+    /// Options that were given always apply. Otherwise, a single run has three nodes and all kinds of fault, one at a
+    /// time. In a range of seeds, each seed draws its own values.
     pub(super) fn plan(&self, seed: u64, available: &[FaultKind]) -> Plan {
-        let mut rng = Rng::new(seed, u64::MAX);
-        let is_mixed = rng.chance(1, 2);
-        let single_kind = if available.is_empty() { Vec::new() } else { vec![rng.pick(available)] };
-        let nodes = rng.pick(&[3, 3, 5, 7]);
-        let max_concurrent = if is_mixed { rng.between(1, 3) } else { 1 };
-        // A single run uses all available kinds by default.
         let is_single_run = self.seeds.1 - self.seeds.0 == 1;
-        let drawn = if is_mixed || is_single_run { available.to_vec() } else { single_kind };
+        let default = if is_single_run {
+            Shape { nodes: 3, kinds: available.to_vec(), max_concurrent: 1 }
+        } else {
+            Shape::draw(seed, available)
+        };
         Plan {
             seed,
-            nodes: self.nodes.unwrap_or(if is_single_run { 3 } else { nodes }),
+            nodes: self.nodes.unwrap_or(default.nodes),
             distance_ms: self.distance_ms,
             seconds: self.seconds,
-            kinds: self.faults.clone().unwrap_or(drawn),
-            max_concurrent: self.max_concurrent.unwrap_or(if is_single_run { 1 } else { max_concurrent }),
+            kinds: self.faults.clone().unwrap_or(default.kinds),
+            max_concurrent: self.max_concurrent.unwrap_or(default.max_concurrent),
         }
     }
 
     /// The command-line arguments that reproduce `plan`.
     pub(super) fn to_args(&self, plan: &Plan) -> Vec<String> {
-        let named = KINDS.iter().filter(|(_, kind)| plan.kinds.contains(kind)).map(|(name, _)| *name);
+        let enabled = KINDS.iter().filter(|(_, kind)| plan.kinds.contains(kind));
+        let names: Vec<&str> = enabled.map(|(name, _)| *name).collect();
+        let faults = if plan.kinds.is_empty() { "none".to_owned() } else { names.join(",") };
         let mut options = vec![
             ("--nodes", plan.nodes.to_string()),
             ("--seconds", plan.seconds.to_string()),
             ("--seed", plan.seed.to_string()),
             ("--together", plan.max_concurrent.to_string()),
-            ("--faults", named.chain(plan.kinds.is_empty().then_some("none")).collect::<Vec<_>>().join(",")),
+            ("--faults", faults),
         ];
-        options.extend((self.distance_ms > 0).then(|| ("--distance", self.distance_ms.to_string())));
-        let path = |path: &PathBuf| path.display().to_string();
-        options.extend(self.binary.as_ref().map(|binary| ("--binary", path(binary))));
-        options.extend(self.older.as_ref().map(|binary| ("--older", path(binary))));
-        options.extend(self.planted.clone().map(|fault| ("--planted", fault)));
-        options
-            .into_iter()
-            .flat_map(|(name, value)| [name.to_owned(), value])
-            .chain(self.is_idle.then(|| "--idle".to_owned()))
-            .collect()
+        if self.distance_ms > 0 {
+            options.push(("--distance", self.distance_ms.to_string()));
+        }
+        if let Some(binary) = &self.binary {
+            options.push(("--binary", binary.display().to_string()));
+        }
+        if let Some(older) = &self.older {
+            options.push(("--older", older.display().to_string()));
+        }
+        if let Some(planted) = &self.planted {
+            options.push(("--planted", planted.clone()));
+        }
+
+        let mut args: Vec<String> =
+            options.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect();
+        if self.is_idle {
+            args.push("--idle".to_owned());
+        }
+        args
+    }
+}
+
+/// The parts of a plan that a seed chooses if they are not given.
+struct Shape {
+    nodes: usize,
+    kinds: Vec<FaultKind>,
+    max_concurrent: u64,
+}
+
+impl Shape {
+    /// Half of the seeds mix all kinds of fault, up to three at a time. The others have one kind, one fault at a time.
+    fn draw(seed: u64, available: &[FaultKind]) -> Self {
+        let mut rng = Rng::new(seed, PLAN_SEQUENCE);
+        let is_mixed = rng.chance(1, 2);
+        let single_kind = if available.is_empty() { Vec::new() } else { vec![rng.pick(available)] };
+        let nodes = rng.pick(&[3, 3, 5, 7]);
+        if is_mixed {
+            Self { nodes, kinds: available.to_vec(), max_concurrent: rng.between(1, 3) }
+        } else {
+            Self { nodes, kinds: single_kind, max_concurrent: 1 }
+        }
     }
 }
 
@@ -123,22 +162,22 @@ fn parse_size(text: &str, min: u64, max: u64) -> Result<usize, String> {
 }
 
 fn parse_range(text: &str) -> Result<(u64, u64), String> {
-    let read = || {
-        let (first, last) = text.split_once("..")?;
-        Some((first.parse().ok()?, last.parse().ok()?))
-    };
-    read()
-        .filter(|(first, last)| first < last)
-        .ok_or_else(|| format!("expected a seed range such as 1..100, got `{text}`"))
+    let invalid = || format!("expected a seed range such as 1..100, got `{text}`");
+    let (first, end) = text.split_once("..").ok_or_else(invalid)?;
+    match (first.parse::<u64>(), end.parse::<u64>()) {
+        (Ok(first), Ok(end)) if first < end => Ok((first, end)),
+        _ => Err(invalid()),
+    }
 }
 
+/// Parses a list such as `kill,pause`. `none` is the empty list.
 fn parse_kinds(text: &str) -> Result<Vec<FaultKind>, String> {
-    let one = |name: &str| {
+    let parse_kind = |name: &str| {
         let known = KINDS.iter().find(|(known, _)| *known == name);
         let names = KINDS.map(|(name, _)| name).join(", ");
         known.map(|(_, kind)| *kind).ok_or_else(|| format!("unknown fault `{name}`; expected {names}"))
     };
-    text.split(',').filter(|name| !["", "none"].contains(name)).map(one).collect()
+    text.split(',').filter(|name| !["", "none"].contains(name)).map(parse_kind).collect()
 }
 
 #[cfg(test)]

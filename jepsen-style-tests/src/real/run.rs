@@ -1,4 +1,7 @@
-//! Executes one run on the clients' host, from starting the first process to collecting the history.
+//! Executes one run, from starting the first process to collecting the history. This code runs in the clients' network
+//! namespace.
+//!
+//! The `scarce` budget is strict and has a limit below demand. The `ample` budget is never exhausted.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,7 +28,7 @@ use super::schedule::{FaultKind, Plan, schedule};
 use super::startup::{start_nodes, wait_for};
 use super::{manifest, regions};
 
-/// Slow enough that faults hit in-flight requests.
+/// The mock provider's arguments, which make it slow enough that faults hit in-flight requests.
 const PROVIDER_SPEED: [&str; 4] = ["--latency", "20ms", "--rate", "500"];
 /// The time allowed for all usage to reach the ledger after the clients stop.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,11 +37,14 @@ const STABLE_POLLS: u32 = 4;
 
 /// Starts the cluster, runs the workload and the faults, and returns the history.
 pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, String> {
+    // The provider and the relay (which delays packets) are killed when these handles are dropped.
     let _provider = testbed.start_provider(&PROVIDER_SPEED)?;
     let (fleet, _relay) = start(testbed, plan).await?;
     let clock = Clock::start();
     let run = Run { clock, nodes: testbed.nodes, end_ms: plan.seconds * 1_000, seed: plan.seed };
-    let busy = if testbed.is_idle { Run { end_ms: 0, ..run } } else { run };
+    // Tasks that only observe the cluster get `run`. Tasks that create load get `load`, which in an idle run has
+    // already ended, so that they return at once.
+    let load = if testbed.is_idle { Run { end_ms: 0, ..run } } else { run };
     let began_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
     println!("{} nodes are ready; sending requests for {} s", testbed.nodes, plan.seconds);
 
@@ -47,23 +53,35 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     let mut leaders = JoinSet::new();
     let mut reads = JoinSet::new();
     for (number, client) in (0..).zip(Client::all(testbed.nodes)) {
-        chats.spawn(client.chat(busy, number));
+        chats.spawn(client.chat(load, number));
     }
     for node in 0..testbed.nodes {
         probes.spawn(pollers::probe(run, node));
         leaders.spawn(pollers::leaders(run, node));
     }
-    for (first, about) in [ReadKind::Revision, ReadKind::Ledger].repeat(2).into_iter().enumerate() {
-        reads.spawn(pollers::read(busy, about, first));
+    // Each value has two readers that start at different nodes, so that reads from different nodes can be compared.
+    for (first_node, kind) in [ReadKind::Revision, ReadKind::Ledger].repeat(2).into_iter().enumerate() {
+        reads.spawn(pollers::read(load, kind, first_node));
     }
-    reads.spawn(pollers::read(busy, ReadKind::Replica, 0));
-    let batches = tokio::spawn(batches::create_all(busy));
-    let (footprints, faults, changes, keys, limits, spendings, requests, probes, leaders, reads) = tokio::join!(
+    reads.spawn(pollers::read(load, ReadKind::Replica, 0));
+    let batches = tokio::spawn(batches::create_all(load));
+    let (
+        footprints,
+        faults,
+        changes,
+        key_switches,
+        limit_switches,
+        spendings,
+        requests,
+        probes,
+        leaders,
+        reads,
+    ) = tokio::join!(
         footprint::watch(run, &fleet),
         faults::run_schedule(&fleet, schedule(plan), clock),
-        operator::raise(busy),
-        operator::switch(busy, SwitchTarget::Key),
-        operator::switch(busy, SwitchTarget::Limit),
+        operator::raise(load),
+        operator::switch(load, SwitchTarget::Key),
+        operator::switch(load, SwitchTarget::Limit),
         pollers::provider_spend(run),
         chats.join_all(),
         probes.join_all(),
@@ -80,7 +98,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
         batches: batches.accepted,
         uploads: batches.uploads,
         changes,
-        switches: keys.into_iter().chain(limits).collect(),
+        switches: key_switches.into_iter().chain(limit_switches).collect(),
         probes: probes.into_iter().flatten().collect(),
         leaders: leaders.into_iter().flatten().collect(),
         reads: reads.into_iter().flatten().collect(),
@@ -93,13 +111,24 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     history.probes.sort_by_key(|probe| probe.at_ms);
     history.leaders.sort_by_key(|leader| leader.at_ms);
     println!("nodes accepted {} batches", history.batches);
-    settle(&mut history).await;
+    record_final_state(testbed, &mut history).await?;
+    Ok(history)
+}
+
+/// Adds the state of the cluster after the load to the history.
+async fn record_final_state(testbed: &Testbed, history: &mut History) -> Result<(), String> {
+    record_usage(history).await;
+    for index in 0..history.nodes {
+        let budget = admin_json(index, "/v1/resources/Budget/default/scarce").await;
+        history.limits.push(budget["object"]["spec"]["limit"].as_u64());
+    }
+    // A timeout is not an error of the test. It is recorded, and reported as a violated property.
     if wait_for_groups(testbed).await.is_err() {
         history.without_group = testbed.nodes_without_group().await;
     }
     history.stranded = stranded(&admin_json(0, "/v1/budgets").await, &admin_json(0, "/v1/regions").await);
     history.secrets = find_secrets(testbed)?;
-    Ok(history)
+    Ok(())
 }
 
 /// Starts and configures the nodes, and waits until each one serves requests and the regional groups are open.
@@ -122,6 +151,7 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
     Ok((fleet, relay))
 }
 
+/// Waits until a node serves requests, and has loaded its tokenizer.
 async fn warm_up(index: usize) -> Result<(), String> {
     for budget in [Budget::Scarce, Budget::Ample] {
         let model = format!("{}.start", budget.name());
@@ -130,8 +160,8 @@ async fn warm_up(index: usize) -> Result<(), String> {
         })
         .await?;
     }
-    // Send a prompt that exceeds the budget. A node's first exact token count unpacks the tokenizer vocabularies, which
-    // takes seconds in a debug build and would look like a fault.
+    // A prompt that exceeds the budget makes the node count its tokens exactly. The first such count unpacks the
+    // tokenizer vocabularies, which takes seconds in a debug build and would look like a fault during the run.
     let long = "word ".repeat(4_000);
     wait_for("each node to count tokens", async || {
         chats::send_plain(index, Budget::Scarce, "scarce.start", &long).await == RequestOutcome::Refused
@@ -143,13 +173,14 @@ async fn wait_for_groups(testbed: &Testbed) -> Result<(), String> {
     wait_for("the regional groups to open", async || testbed.nodes_without_group().await.is_empty()).await
 }
 
-/// Polls the provider and the ledger until they agree or the timeout expires, then reads each node's limit.
-async fn settle(history: &mut History) {
+/// Polls the provider and the ledger until they agree or the timeout expires, and records the last result of each.
+async fn record_usage(history: &mut History) {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     let mut correct_polls = 0;
     // One correct result is not enough, because usage could still be recorded a second time.
     while correct_polls < STABLE_POLLS && Instant::now() < deadline {
         history.truth = pollers::provider_usage().await.unwrap_or_default().into_iter().collect();
+        // Read the ledger from the first node that responds.
         for index in 0..history.nodes {
             let response = admin_json(index, "/v1/ledger").await;
             if let Some(rows) = response["rows"].as_array() {
@@ -161,10 +192,6 @@ async fn settle(history: &mut History) {
             ledger_accuracy::check(history).is_empty() && batches_are_booked::check(history).is_empty();
         correct_polls = if is_correct { correct_polls + 1 } else { 0 };
         sleep(Duration::from_secs(1)).await;
-    }
-    for index in 0..history.nodes {
-        let budget = admin_json(index, "/v1/resources/Budget/default/scarce").await;
-        history.limits.push(budget["object"]["spec"]["limit"].as_u64());
     }
 }
 
@@ -183,14 +210,16 @@ fn usage_by_model(rows: &[Value]) -> BTreeMap<String, LedgerUsage> {
     all
 }
 
-/// By budget, the amount that was forfeited or is withheld for lost groups, according to the admin API.
+/// By budget, the amount that nobody can spend: leases that lost nodes forfeited, and what is withheld for lost
+/// regional groups. The arguments are the responses of `/v1/budgets` and `/v1/regions`.
 fn stranded(budgets: &Value, regions: &Value) -> BTreeMap<String, u64> {
     let mut amounts = BTreeMap::new();
     for budget in elements(&budgets["budgets"]) {
         let forfeited = elements(&budget["buckets"]).map(|bucket| &bucket["forfeited"]);
-        let withheld = elements(regions).flat_map(|region| elements(&region["withheld"]));
+        let all_withheld = elements(regions).flat_map(|region| elements(&region["withheld"]));
         let withheld =
-            withheld.filter(|entry| entry["budget"] == budget["name"]).map(|entry| &entry["amount"]);
+            all_withheld.filter(|entry| entry["budget"] == budget["name"]).map(|entry| &entry["amount"]);
+        // Remove the namespace: `default/scarce` becomes `scarce`.
         let name = budget["name"].as_str().unwrap_or_default().rsplit('/').next().unwrap_or_default();
         amounts.insert(name.to_owned(), forfeited.chain(withheld).filter_map(Value::as_u64).sum::<u64>());
     }
@@ -201,6 +230,7 @@ fn stranded(budgets: &Value, regions: &Value) -> BTreeMap<String, u64> {
 fn find_secrets(testbed: &Testbed) -> Result<Vec<String>, String> {
     let token =
         std::fs::read_to_string(testbed.join_token_file()).map_err(|error| format!("join token: {error}"))?;
+    // Every consumer's API key starts with `key-of-`.
     let secrets = ["key-of-", PROVIDER_KEY, ADMIN_TOKEN, token.trim()];
     let mut found = Vec::new();
     for index in 0..testbed.nodes {

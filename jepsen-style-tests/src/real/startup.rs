@@ -17,7 +17,8 @@ use super::network::Endpoints;
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Returns the nodes, which have these resources, and the relay.
+/// Starts the nodes one at a time, and configures the cluster with `resources`, which is YAML. `disks` is empty unless
+/// the run has disk faults. Returns the nodes and the relay process, which is killed when it is dropped.
 pub(super) async fn start_nodes(
     testbed: &Testbed,
     disks: Vec<Disk>,
@@ -30,6 +31,8 @@ pub(super) async fn start_nodes(
     for index in 0..testbed.nodes {
         fleet.reset_link(index).await?;
     }
+
+    // The first node creates the cluster, and the token with which the others join.
     fleet.add()?;
     wait_for("the first node to be ready", async || is_ready(0).await).await?;
     let token = testbed.data(0).join("join-token");
@@ -40,6 +43,8 @@ pub(super) async fn start_nodes(
         fleet.add()?;
         wait_for("a joining node to be ready", async || is_ready(index).await).await?;
     }
+
+    // A cluster has three voters once it has three nodes. The other nodes are learners.
     let voters = if testbed.nodes < 3 { 1 } else { 3 };
     wait_for("the expected number of voters", async || {
         let nodes = admin_json(0, "/v1/nodes").await;
@@ -49,6 +54,8 @@ pub(super) async fn start_nodes(
     Ok((fleet, relay))
 }
 
+/// Starts this program again as the relay, which delays and drops packets between the nodes. It runs in the network
+/// namespace of the switch that connects them. `endpoints` says whether it also affects the clients and the provider.
 fn start_relay(testbed: &Testbed, endpoints: Endpoints) -> Result<Child, String> {
     let [program, prefix @ ..] = testbed.network.exec_on_switch();
     let this = std::env::current_exe().map_err(|error| error.to_string())?;
@@ -58,6 +65,7 @@ fn start_relay(testbed: &Testbed, endpoints: Endpoints) -> Result<Child, String>
     command.spawn().map_err(|error| format!("cannot start the relay: {error}"))
 }
 
+/// Polls until `condition` is true. `what` describes the condition in the error after a timeout.
 pub(super) async fn wait_for(what: &str, condition: impl AsyncFn() -> bool) -> Result<(), String> {
     let deadline = Instant::now() + START_TIMEOUT;
     while !condition().await {

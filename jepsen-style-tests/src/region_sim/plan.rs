@@ -1,4 +1,5 @@
-//! What happens in a run: the cluster, its budget, the traffic and the faults.
+//! What happens in a run: the cluster, its budget, the traffic and the faults. Every request costs one unit of the
+//! budget. A *group* is a regional group.
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::overrides::{BucketLimit, Definition, Overrides};
@@ -20,12 +21,21 @@ pub(super) const BUDGET_NAME: &str = "budget";
 const FIRST_FAULT_MS: u64 = 8_000;
 /// No fault begins later, which leaves time to recover before the run ends.
 const LAST_FAULT_MS: u64 = 70_000;
-/// How long a request retries while others hold the bucket.
+/// How long a request retries while other nodes or requests hold the rest of the budget.
 const RETRY_MS: u64 = 5_000;
 /// The max time that a node takes to stop.
 const STOP_MS: u64 = 10_000;
+/// As in the gateway, a request waits for a lease for this time, plus `WAIT_ROUND_TRIPS` between regions.
+const WAIT_MS: u64 = 250;
+const WAIT_ROUND_TRIPS: u64 = 10;
+/// A concurrency limit is a rolling budget with this period, in which the slots of a lost node are refilled.
+const SLOT_REFILL_MS: u64 = 60_000;
+/// A `SetLimit` fault lowers the limit to this percentage of the initial limit.
+const LOWERED_LIMIT_PERCENT: u64 = 20;
+/// Selects the sequence of random numbers for the plan, among those of its seed.
+const PLAN_SEQUENCE: u64 = 6;
 
-/// A run.
+/// The description of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Seeds the choices that are made during the run.
@@ -42,9 +52,9 @@ pub struct Plan {
     pub length_ms: u64,
     /// The kind of budget.
     pub kind: Kind,
-    /// The budget's limit.
+    /// The limit of the bucket that the requests use.
     pub limit: Amount,
-    /// If set, this is the budget's limit, and `limit` is an override for the bucket in use.
+    /// Set to test overrides. The budget then has this limit, and an override gives the bucket `limit` instead.
     pub default_limit: Option<Amount>,
     /// The requests.
     pub traffic: Traffic,
@@ -102,7 +112,9 @@ impl Plan {
 
     /// Draws a plan from a seed.
     pub fn new(seed: u64) -> Self {
-        let mut rng = Rng::new(seed, 6);
+        let mut rng = Rng::new(seed, PLAN_SEQUENCE);
+        // Each arm has a kind of budget, its limit, and the time between requests. The values mix loads below and above
+        // the limit.
         let (kind, limit, interval_ms) = match rng.below(10) {
             0..3 => (Kind::Lifetime, rng.pick(&[6, 24, 200, 1_000_000]), rng.pick(&[400, 3_000])),
             3..5 => (Kind::EveryMinute, rng.pick(&[8, 100]), rng.pick(&[400, 3_000])),
@@ -111,11 +123,13 @@ impl Plan {
             8 => (Kind::Rolling(60_000), 120, rng.pick(&[200, 1_500])),
             _ => (Kind::Slots, rng.pick(&[1, 3, 4]), rng.pick(&[500, 6_000])),
         };
+        // The traffic goes either to all regions or to one.
         let regions = if rng.chance(1, 2) { vec![0, 1, 2] } else { vec![rng.index(REGIONS)] };
         let traffic =
             Traffic { regions, interval_us: interval_ms * 1_000, is_random: false, duration_ms: 200 };
         Self {
             seed,
+            // A region needs three nodes for a group, so some regions have none.
             nodes: [rng.pick(&[1, 3]), rng.pick(&[3, 3, 4]), rng.pick(&[2, 3, 4])],
             latency_ms: rng.pick(&[50, 150]),
             step_ms: 50,
@@ -126,7 +140,8 @@ impl Plan {
         }
     }
 
-    /// The cluster of the plan. The global log commits after a round trip between regions, and a group's at once.
+    /// The cluster of the plan. The global Raft log commits after a round trip between regions. A group's log
+    /// commits at once, because its voters are in one region.
     pub(super) fn config(&self, version: Version) -> Config {
         let node_regions = (0..REGIONS).flat_map(|region| vec![region; self.nodes[region]]).collect();
         let groups = Groups { relay_interval_ms: self.step_ms, has_standby: true };
@@ -143,29 +158,32 @@ impl Plan {
         }
     }
 
-    /// One of the plan's requests. As in the gateway, it waits ten round trips longer than it would in one region.
+    /// One of the plan's requests.
     pub(super) fn request(&self, node: usize, version: Version) -> Request {
         let behavior = if self.kind == Kind::Slots {
             Behavior::HoldsSlot
         } else if version == Version::Current && Refill::of(&self.budget(self.limit)).is_fast_rolling() {
+            // Under a short rolling window, a request pays at admission, so that the bucket refills while it runs.
             Behavior::Prepays
         } else {
             Behavior::Settles
         };
+        let round_trip_ms = 2 * self.latency_ms;
         Request {
             node,
             user: 0,
             max_tokens: 1,
             actual: 1,
             duration_ms: self.traffic.duration_ms,
-            timeout_ms: 250 + 20 * self.latency_ms,
+            timeout_ms: WAIT_MS + WAIT_ROUND_TRIPS * round_trip_ms,
             retry_for_ms: RETRY_MS,
             behavior,
         }
     }
 
-    /// Whether the configuration would accept a change. Only long windows can have reserves, and not beside a lower
-    /// override, which any override may become here.
+    /// Whether a fault can be injected in this plan. The only one that cannot is a new reserve that the gateway's
+    /// configuration would reject. A reserve needs a long window, and must not be combined with an override below the
+    /// budget's limit. Faults change limits, so a plan with any override gets no reserve.
     pub(super) const fn allows(&self, fault: Fault) -> bool {
         let is_reserve = matches!(fault, Fault::Budget(_, BudgetChange::Reserve(_)));
         let can_have_reserves =
@@ -173,33 +191,41 @@ impl Plan {
         !is_reserve || can_have_reserves
     }
 
+    /// The budget, with the override if the plan has one.
     fn definition(&self) -> Definition {
         let Some(default_limit) = self.default_limit else {
             return Definition { budget: self.budget(self.limit), overrides: Overrides::new() };
         };
-        let own = BucketLimit { limit: self.limit, capacity: self.limit };
-        Definition { budget: self.budget(default_limit), overrides: Overrides::from([(Key::default(), own)]) }
+        let bucket_limit = BucketLimit { limit: self.limit, capacity: self.limit };
+        Definition {
+            budget: self.budget(default_limit),
+            overrides: Overrides::from([(Key::default(), bucket_limit)]),
+        }
     }
 
+    /// A strict budget of the plan's kind.
     pub(super) fn budget(&self, limit: Amount) -> Budget {
         let window = match self.kind {
             Kind::Lifetime => Window::Lifetime,
             Kind::EveryMinute => short_window(Period::Minute),
             Kind::EverySecond => short_window(Period::Second),
             Kind::Rolling(period_ms) => Window::Rolling(Rolling { period_ms, burst: limit }),
-            Kind::Slots => Window::Rolling(Rolling { period_ms: 60_000, burst: limit }),
+            Kind::Slots => Window::Rolling(Rolling { period_ms: SLOT_REFILL_MS, burst: limit }),
         };
         Budget { unit: Unit::Requests, ..strict_budget(BUDGET_NAME, limit, window) }
     }
 }
 
+/// Draws one to five faults, and a later repair for some of them. Returns both, sorted by time.
 fn draw_faults(rng: &mut Rng) -> Vec<(u64, Fault)> {
     let mut faults = Vec::new();
     for _ in 0..rng.between(1, 5) {
         let at_ms = rng.between(FIRST_FAULT_MS, LAST_FAULT_MS);
+        // Any region but region 0.
         let region = 1 + rng.index(REGIONS - 1);
         let in_region = |fault| Fault::Region(region, fault);
         let in_budget = |change| Fault::Budget(BUDGET, change);
+        // The width of an arm is the probability of its fault, in sixteenths.
         let (fault, repair) = match rng.below(16) {
             0..4 => (in_region(RegionFault::Partition), Some(in_region(RegionFault::Heal))),
             4 => (in_region(RegionFault::Crash), Some(in_region(RegionFault::Start))),
@@ -210,10 +236,12 @@ fn draw_faults(rng: &mut Rng) -> Vec<(u64, Fault)> {
             8 => (in_region(RegionFault::Leave), None),
             9 => (in_region(RegionFault::Join), None),
             10 => {
-                (in_region(RegionFault::BootAhead(rng.pick(&[90_000, 86_400_000]))), Some(Fault::FixClocks))
+                // The clock is ahead by 90 seconds or by a day.
+                let ahead_ms = rng.pick(&[90_000, 86_400_000]);
+                (in_region(RegionFault::BootAhead(ahead_ms)), Some(Fault::FixClocks))
             }
             11 => (Fault::ToggleGroups, Some(Fault::ToggleGroups)),
-            12 => (in_budget(BudgetChange::SetLimit(20)), None),
+            12 => (in_budget(BudgetChange::SetLimit(LOWERED_LIMIT_PERCENT)), None),
             13 | 14 => (in_budget(BudgetChange::Remove), Some(in_budget(BudgetChange::Reapply))),
             _ => (in_budget(BudgetChange::Reserve(region)), None),
         };

@@ -5,9 +5,18 @@ use super::{Outcome, run};
 use crate::world::config::Version;
 
 const LIMITS_PER_S: [u64; 6] = [1, 2, 4, 10, 20, 100];
-/// Whether arrivals are random, and their rate as a percentage of the limit.
-/// Up to 80 %, the simulator would stop at the first refusal of an evenly spaced request.
-const LOADS: [(bool, u64); 2] = [(false, 81), (true, 70)];
+/// The simulator treats any refusal of evenly spaced traffic at up to 80 % of the limit as a violation, and stops. To
+/// measure refusals instead, the evenly spaced load is just above that.
+const LOADS: [Load; 2] = [Load { is_random: false, percent: 81 }, Load { is_random: true, percent: 70 }];
+
+/// The traffic of a run.
+#[derive(Clone, Copy)]
+struct Load {
+    /// Whether requests arrive at random times. Otherwise they are evenly spaced.
+    is_random: bool,
+    /// The request rate, as a percentage of the limit.
+    percent: u64,
+}
 
 /// Prints a table. Each cell is the worst result of fixed and rolling windows, with and without regional groups.
 ///
@@ -15,26 +24,29 @@ const LOADS: [(bool, u64); 2] = [(false, 81), (true, 70)];
 /// If a run violates a property.
 pub fn print() {
     println!("| Arrivals | Limit per second | Refused | Median wait | Max wait |\n{}|", "| --- ".repeat(5));
-    for (is_random, percent) in LOADS {
+    for Load { is_random, percent } in LOADS {
         for limit in LIMITS_PER_S {
             let mut refused_per_mille = 0;
             let mut median_ms = 0;
             let mut max_ms = 0;
             for mut plan in plans(limit) {
                 plan.traffic.is_random = is_random;
-                plan.traffic.interval_us = 100_000_000 / (percent * limit);
+                // One second divided by the rate, which is `percent * limit / 100` requests per second.
+                plan.traffic.interval_us = 1_000_000 * 100 / (percent * limit);
                 let Outcome { admitted, refused, .. } =
                     run(&plan, Version::Current).expect("no property is violated");
                 let mut waits: Vec<u64> = admitted.iter().map(|admission| admission.wait_ms).collect();
                 waits.sort_unstable();
-                refused_per_mille =
-                    refused_per_mille.max((1000 * refused.len()).div_ceil(refused.len() + waits.len()));
+                let requests = refused.len() + admitted.len();
+                refused_per_mille = refused_per_mille.max((1000 * refused.len()).div_ceil(requests));
                 median_ms = median_ms.max(waits[waits.len() / 2]);
                 max_ms = max_ms.max(waits[waits.len() - 1]);
             }
             let arrivals = if is_random { "Random" } else { "Evenly spaced" };
-            let refused = format!("{}.{} %", refused_per_mille / 10, refused_per_mille % 10);
-            println!("| {arrivals}, at {percent} % | {limit} | {refused} | {median_ms} ms | {max_ms} ms |");
+            let refused_text = format!("{}.{} %", refused_per_mille / 10, refused_per_mille % 10);
+            println!(
+                "| {arrivals}, at {percent} % | {limit} | {refused_text} | {median_ms} ms | {max_ms} ms |"
+            );
         }
     }
 }

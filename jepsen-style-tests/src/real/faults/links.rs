@@ -1,4 +1,5 @@
-//! Network faults: partitions and degraded links.
+//! Network faults: partitions and degraded links. Nodes are identified by their index, and `targets` lists the nodes
+//! that a fault affects. A fault that was injected and repaired returns `DONE`.
 
 use super::{DONE, Deadline, FaultResult};
 use crate::real::fleet::Fleet;
@@ -28,6 +29,7 @@ pub(super) async fn degrade(
 ) -> FaultResult {
     for index in targets {
         fleet.set_link(*index, quality).await?;
+        // The relay is the process that delays and drops packets.
         fleet.testbed.network.route_via_relay(*index)?;
     }
     deadline.wait().await;
@@ -41,29 +43,36 @@ pub(super) async fn degrade(
 fn blocked_pairs(nodes: usize, kind: &PartitionKind, targets: &[usize]) -> Vec<(usize, usize)> {
     let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
     let is_blocked = |from: usize, to: usize| {
-        let is_from = targets.contains(&from);
-        let is_to = targets.contains(&to);
+        let sender_is_target = targets.contains(&from);
+        let receiver_is_target = targets.contains(&to);
         match kind {
-            PartitionKind::DropOutbound(_) => is_from && !is_to,
-            PartitionKind::DropInbound(_) => !is_from && is_to,
+            PartitionKind::DropOutbound(_) => sender_is_target && !receiver_is_target,
+            PartitionKind::DropInbound(_) => !sender_is_target && receiver_is_target,
+            // The target is the bridge, which reaches everyone. The other nodes form two halves that are cut apart.
             PartitionKind::Bridge(_) => {
-                !is_from
-                    && !is_to
+                let involves_bridge = sender_is_target || receiver_is_target;
+                !involves_bridge
                     && is_in_first_half(nodes, from, targets) != is_in_first_half(nodes, to, targets)
             }
-            PartitionKind::Ring => ![1, nodes - 1].contains(&from.abs_diff(to)),
+            // Each node reaches only its neighbors. The first and the last node are neighbors too.
+            PartitionKind::Ring => {
+                let distance = from.abs_diff(to);
+                distance != 1 && distance != nodes - 1
+            }
+            // The targets and the other nodes cannot reach each other.
             PartitionKind::Halves(_) | PartitionKind::Region(_) | PartitionKind::Isolated(_) => {
-                is_from != is_to
+                sender_is_target != receiver_is_target
             }
         }
     };
     pairs.filter(|(from, to)| from != to && is_blocked(*from, *to)).collect()
 }
 
-/// Whether a node is in the first of the two halves that a bridge node connects.
+/// Whether a node is in the first of the two halves that a bridge node connects. With five nodes and node 2 as the
+/// bridge, the halves are nodes 0 and 1, and nodes 3 and 4.
 fn is_in_first_half(nodes: usize, index: usize, bridge: &[usize]) -> bool {
-    let before = (0..index).filter(|other| !bridge.contains(other)).count();
-    before < (nodes - bridge.len()).div_ceil(2)
+    let position_without_bridge = (0..index).filter(|other| !bridge.contains(other)).count();
+    position_without_bridge < (nodes - bridge.len()).div_ceil(2)
 }
 
 #[cfg(test)]

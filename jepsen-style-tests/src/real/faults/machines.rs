@@ -1,4 +1,10 @@
 //! Machine faults: wrong clocks, full, slow and failing disks, and truncated files.
+//!
+//! `targets` lists the indexes of the affected nodes, and the deadline is the time at which the fault is repaired. A
+//! function returns `DONE` once it has injected and repaired its fault, and `Ok(None)` if it skipped the fault.
+//!
+//! `Fleet::node` locks a node, and waits while another fault has it locked. If the deadline passes during that wait,
+//! the fault is skipped.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -16,6 +22,9 @@ const DAY_S: i64 = 86_400;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time allowed for the cluster to forget a lost node.
 const FORGET_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of bytes that a truncation cuts from the end of the Raft log, and of the journal.
+const LOST_LOG_BYTES: u64 = 3_000;
+const LOST_JOURNAL_BYTES: u64 = 20;
 
 /// Shifts the targets' wall clocks until the deadline.
 pub(super) async fn shift_clocks(
@@ -64,6 +73,7 @@ pub(super) async fn slow_down_disks(
     targets: &[usize],
     deadline: Deadline,
 ) -> FaultResult {
+    // `slow_disks` controls a library that is preloaded into the nodes, and only if the run enables this fault.
     let Some(disks) = &fleet.testbed.slow_disks else { return Ok(None) };
     let pids: Vec<u32> = targets.iter().filter_map(|index| fleet.pid(*index)).collect();
     for pid in &pids {
@@ -130,6 +140,7 @@ async fn restart_or_replace(fleet: &Fleet, node: &mut Node, index: usize) -> Res
     node.replace(&fleet.testbed)
 }
 
+/// Asks another node to remove the node at `index` from the cluster.
 async fn forget(fleet: &Fleet, index: usize) -> Result<(), String> {
     let other = (index + 1) % fleet.testbed.nodes;
     let id = id_of(index, other).await.ok_or("the node is not in the member list")?;
@@ -138,29 +149,35 @@ async fn forget(fleet: &Fleet, index: usize) -> Result<(), String> {
 
 /// Truncates the newest file of the given kind, if there is one.
 fn truncate_newest(data: &Path, kind: DataFile) -> Result<(), String> {
-    let (directory, lost): (&str, fn(u64) -> u64) = match kind {
-        DataFile::Log => ("log/sled/db", |_| 3_000),
-        DataFile::Journal => ("journal", |_| 20),
-        DataFile::Snapshot => ("snapshots", |length| length / 2),
+    let location = match kind {
+        DataFile::Log => "log/sled/db",
+        DataFile::Journal => "journal",
+        DataFile::Snapshot => "snapshots",
     };
-    let Some(path) = newest(&data.join(directory)) else { return Ok(()) };
+    let Some(path) = newest_file(&data.join(location)) else { return Ok(()) };
     let truncated = File::options().write(true).open(&path).and_then(|file| {
         let length = file.metadata()?.len();
-        file.set_len(length.saturating_sub(lost(length)))
+        let lost_bytes = match kind {
+            DataFile::Log => LOST_LOG_BYTES,
+            DataFile::Journal => LOST_JOURNAL_BYTES,
+            DataFile::Snapshot => length / 2,
+        };
+        file.set_len(length.saturating_sub(lost_bytes))
     });
     truncated.map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn newest(path: &Path) -> Option<PathBuf> {
+/// The most recently modified file in the directory `path`, or `path` itself if it is a file.
+fn newest_file(path: &Path) -> Option<PathBuf> {
     if path.is_file() {
         return Some(path.to_owned());
     }
-    let changed = |path: &PathBuf| {
-        let changed = fs::metadata(path).and_then(|data| data.modified());
-        changed.unwrap_or(SystemTime::UNIX_EPOCH)
+    let modified_at = |path: &PathBuf| {
+        let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
+        modified.unwrap_or(SystemTime::UNIX_EPOCH)
     };
     let files = fs::read_dir(path).ok()?.flatten().map(|entry| entry.path());
-    files.filter(|path| path.is_file()).max_by_key(changed)
+    files.filter(|path| path.is_file()).max_by_key(modified_at)
 }
 
 #[cfg(test)]

@@ -56,9 +56,10 @@ struct FaultOutcome {
     lost_data: bool,
 }
 
-/// `None` if the fault was skipped.
+/// `Ok(None)` means that the fault was skipped. An error means that the test itself failed, and ends the run.
 type FaultResult = Result<Option<FaultOutcome>, String>;
 
+/// The result of a fault that was injected and repaired without losing data.
 const DONE: FaultResult = Ok(Some(FaultOutcome { lost_data: false }));
 
 /// Runs all scheduled faults and returns their records, sorted by start time.
@@ -67,19 +68,20 @@ pub(super) async fn run_schedule(
     planned: Vec<ScheduledFault>,
     clock: Clock,
 ) -> Result<Vec<FaultRecord>, String> {
-    let all = planned.into_iter().map(|planned| inject(fleet, planned, clock));
-    let mut records: Vec<FaultRecord> = try_join_all(all).await?.into_iter().flatten().collect();
+    let injections = planned.into_iter().map(|fault| inject(fleet, fault, clock));
+    let mut records: Vec<FaultRecord> = try_join_all(injections).await?.into_iter().flatten().collect();
     records.sort_by_key(|record| record.from_ms);
     Ok(records)
 }
 
 /// Injects one fault and repairs it. Returns `None` if the fault was skipped.
 async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<Option<FaultRecord>, String> {
-    let ScheduledFault { from_ms, until_ms, fault } = planned;
-    clock.wait_until(from_ms).await;
+    let ScheduledFault { from_ms: planned_from_ms, until_ms: planned_until_ms, fault } = planned;
+    clock.wait_until(planned_from_ms).await;
     let nodes = resolve_targets(fleet, &fault).await;
+    // The record gets the actual times, which can differ from the planned ones.
     let from_ms = clock.now_ms();
-    let deadline = Deadline { clock, at_ms: until_ms };
+    let deadline = Deadline { clock, at_ms: planned_until_ms };
     println!("{:>6.1} s  {fault}: {}", seconds(from_ms), node_names(&nodes));
     let outcome = match &fault {
         InjectedFault::Partition(kind) => links::partition(fleet, kind, &nodes, deadline).await,
@@ -100,8 +102,8 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
         InjectedFault::SlowDisk(_, ms) | InjectedFault::SlowDisks(ms) => {
             machines::slow_down_disks(fleet, Duration::from_millis(*ms), &nodes, deadline).await
         }
-        InjectedFault::Truncate(_, part) => {
-            machines::corrupt_and_restart(fleet, *part, &nodes, deadline).await
+        InjectedFault::Truncate(_, file) => {
+            machines::corrupt_and_restart(fleet, *file, &nodes, deadline).await
         }
     };
     let Some(outcome) = outcome? else { return Ok(None) };
@@ -113,6 +115,7 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
     Ok(Some(FaultRecord { from_ms, until_ms, what, nodes, stops, lost_data: outcome.lost_data, partitions }))
 }
 
+/// The indexes of the nodes that a fault affects. If it targets the leader, the cluster is asked who that is now.
 async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
     match fault {
         InjectedFault::Partition(PartitionKind::Halves(nodes) | PartitionKind::Region(nodes))

@@ -1,4 +1,10 @@
 //! Process faults and operator actions: kill, pause, restart, upgrade and leave.
+//!
+//! `targets` lists the indexes of the affected nodes, and the deadline is the time at which the fault is repaired. A
+//! function returns `DONE` once it has injected and repaired its fault, and `Ok(None)` if it skipped the fault.
+//!
+//! `Fleet::node` locks a node, and waits while another fault has it locked. If the deadline passes during that wait,
+//! the fault is skipped.
 
 use super::{DONE, Deadline, FaultResult};
 use crate::real::fleet::{Fleet, STOP_TIMEOUT};
@@ -43,9 +49,10 @@ pub(super) async fn restart(fleet: &Fleet) -> FaultResult {
     DONE
 }
 
-/// Upgrades those of the first `count` nodes that still run the older version, one at a time.
+/// Upgrades those of the first `count` nodes that still run the older version, one at a time. If there are
+/// none, the fault counts as skipped.
 pub(super) async fn upgrade(fleet: &Fleet, count: usize) -> FaultResult {
-    let mut result = Ok(None);
+    let mut has_upgraded = false;
     for index in 0..count {
         let mut node = fleet.node(index).await;
         if node.version == Version::Older {
@@ -53,10 +60,10 @@ pub(super) async fn upgrade(fleet: &Fleet, count: usize) -> FaultResult {
             node.version = Version::UnderTest;
             node.start(&fleet.testbed)?;
             node.wait_until_ready().await;
-            result = DONE;
+            has_upgraded = true;
         }
     }
-    result
+    if has_upgraded { DONE } else { Ok(None) }
 }
 
 /// Makes a node return its leases and leave the cluster. A new node joins at the deadline.
@@ -67,7 +74,7 @@ pub(super) async fn leave(fleet: &Fleet, targets: &[usize], deadline: Deadline) 
             return Ok(None);
         }
         if let Err(reason) = fleet.testbed.command(*index, &["leave"]).await {
-            // The nodes that must agree may be unavailable. An operator would retry later.
+            // Leaving needs a quorum, which another fault may have broken. An operator would retry later.
             println!("          node-{index} did not leave: {reason}");
             return Ok(None);
         }

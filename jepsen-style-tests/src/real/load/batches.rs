@@ -1,4 +1,5 @@
-//! A client that creates batches on each node in turn, and never polls them.
+//! A client that creates batch jobs (`/v1/batches`) on each node in turn. It never polls them, so the cluster must
+//! find out by itself when they end, and settle them.
 
 use std::time::Duration;
 
@@ -14,10 +15,11 @@ use crate::real::hosts::client_address;
 pub(in crate::real) const MODEL: &str = "batch";
 pub(in crate::real) const REQUESTS_PER_BATCH: u64 = 2;
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A node that responds within this time has recorded the provider's ID in the cluster.
+/// The request timeout. A node that responds within it has already replicated the ID that the provider gave the batch.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The limit of the strict budget for batches, which is exhausted late in a run without faults.
+/// The limit of the strict budget for batches, which is exhausted late in a run without faults. It is in tokens:
+/// 500, plus one for every 30 ms of the run.
 pub(in crate::real) const fn limit(run_ms: u64) -> u64 {
     500 + run_ms / 30
 }
@@ -36,12 +38,15 @@ pub(in crate::real) async fn create_all(run: Run) -> Counts {
     let mut counts = Counts::default();
     for node in (0..run.nodes).cycle().take_while(|_| run.is_active()) {
         counts.uploads += 1;
-        counts.accepted += u64::from(create(node).await.is_some());
+        if create(node).await.is_some() {
+            counts.accepted += 1;
+        }
         sleep(INTERVAL).await;
     }
     counts
 }
 
+/// Uploads an input file, and creates a batch from it. Returns `None` if either step fails.
 async fn create(node: usize) -> Option<()> {
     let post = async |path, content_type, body| {
         let spec = RequestSpec {
@@ -55,6 +60,7 @@ async fn create(node: usize) -> Option<()> {
         };
         client::send(client_address(node), &spec, TIMEOUT).await.filter(|response| response.status == 200)
     };
+    // The input file has one chat request per line, and is uploaded as a multipart form with the boundary `b`.
     let body = json!({"model": MODEL, "max_tokens": 20, "messages": [{"role": "user", "content": PROMPT}]});
     let line = |id| json!({"custom_id": id, "url": "/v1/chat/completions", "body": body}).to_string() + "\n";
     let lines: String = (0..REQUESTS_PER_BATCH).map(line).collect();
@@ -64,5 +70,6 @@ async fn create(node: usize) -> Option<()> {
     let file = post("/v1/files", "multipart/form-data; boundary=b", form).await?.json();
     let batch =
         json!({"input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h"});
-    post("/v1/batches", "application/json", batch.to_string()).await.map(drop)
+    post("/v1/batches", "application/json", batch.to_string()).await?;
+    Some(())
 }

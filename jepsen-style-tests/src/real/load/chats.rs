@@ -20,15 +20,23 @@ const PAUSE_MS: u64 = 170;
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of words in a long prompt.
 const LONG_PROMPT_WORDS: usize = 30_000;
+/// The output limit of a request.
+const MAX_TOKENS: u64 = 20;
+/// The output limit if the client will disconnect. It is higher, so that the response is still running by then.
+const DISCONNECT_MAX_TOKENS: u64 = 200;
 
 /// How a client behaves in one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Behavior {
+    /// Sends a short prompt, and does not stream.
     Plain,
+    /// Requests a stream.
     Stream,
+    /// Sends its request and reads a stream in chunks, with delays.
     Slow,
+    /// Sends a long prompt.
     Long,
-    /// Disconnects after this many milliseconds.
+    /// Requests a stream, and disconnects after this many milliseconds.
     Disconnect(u64),
 }
 
@@ -37,34 +45,38 @@ enum Behavior {
 pub(in crate::real) struct Client {
     pub(in crate::real) node: usize,
     pub(in crate::real) budget: Budget,
-    /// Whether it uses the guest key, which the ample budget pays for.
+    /// Whether it uses the guest's API key, which is periodically revoked. The ample budget pays for its requests.
     pub(in crate::real) is_guest: bool,
 }
 
 impl Client {
     /// The clients of a run with `nodes` nodes.
     pub(in crate::real) fn all(nodes: usize) -> Vec<Self> {
-        let at = |node| {
-            let of = move |budget| Self { node, budget, is_guest: false };
-            // These two budgets need concurrent clients on each node.
-            let more = [Budget::Scarce, Budget::Ample].map(of);
-            let guest = Self { node, budget: Budget::Ample, is_guest: true };
-            Budget::ALL.map(of).into_iter().chain(more).chain([guest])
-        };
-        (0..nodes).flat_map(at).collect()
+        let mut clients = Vec::new();
+        for node in 0..nodes {
+            // Each budget has a client. The scarce budget (a limit below demand) and the ample budget (never exhausted)
+            // have a second one, so that their requests overlap on a node.
+            for budget in Budget::ALL.into_iter().chain([Budget::Scarce, Budget::Ample]) {
+                clients.push(Self { node, budget, is_guest: false });
+            }
+            clients.push(Self { node, budget: Budget::Ample, is_guest: true });
+        }
+        clients
     }
 
+    /// Draws the behavior of the next request. The width of an arm is its probability in percent.
     fn pick_behavior(self, rng: &mut Rng) -> Behavior {
         match rng.below(100) {
             0..25 => Behavior::Stream,
             25..30 => Behavior::Slow,
+            // Only the ample budget is meant to pay for long prompts.
             30 if self.budget == Budget::Ample => Behavior::Long,
             30..34 => Behavior::Disconnect(rng.between(30, 400)),
             _ => Behavior::Plain,
         }
     }
 
-    /// Sends requests sequentially until the run ends.
+    /// Sends requests sequentially until the run ends. `number` gives each client its own random sequence.
     pub(in crate::real) async fn chat(self, run: Run, number: u64) -> Vec<Request> {
         let Self { node, budget, is_guest } = self;
         let mut rng = Rng::new(run.seed, number);
@@ -73,6 +85,8 @@ impl Client {
             let behavior = self.pick_behavior(&mut rng);
             let from_ms = run.clock.now_ms();
             let mut model = run.model(budget, node);
+            // Usage is checked per model name. The cost of an interrupted request is uncertain, so it gets a separate
+            // name, and the check of the other requests stays exact.
             if matches!(behavior, Behavior::Disconnect(_)) {
                 model += ".left";
             }
@@ -87,10 +101,10 @@ impl Client {
     async fn send_one(self, model: &str, behavior: Behavior) -> RequestOutcome {
         let prompt =
             if behavior == Behavior::Long { "word ".repeat(LONG_PROMPT_WORDS) } else { PROMPT.to_owned() };
-        let key = if self.is_guest { "guest" } else { self.budget.name() };
+        let consumer = if self.is_guest { "guest" } else { self.budget.name() };
         let streams = matches!(behavior, Behavior::Stream | Behavior::Slow | Behavior::Disconnect(_));
-        // Request a longer response, so that the client disconnects before it ends.
-        let max_tokens = if matches!(behavior, Behavior::Disconnect(_)) { 200 } else { 20 };
+        let max_tokens =
+            if matches!(behavior, Behavior::Disconnect(_)) { DISCONNECT_MAX_TOKENS } else { MAX_TOKENS };
         let messages = json!([{"role": "user", "content": prompt}]);
         let mut body =
             json!({"model": model, "max_tokens": max_tokens, "messages": messages, "stream": streams});
@@ -99,9 +113,11 @@ impl Client {
         }
         let speed = if behavior == Behavior::Slow { Speed::Slow } else { Speed::Fast };
         let Behavior::Disconnect(after_ms) = behavior else {
-            return send(self.node, key, body.to_string(), speed, TIMEOUT).await;
+            return send(self.node, consumer, body.to_string(), speed, TIMEOUT).await;
         };
-        let outcome = send(self.node, key, body.to_string(), speed, Duration::from_millis(after_ms)).await;
+        // The client disconnects by timing out early. A missing response is then intended (`Left`), not `Lost`.
+        let outcome =
+            send(self.node, consumer, body.to_string(), speed, Duration::from_millis(after_ms)).await;
         if outcome == RequestOutcome::Lost { RequestOutcome::Left } else { outcome }
     }
 }
@@ -114,12 +130,13 @@ pub(in crate::real) async fn send_plain(
     prompt: &str,
 ) -> RequestOutcome {
     let messages = json!([{"role": "user", "content": prompt}]);
-    let body = json!({"model": model, "max_tokens": 20, "messages": messages}).to_string();
+    let body = json!({"model": model, "max_tokens": MAX_TOKENS, "messages": messages}).to_string();
     send(node, budget.name(), body, Speed::Fast, TIMEOUT).await
 }
 
-async fn send(node: usize, key: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
-    let token = format!("key-of-{key}");
+/// Sends a chat request with a consumer's API key, and classifies the response.
+async fn send(node: usize, consumer: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
+    let token = format!("key-of-{consumer}");
     let path = "/v1/chat/completions";
     let spec = RequestSpec {
         method: "POST",

@@ -1,4 +1,7 @@
 //! An operator who changes limits and keys, using each node in turn.
+//!
+//! The operator keeps raising the limit of the `scarce` budget. It also switches access off and on in two ways: by
+//! deleting the guest's API key, and by lowering the limit of the `swing` budget to almost zero.
 
 use std::time::Duration;
 
@@ -14,12 +17,15 @@ use crate::real::manifest;
 const CHANGE_INTERVAL: Duration = Duration::from_secs(2);
 /// The request timeout, which is longer than the node's own timeout.
 const TIMEOUT: Duration = Duration::from_secs(12);
-/// How long access stays enabled and disabled. The disabled period is longer than a lease is valid.
+/// How long access stays enabled and disabled. The disabled period is longer than a lease is valid, so that even a
+/// partitioned node must stop serving during it.
 const ENABLED_FOR: Duration = Duration::from_secs(9);
 const DISABLED_FOR: Duration = Duration::from_secs(50);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Raises the scarce budget's limit periodically.
+/// Raises the scarce budget's limit periodically. Returns every attempt, whether or not it was acknowledged.
 pub(in crate::real) async fn raise(run: Run) -> Vec<LimitChange> {
+    // The first element stands for the initial limit, which counts as acknowledged with revision 0.
     let mut changes = vec![LimitChange { limit: INITIAL_LIMIT, revision: Some(0), ..LimitChange::default() }];
     let mut limit = INITIAL_LIMIT;
     for node in (0..run.nodes).cycle() {
@@ -41,7 +47,8 @@ pub(in crate::real) async fn switch(run: Run, what: SwitchTarget) -> Vec<Switch>
     let mut on = true;
     let mut node = 0;
     while run.is_active() {
-        sleep(if on { ENABLED_FOR } else { DISABLED_FOR }.min(time_left(run))).await;
+        let period = if on { ENABLED_FOR } else { DISABLED_FOR };
+        sleep(period.min(time_left(run))).await;
         on = !on;
         // Retry until a node acknowledges the change.
         while run.is_active() {
@@ -57,7 +64,7 @@ pub(in crate::real) async fn switch(run: Run, what: SwitchTarget) -> Vec<Switch>
             if acknowledged_ms.is_some() {
                 break;
             }
-            sleep(Duration::from_millis(200)).await;
+            sleep(RETRY_DELAY).await;
         }
     }
     switches
@@ -74,6 +81,8 @@ pub(in crate::real) async fn change(node: usize, method: &'static str, body: Str
     let Some(response) = client::send(admin_address(node), &spec, TIMEOUT).await else {
         return Err(format!("node-{node} did not respond"));
     };
-    let revision = response.json()["revision"].as_u64().filter(|_| response.status == 200);
-    revision.ok_or_else(|| format!("node-{node} returned {}: {}", response.status, response.text()))
+    match response.json()["revision"].as_u64() {
+        Some(revision) if response.status == 200 => Ok(revision),
+        Some(_) | None => Err(format!("node-{node} returned {}: {}", response.status, response.text())),
+    }
 }

@@ -1,4 +1,5 @@
-//! Pollers for readiness, the leader, the configuration revision, the ledger and the provider's counters.
+//! Pollers for readiness, the leader, the configuration revision, the ledger and the provider's counters. Each polls
+//! until the run ends, and returns its samples.
 
 use std::time::Duration;
 
@@ -11,8 +12,10 @@ use crate::real::history::{Budget, LeaderSample, Probe, ProviderUsage, Read, Rea
 use crate::real::hosts::{admin_address, provider_address, reported_leader};
 use crate::real::manifest;
 
-/// The base interval between two polls.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The pauses between two health probes, two questions for the leader, and two reads of any other value.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const LEADER_INTERVAL: Duration = Duration::from_secs(2);
+const READ_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a read. It is longer than a node's own timeout for a linearizable read.
 const READ_TIMEOUT: Duration = Duration::from_secs(12);
@@ -29,7 +32,7 @@ pub(in crate::real) async fn probe(run: Run, node: usize) -> Vec<Probe> {
         let ready = status("/readyz").await == Some(200);
         let sick = status("/healthz").await == Some(503);
         samples.push(Probe { at_ms: run.clock.now_ms(), node, ready, sick });
-        sleep(POLL_INTERVAL).await;
+        sleep(PROBE_INTERVAL).await;
     }
     samples
 }
@@ -41,7 +44,7 @@ pub(in crate::real) async fn leaders(run: Run, node: usize) -> Vec<LeaderSample>
         if let Some((term, leader)) = reported_leader(node).await {
             samples.push(LeaderSample { at_ms: run.clock.now_ms(), term, node: leader });
         }
-        sleep(4 * POLL_INTERVAL).await;
+        sleep(LEADER_INTERVAL).await;
     }
     samples
 }
@@ -57,14 +60,16 @@ pub(in crate::real) async fn read(run: Run, about: ReadKind, first: usize) -> Ve
         if let Some(value) = read_once(node, about).await {
             samples.push(Read { from_ms, until_ms: run.clock.now_ms(), node, about, value });
         }
-        sleep(2 * POLL_INTERVAL).await;
+        sleep(READ_INTERVAL).await;
     }
     samples
 }
 
+/// Reads the configuration's revision or the ledger's total tokens. Returns `None` if the read fails.
 async fn read_once(node: usize, about: ReadKind) -> Option<u64> {
     let (method, path, body) = match about {
-        // A dry run is evaluated against the current configuration and returns its revision.
+        // A dry run is evaluated against the current configuration and returns its revision. It changes nothing,
+        // so any valid resource will do as its body.
         ReadKind::Revision => ("PUT", "/v1/resources?dry-run=true", manifest::swing(true)),
         ReadKind::Ledger => ("GET", "/v1/ledger?group_by=consumer", String::new()),
         ReadKind::Replica => ("GET", "/v1/ledger?group_by=consumer&freshness=replica", String::new()),
@@ -83,7 +88,8 @@ async fn read_once(node: usize, about: ReadKind) -> Option<u64> {
     }
 }
 
-/// Polls the provider's token count for the scarce budget.
+/// Polls the provider's token count for the scarce budget, the strict budget whose limit is below demand. The
+/// provider counts by model name, and a model's name tells which budget pays for it.
 pub(in crate::real) async fn provider_spend(run: Run) -> Vec<SpendSample> {
     let mut samples = Vec::new();
     while run.is_active() {
@@ -92,7 +98,7 @@ pub(in crate::real) async fn provider_spend(run: Run) -> Vec<SpendSample> {
             let tokens = scarce.map(|(_, usage)| usage.tokens).sum();
             samples.push(SpendSample { at_ms: run.clock.now_ms(), tokens });
         }
-        sleep(2 * POLL_INTERVAL).await;
+        sleep(READ_INTERVAL).await;
     }
     samples
 }
@@ -102,10 +108,10 @@ pub(in crate::real) async fn provider_usage() -> Option<Vec<(String, ProviderUsa
     let response =
         client::send(provider_address(), &RequestSpec::admin("/simulate/stats"), READ_TIMEOUT).await?;
     let Value::Object(models) = response.json()["models"].take() else { return None };
-    let read = |(name, counts): (String, Value)| {
+    let parse_usage = |(name, counts): (String, Value)| {
         let count = |field: &str| counts[field].as_u64().unwrap_or(0);
         let tokens = count("input_tokens") + count("output_tokens");
         (name, ProviderUsage { requests: count("requests"), tokens })
     };
-    Some(models.into_iter().map(read).collect())
+    Some(models.into_iter().map(parse_usage).collect())
 }

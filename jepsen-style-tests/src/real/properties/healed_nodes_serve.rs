@@ -1,47 +1,50 @@
 //! After a fault is repaired, every node serves again within 15 s without intervention, and keeps serving. The check
 //! uses the ample budget, which is never exhausted. It is skipped if another fault starts within the 15 s.
 
-use crate::real::history::{Budget, FaultRecord, History, RequestOutcome};
+use crate::real::history::{Budget, FaultRecord, History, Request, RequestOutcome};
 
 const RECOVERY_MS: u64 = 15_000;
 
 /// Lists the nodes that did not recover from a fault.
 pub fn check(history: &History) -> Vec<String> {
     let mut violations = Vec::new();
-    for healed in &history.faults {
-        let Some(next_ms) = next_fault_ms(history, healed) else { continue };
-        let deadline_ms = healed.until_ms + RECOVERY_MS;
-        if next_ms <= deadline_ms {
+    for repaired in &history.faults {
+        let next_fault_ms = next_fault_ms(history, repaired);
+        if next_fault_ms <= repaired.until_ms + RECOVERY_MS {
             continue;
         }
         for node in 0..history.nodes {
-            let of_node = history.requests.iter().filter(|request| {
-                let is_ample = request.budget == Budget::Ample && !request.by_guest;
-                request.node == node && is_ample && request.from_ms >= healed.until_ms
-            });
-            let mut fault_free =
-                of_node.filter(|request| request.until_ms <= next_ms && request.end != RequestOutcome::Left);
-            let is_served = |end| matches!(end, RequestOutcome::Served(_));
-            if !fault_free.clone().any(|request| request.until_ms <= deadline_ms && is_served(request.end)) {
-                violations.push(format!(
-                    "node-{node} did not serve within 15 s of the repair at {} ms",
-                    healed.until_ms
-                ));
-            } else if let Some(late) =
-                fault_free.find(|request| request.from_ms > deadline_ms && !is_served(request.end))
-            {
-                violations.push(format!("node-{node} did not serve at {} ms: {:?}", late.from_ms, late.end));
-            }
+            violations.extend(check_node(history, node, repaired.until_ms, next_fault_ms));
         }
     }
     violations
 }
 
-/// The end of the fault-free period after a fault, or `None` if another fault was still active.
-fn next_fault_ms(history: &History, healed: &FaultRecord) -> Option<u64> {
-    let mut later = history.faults.iter().filter(|other| other.until_ms > healed.until_ms);
-    let next_ms = later.clone().map(|other| other.from_ms).min().unwrap_or(history.lasted_ms);
-    later.all(|other| other.from_ms > healed.until_ms).then_some(next_ms)
+/// The earliest start of a fault that outlasts `repaired`, or the end of the run if there is none. If the two faults
+/// overlap, this is before the repair.
+fn next_fault_ms(history: &History, repaired: &FaultRecord) -> u64 {
+    let later = history.faults.iter().filter(|other| other.until_ms > repaired.until_ms);
+    later.map(|other| other.from_ms).min().unwrap_or(history.lasted_ms)
+}
+
+/// Checks one node's requests between a repair and the next fault. Returns the first violation.
+fn check_node(history: &History, node: usize, repaired_ms: u64, next_fault_ms: u64) -> Option<String> {
+    let is_relevant = |request: &&Request| {
+        let is_fault_free = repaired_ms <= request.from_ms && request.until_ms <= next_fault_ms;
+        // The guest's key is revoked from time to time, and a client that disconnects gets no response.
+        let expects_response = !request.by_guest && request.end != RequestOutcome::Left;
+        request.node == node && request.budget == Budget::Ample && is_fault_free && expects_response
+    };
+    let requests: Vec<&Request> = history.requests.iter().filter(is_relevant).collect();
+    let is_served = |request: &Request| matches!(request.end, RequestOutcome::Served(_));
+    let deadline_ms = repaired_ms + RECOVERY_MS;
+
+    let has_recovered = requests.iter().any(|request| request.until_ms <= deadline_ms && is_served(request));
+    if !has_recovered {
+        return Some(format!("node-{node} did not serve within 15 s of the repair at {repaired_ms} ms"));
+    }
+    let failed = requests.iter().find(|request| request.from_ms > deadline_ms && !is_served(request))?;
+    Some(format!("node-{node} did not serve at {} ms: {:?}", failed.from_ms, failed.end))
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! The property "the ledger is true", checked for each model name:
+//! The property "the ledger is true". It compares three records: what clients received, what the provider counted
+//! (`History::truth`), and the ledger. Clients use a separate model name for each budget, node and time slice, so each
+//! name stands for a small set of requests. The rules apply to each name:
 //!
 //! - If every request that reached the provider got a complete response, the ledger has each request once, with the
 //!   provider's token count. Requests that a killed node had not recorded may count at their maximum cost.
@@ -10,59 +12,100 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::real::history::{History, LedgerUsage, Request, RequestOutcome};
+use crate::real::history::{History, LedgerUsage, ProviderUsage, Request, RequestOutcome};
 use crate::real::load::batches;
 
 /// A node reports its usage to the cluster within this time.
 const REPORT_DELAY_MS: u64 = 5_000;
 
+/// The complete responses that clients received for one model.
+#[derive(Clone, Copy, Default)]
+struct Completed {
+    requests: u64,
+    tokens: u64,
+}
+
 /// Lists the models whose ledger entries are wrong.
 pub fn check(history: &History) -> Vec<String> {
-    let mut completed: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-    for request in &history.requests {
-        if let RequestOutcome::Served(tokens) = request.end {
-            let (requests, sum) = completed.entry(&request.model).or_default();
-            *requests += 1;
-            *sum += tokens;
-        }
-    }
-    let lost = lost_models(history);
-    let max_unsent = |model: &str, recorded: &LedgerUsage| {
-        recorded.estimated_requests + recorded.unknown_requests.min(killed_requests(history, model))
-    };
+    let mut violations = check_unknown_to_provider(history);
+    violations.extend(check_known_to_provider(history));
+    violations
+}
+
+/// Checks the models that are in the ledger although the provider never saw them.
+fn check_unknown_to_provider(history: &History) -> Vec<String> {
     let mut violations = Vec::new();
-    let unseen = history.ledger.iter().filter(|(model, _)| !history.truth.contains_key(*model));
-    for (model, recorded) in unseen.filter(|(model, _)| *model != batches::MODEL) {
-        let is_too_much = if model.is_empty() {
+    for (model, recorded) in &history.ledger {
+        // Batches have their own property, `batches_are_booked`.
+        if history.truth.contains_key(model) || model == batches::MODEL {
+            continue;
+        }
+        let is_upload = model.is_empty();
+        let is_too_much = if is_upload {
             recorded.requests > history.uploads || recorded.tokens > 0
         } else {
-            recorded.requests > max_unsent(model, recorded)
+            recorded.requests > max_unsent_requests(history, model, recorded)
         };
         if is_too_much {
             violations.push(format!("{model}: in the ledger but unknown to the provider: {recorded:?}"));
         }
     }
+    violations
+}
+
+/// Checks the models that the provider counted, and for which clients got at least one complete response.
+fn check_known_to_provider(history: &History) -> Vec<String> {
+    let completed_by_model = completed_by_model(history);
+    let lost = lost_models(history);
+    let mut violations = Vec::new();
     for (model, truth) in &history.truth {
-        let Some((requests, tokens)) = completed.get(model.as_str()).copied() else { continue };
+        let Some(&completed) = completed_by_model.get(model.as_str()) else { continue };
         let recorded = history.ledger.get(model).copied().unwrap_or_default();
-        let known = recorded.tokens - recorded.unknown_tokens.min(recorded.tokens);
-        let max = truth.requests + max_unsent(model, &recorded);
-        let is_correct = if lost.contains(model.as_str()) {
-            recorded.requests <= max
-        } else if requests == truth.requests && recorded.estimated_requests == 0 {
-            (truth.requests..=max).contains(&recorded.requests)
-                && known <= truth.tokens
-                && truth.tokens <= recorded.tokens
-        } else {
-            (requests..=max).contains(&recorded.requests) && tokens <= recorded.tokens
-        };
-        if !is_correct {
+
+        let has_duplicates =
+            recorded.requests > truth.requests + max_unsent_requests(history, model, &recorded);
+        // If a node lost data, the ledger may lack requests. It still must not have any twice.
+        let may_be_incomplete = lost.contains(model.as_str());
+        let is_usage_right = may_be_incomplete || has_expected_usage(&recorded, truth, completed);
+        if has_duplicates || !is_usage_right {
+            let Completed { requests, tokens } = completed;
             violations.push(format!(
                 "{model}: clients got {requests} complete responses with {tokens} tokens; {truth:?}; {recorded:?}"
             ));
         }
     }
     violations
+}
+
+/// Whether the ledger lacks no request of a model, and has the right number of tokens.
+const fn has_expected_usage(recorded: &LedgerUsage, truth: &ProviderUsage, completed: Completed) -> bool {
+    let all_completed = completed.requests == truth.requests && recorded.estimated_requests == 0;
+    if !all_completed {
+        // The usage of an interrupted request is uncertain, so only the complete responses give a lower bound.
+        return recorded.requests >= completed.requests && recorded.tokens >= completed.tokens;
+    }
+    // Requests with unknown usage are charged their maximum. So the provider's count lies between the ledger's count
+    // without them and its count with them. If there are no such requests, the counts must be equal.
+    let known_tokens = recorded.tokens.saturating_sub(recorded.unknown_tokens);
+    recorded.requests >= truth.requests && known_tokens <= truth.tokens && truth.tokens <= recorded.tokens
+}
+
+fn completed_by_model(history: &History) -> BTreeMap<&str, Completed> {
+    let mut by_model: BTreeMap<&str, Completed> = BTreeMap::new();
+    for request in &history.requests {
+        if let RequestOutcome::Served(tokens) = request.end {
+            let completed = by_model.entry(&request.model).or_default();
+            completed.requests += 1;
+            completed.tokens += tokens;
+        }
+    }
+    by_model
+}
+
+/// The most requests that the ledger may have for a model although they never reached the provider. These are the
+/// interrupted requests whose usage a node estimated, and the `unknown` requests that a killed node explains.
+fn max_unsent_requests(history: &History, model: &str, recorded: &LedgerUsage) -> u64 {
+    recorded.estimated_requests + recorded.unknown_requests.min(killed_requests(history, model))
 }
 
 /// The number of a model's requests that were in flight when their node was stopped, and got no response.
@@ -80,6 +123,7 @@ fn lost_models(history: &History) -> BTreeSet<&str> {
     let lost: Vec<_> = history.faults.iter().filter(|fault| fault.lost_data).collect();
     let is_lost = |request: &&Request| {
         lost.iter().any(|fault| {
+            // The fault began before the node had to report the request, and ended after the request was sent.
             let overlaps =
                 fault.from_ms <= request.until_ms + REPORT_DELAY_MS && request.from_ms <= fault.until_ms;
             fault.nodes.contains(&request.node) && overlaps
@@ -91,7 +135,7 @@ fn lost_models(history: &History) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::real::history::{Budget, FaultRecord, ProviderUsage};
+    use crate::real::history::{Budget, FaultRecord};
     use crate::real::properties::examples::request;
 
     #[test]

@@ -19,48 +19,79 @@ struct Operation {
 
 /// Lists the operations that returned a stale value.
 pub fn check(history: &History) -> Vec<String> {
-    let read = |about| {
-        let of = history.reads.iter().filter(move |read| read.about == about);
-        of.map(|read| Operation {
+    let mut revision_operations = reads(history, ReadKind::Revision);
+    revision_operations.extend(writes(history));
+    let mut violations = find_stale("revision", revision_operations);
+
+    let mut ledger_operations = reads(history, ReadKind::Ledger);
+    for replica_read in reads(history, ReadKind::Replica) {
+        // A replica read may be arbitrarily stale, but later current reads must not return less. Moving its start to
+        // time 0 expresses both: no operation precedes it, and it still precedes the same operations.
+        ledger_operations.push(Operation { from_ms: 0, ..replica_read });
+    }
+    violations.extend(find_stale("ledger", ledger_operations));
+    violations
+}
+
+fn reads(history: &History, kind: ReadKind) -> Vec<Operation> {
+    let of_kind = history.reads.iter().filter(|read| read.about == kind);
+    of_kind
+        .map(|read| Operation {
             from_ms: read.from_ms,
             until_ms: read.until_ms,
             value: read.value,
             is_write: false,
         })
-    };
-    let written = history.changes.iter().filter_map(|change| {
-        // Revision 0 is the initial limit, not a write.
-        let value = change.revision.filter(|revision| *revision > 0)?;
-        Some(Operation { from_ms: change.from_ms, until_ms: change.until_ms, value, is_write: true })
-    });
-    let mut violations = find_stale("revision", read(ReadKind::Revision).chain(written).collect());
-    // A replica read may be arbitrarily stale, but later current reads must not return less.
-    let stale = read(ReadKind::Replica).map(|operation| Operation { from_ms: 0, ..operation });
-    violations.extend(find_stale("ledger", read(ReadKind::Ledger).chain(stale).collect()));
-    violations
+        .collect()
 }
 
-fn find_stale(about: &str, all: Vec<Operation>) -> Vec<String> {
-    let mut ended = all.clone();
-    ended.sort_by_key(|operation| operation.until_ms);
-    let mut started = all;
-    started.sort_by_key(|operation| operation.from_ms);
-    let mut ended = ended.into_iter().peekable();
-    let mut newest = None::<Operation>;
-    let mut violations = Vec::new();
-    for operation in started {
-        while let Some(before) = ended.next_if(|before| before.until_ms < operation.from_ms) {
-            newest = newest.filter(|newest| newest.value >= before.value).or(Some(before));
+/// The acknowledged limit changes, each with the revision that it created.
+fn writes(history: &History) -> Vec<Operation> {
+    let mut operations = Vec::new();
+    for change in &history.changes {
+        // Revision 0 is the initial limit, not a write.
+        if let Some(value) = change.revision
+            && value > 0
+        {
+            operations.push(Operation {
+                from_ms: change.from_ms,
+                until_ms: change.until_ms,
+                value,
+                is_write: true,
+            });
         }
-        let is_stale = |before: &Operation| {
-            operation.value < before.value || operation.is_write && operation.value == before.value
+    }
+    operations
+}
+
+/// Goes through the operations in the order of their start, and compares each with the highest value that had been
+/// returned before it started. `about` names the value in messages.
+fn find_stale(about: &str, operations: Vec<Operation>) -> Vec<String> {
+    let mut by_end = operations.clone();
+    by_end.sort_by_key(|operation| operation.until_ms);
+    let mut by_end = by_end.into_iter().peekable();
+    let mut by_start = operations;
+    by_start.sort_by_key(|operation| operation.from_ms);
+
+    // Of the operations that ended before the current one started, the one with the highest value.
+    let mut highest: Option<Operation> = None;
+    let mut violations = Vec::new();
+    for operation in by_start {
+        while let Some(ended) = by_end.next_if(|next| next.until_ms < operation.from_ms) {
+            if highest.is_none_or(|highest| ended.value > highest.value) {
+                highest = Some(ended);
+            }
+        }
+        let Some(earlier) = highest else { continue };
+        let is_stale = if operation.is_write {
+            operation.value <= earlier.value
+        } else {
+            operation.value < earlier.value
         };
-        if let Some(before) = newest.filter(is_stale) {
-            let from_ms = operation.from_ms;
-            let until_ms = before.until_ms;
+        if is_stale {
             violations.push(format!(
-                "{about}: got {} at {from_ms} ms, but {} had been returned at {until_ms} ms",
-                operation.value, before.value
+                "{about}: got {} at {} ms, but {} had been returned at {} ms",
+                operation.value, operation.from_ms, earlier.value, earlier.until_ms
             ));
         }
     }

@@ -1,5 +1,8 @@
 //! The provider's token count for a strict budget never exceeds the highest limit submitted so far. A bounded budget
 //! may exceed its limit by the per-node allowance for each run of a node. The per-minute budget holds in every minute.
+//!
+//! Four of the test's budgets are checked: `scarce` (strict, with a limit that is raised regularly), `inner` (strict,
+//! with a fixed limit), `bounded`, and `brief` (strict, per minute).
 
 use std::collections::BTreeMap;
 
@@ -7,21 +10,17 @@ use crate::real::history::{Budget, History, RequestOutcome, SpendSample};
 use crate::real::load::{BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE};
 
 const MINUTE_MS: u64 = 60_000;
-/// How long after a minute starts a request may still be charged to the previous minute. A node's knowledge of the
-/// window's end is only as exact as the leader's response time.
+/// A request may still be charged to the previous minute for this time, plus `BOUNDARY_ROUND_TRIPS` between regions.
+/// A node's knowledge of the window's end is only as exact as the leader's response time.
 const BOUNDARY_MS: u64 = 1_000;
+const BOUNDARY_ROUND_TRIPS: u64 = 2;
 
 /// Lists the cases of overspending.
 pub fn check(history: &History) -> Vec<String> {
-    let produced = |budget: Budget| {
-        let of = history.truth.iter().filter(|(model, _)| budget.pays(model));
-        of.map(|(_, produced)| produced.tokens).sum::<u64>()
-    };
-    let mut violations = check_scarce(history, produced(Budget::Scarce));
-    for (budget, limit) in
-        [(Budget::Inner, INNER_LIMIT), (Budget::Bounded, BOUNDED_LIMIT + max_starts(history) * PER_NODE)]
-    {
-        let tokens = produced(budget);
+    let mut violations = check_scarce(history);
+    let bounded_max = BOUNDED_LIMIT + max_starts(history) * PER_NODE;
+    for (budget, limit) in [(Budget::Inner, INNER_LIMIT), (Budget::Bounded, bounded_max)] {
+        let tokens = provider_tokens(history, budget);
         if tokens > limit {
             violations.push(format!("{}: spent {tokens} tokens, limit {limit}", budget.name()));
         }
@@ -30,48 +29,67 @@ pub fn check(history: &History) -> Vec<String> {
     violations
 }
 
-/// Checks the scarce budget, whose limit grows.
-fn check_scarce(history: &History, final_tokens: u64) -> Vec<String> {
-    let last = SpendSample { at_ms: u64::MAX, tokens: final_tokens };
-    let over = history.spendings.iter().chain([&last]).filter_map(|sample| {
-        let known = history.changes.iter().filter(|change| change.from_ms <= sample.at_ms);
-        let limit = known.map(|change| change.limit).max().unwrap_or(0);
-        let when = if sample.at_ms == u64::MAX {
-            "at the end".to_owned()
-        } else {
-            format!("at {} ms", sample.at_ms)
-        };
-        (sample.tokens > limit).then(|| format!("{when}: spent {} tokens, limit {limit}", sample.tokens))
-    });
-    over.collect()
+/// The tokens that the provider had counted for a budget's requests by the end of the run.
+fn provider_tokens(history: &History, budget: Budget) -> u64 {
+    let paid_models = history.truth.iter().filter(|(model, _)| budget.pays(model));
+    paid_models.map(|(_, usage)| usage.tokens).sum()
+}
+
+/// Checks the scarce budget, whose limit grows, at each sample of the provider's count and at the end of the run.
+fn check_scarce(history: &History) -> Vec<String> {
+    let mut violations = Vec::new();
+    for &SpendSample { at_ms, tokens } in &history.spendings {
+        let limit = highest_limit_by(history, at_ms);
+        if tokens > limit {
+            violations.push(format!("at {at_ms} ms: spent {tokens} tokens, limit {limit}"));
+        }
+    }
+    let tokens = provider_tokens(history, Budget::Scarce);
+    let limit = highest_limit_by(history, u64::MAX);
+    if tokens > limit {
+        violations.push(format!("at the end: spent {tokens} tokens, limit {limit}"));
+    }
+    violations
+}
+
+/// The highest limit of the scarce budget that had been submitted by `at_ms`, whether or not it was acknowledged.
+fn highest_limit_by(history: &History, at_ms: u64) -> u64 {
+    let submitted = history.changes.iter().filter(|change| change.from_ms <= at_ms);
+    submitted.map(|change| change.limit).max().unwrap_or(0)
 }
 
 /// An upper bound on the number of node starts.
 fn max_starts(history: &History) -> u64 {
     let restarts: usize =
         history.faults.iter().filter(|fault| fault.stops).map(|fault| fault.nodes.len()).sum();
-    // A node that is replaced starts twice.
+    // A fault can start a node twice: once with its damaged data, and again as a replacement.
     (history.nodes + 2 * restarts) as u64
 }
 
-/// Checks the per-minute budget, counting only requests that started and ended within one minute.
+/// Checks the per-minute budget. It ignores requests near the boundary of a minute, which either minute may have paid.
 fn check_minutes(history: &History) -> Vec<String> {
-    let mut spent: BTreeMap<u64, u64> = BTreeMap::new();
-    let minute = |at_ms: u64| (history.began_ms + at_ms) / MINUTE_MS;
+    let unix_minute = |at_ms: u64| (history.began_ms + at_ms) / MINUTE_MS;
+    let round_trip_ms = 2 * history.distance_ms;
+    let margin_ms = BOUNDARY_MS + BOUNDARY_ROUND_TRIPS * round_trip_ms;
+
+    let mut spent_by_minute: BTreeMap<u64, u64> = BTreeMap::new();
     for request in history.requests.iter().filter(|request| request.budget == Budget::Brief) {
-        if let RequestOutcome::Served(tokens) = request.end
-            && minute(request.from_ms.saturating_sub(BOUNDARY_MS + 4 * history.distance_ms))
-                == minute(request.until_ms)
-        {
-            *spent.entry(minute(request.from_ms)).or_default() += tokens;
+        let RequestOutcome::Served(tokens) = request.end else { continue };
+        let earliest_minute = unix_minute(request.from_ms.saturating_sub(margin_ms));
+        if earliest_minute == unix_minute(request.until_ms) {
+            *spent_by_minute.entry(unix_minute(request.from_ms)).or_default() += tokens;
         }
     }
-    let first = minute(0);
-    let over = spent.into_iter().filter(|(_, tokens)| *tokens > BRIEF_LIMIT);
-    over.map(|(minute, tokens)| {
-        format!("brief: spent {tokens} tokens in minute {}, limit {BRIEF_LIMIT}", minute - first)
-    })
-    .collect()
+
+    let mut violations = Vec::new();
+    for (minute, tokens) in spent_by_minute {
+        if tokens > BRIEF_LIMIT {
+            let minute_of_run = minute - unix_minute(0);
+            violations
+                .push(format!("brief: spent {tokens} tokens in minute {minute_of_run}, limit {BRIEF_LIMIT}"));
+        }
+    }
+    violations
 }
 
 #[cfg(test)]

@@ -1,76 +1,108 @@
-//! The property "ready means served": if a node answers no request for the scarce budget, its `/readyz` stops returning
-//! 200 within 5 s plus five round trips. A refusal for an exhausted budget counts as an answer. A failed probe of a
-//! paused or stopped node resets the timer.
+//! The property "ready means served": a node's health endpoints agree with what its clients see.
 //!
-//! Also, `/healthz` does not request a restart of a node that is serving.
+//! - A node that answers no requests must stop returning 200 from `/readyz` within 5 s plus five round trips. A refusal
+//!   for an exhausted budget counts as an answer.
+//! - A node that is serving must not fail `/healthz`, which would get it restarted.
+//!
+//! Only requests under the scarce budget count. It is the test's strict budget whose limit is below demand.
 
 use crate::real::history::{Budget, History, Probe, Request, RequestOutcome};
 
-const MAX_UNSERVED_MS: u64 = 5_000;
+/// A node may be ready without answering for this time, plus `MAX_UNANSWERED_ROUND_TRIPS` between regions.
+const MAX_UNANSWERED_MS: u64 = 5_000;
+const MAX_UNANSWERED_ROUND_TRIPS: u64 = 5;
 /// A failed `/healthz` probe is wrong if the node serves a request that is sent within this time after the probe.
 const HEALTH_WINDOW_MS: u64 = 1_000;
+/// `/healthz` is not checked for this long after a fault that paused or stopped the node.
+const RECOVERY_MS: u64 = 15_000;
 
 /// Lists each period in which a node's probes were wrong.
 pub fn check(history: &History) -> Vec<String> {
-    (0..history.nodes)
-        .flat_map(|node| check_readiness(history, node))
-        .chain(check_liveness(history))
-        .collect()
-}
-
-/// Lists the probes that requested a restart although the node served a request right afterwards, without restarting.
-fn check_liveness(history: &History) -> impl Iterator<Item = String> {
-    let served_soon = |probe: &&Probe| {
-        history.requests.iter().any(|request| {
-            let is_served =
-                matches!(request.end, RequestOutcome::Served(_)) && request.budget == Budget::Scarce;
-            request.node == probe.node
-                && is_served
-                && (probe.at_ms..probe.at_ms + HEALTH_WINDOW_MS).contains(&request.from_ms)
-        })
-    };
-    let kept_running = |probe: &&Probe| {
-        !history.is_stopped(probe.node, (probe.at_ms, probe.at_ms + HEALTH_WINDOW_MS), 15_000)
-    };
-    let violations =
-        history.probes.iter().filter(|probe| probe.sick).filter(kept_running).filter(served_soon);
-    violations
-        .map(|probe| format!("node-{} failed /healthz at {} ms but was serving", probe.node, probe.at_ms))
-}
-
-fn check_readiness(history: &History, node: usize) -> Vec<String> {
-    let strict = |request: &&Request| request.node == node && request.budget == Budget::Scarce;
-    let sent: Vec<&Request> = history.requests.iter().filter(strict).collect();
     let mut violations = Vec::new();
-    let mut since_ms = None;
-    let mut is_reported = false;
-    for probe in history.probes.iter().filter(|probe| probe.node == node) {
-        let Some(from_ms) = since_ms.filter(|_| probe.ready) else {
-            since_ms = probe.ready.then_some(probe.at_ms);
-            is_reported = false;
-            continue;
-        };
-        // A request that was still waiting at the probe counts if it was answered later.
-        let is_answered = |request: &Request| {
-            request.is_answered() && request.from_ms <= probe.at_ms && from_ms <= request.until_ms
-        };
-        let has_ended = |request: &Request| (from_ms..=probe.at_ms).contains(&request.until_ms);
-        if sent.iter().any(|request| is_answered(request)) {
-            since_ms = Some(probe.at_ms);
-            is_reported = false;
-        } else if probe.at_ms - from_ms > MAX_UNSERVED_MS + 10 * history.distance_ms
-            && sent.iter().any(|request| has_ended(request))
-        {
-            if is_reported {
-                violations.pop(); // Replace the earlier report of the same period.
-            }
-            let until_ms = probe.at_ms;
+    for node in 0..history.nodes {
+        violations.extend(check_readiness(history, node));
+    }
+    for probe in &history.probes {
+        if probe.sick && was_serving_after(history, probe) {
             violations
-                .push(format!("node-{node} was ready from {from_ms} to {until_ms} ms but answered nothing"));
-            is_reported = true;
+                .push(format!("node-{} failed /healthz at {} ms but was serving", probe.node, probe.at_ms));
         }
     }
     violations
+}
+
+/// Lists the periods in which a node was ready for too long without answering a request.
+fn check_readiness(history: &History, node: usize) -> Vec<String> {
+    let is_relevant = |request: &&Request| request.node == node && request.budget == Budget::Scarce;
+    let requests: Vec<&Request> = history.requests.iter().filter(is_relevant).collect();
+    let round_trip_ms = 2 * history.distance_ms;
+    let allowed_ms = MAX_UNANSWERED_MS + MAX_UNANSWERED_ROUND_TRIPS * round_trip_ms;
+
+    let mut violations = Vec::new();
+    // The current period in which the node is ready and has answered nothing. `None` while the node is not ready.
+    let mut current: Option<UnansweredPeriod> = None;
+    for probe in history.probes.iter().filter(|probe| probe.node == node) {
+        if !probe.ready {
+            current = None;
+            continue;
+        }
+        let until_ms = probe.at_ms;
+        let period = current.get_or_insert(UnansweredPeriod::starting_at(until_ms));
+        let from_ms = period.from_ms;
+
+        if any_answered(&requests, from_ms, until_ms) {
+            *period = UnansweredPeriod::starting_at(until_ms);
+        } else if until_ms - from_ms > allowed_ms && any_ended(&requests, from_ms, until_ms) {
+            // The period has grown since it was last reported, so the new report replaces the old one.
+            if period.is_reported {
+                violations.pop();
+            }
+            violations
+                .push(format!("node-{node} was ready from {from_ms} to {until_ms} ms but answered nothing"));
+            period.is_reported = true;
+        }
+    }
+    violations
+}
+
+/// A period in which every `/readyz` probe of a node succeeded, and the node answered no request.
+struct UnansweredPeriod {
+    from_ms: u64,
+    /// Whether the period is already in the list of violations.
+    is_reported: bool,
+}
+
+impl UnansweredPeriod {
+    const fn starting_at(from_ms: u64) -> Self {
+        Self { from_ms, is_reported: false }
+    }
+}
+
+/// Whether a request that was in flight during the interval got an answer, even if the answer came later.
+fn any_answered(requests: &[&Request], from_ms: u64, until_ms: u64) -> bool {
+    requests
+        .iter()
+        .any(|request| request.is_answered() && request.from_ms <= until_ms && from_ms <= request.until_ms)
+}
+
+/// Whether a request ended during the interval. If none did, there is no evidence that the node was failing.
+fn any_ended(requests: &[&Request], from_ms: u64, until_ms: u64) -> bool {
+    requests.iter().any(|request| (from_ms..=until_ms).contains(&request.until_ms))
+}
+
+/// Whether the probed node served a request that was sent right after the probe. It is false around a fault that
+/// stopped the node, because the node may have been restarted in between.
+fn was_serving_after(history: &History, probe: &Probe) -> bool {
+    let window = probe.at_ms..probe.at_ms + HEALTH_WINDOW_MS;
+    if history.is_stopped(probe.node, (window.start, window.end), RECOVERY_MS) {
+        return false;
+    }
+    history.requests.iter().any(|request| {
+        request.node == probe.node
+            && request.budget == Budget::Scarce
+            && matches!(request.end, RequestOutcome::Served(_))
+            && window.contains(&request.from_ms)
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,11 @@
 //! change is acknowledged. This holds even across a partition, because leases expire after 30 s. In-flight requests may
 //! finish.
 //!
-//! The exception is a region with a regional group, which keeps serving during a partition without learning of changes.
+//! The test's operator turns two things off and on, and records each attempt as a `Switch`: the guest's API key, and
+//! the `swing` budget, whose limit it lowers to almost zero.
+//!
+//! The exception to the rule is a region with a regional group, which keeps serving during a partition without
+//! learning of changes.
 
 use crate::real::history::{Budget, History, Request, RequestOutcome, Switch, SwitchTarget};
 use crate::real::regions;
@@ -23,50 +27,58 @@ pub fn check(history: &History) -> Vec<String> {
 fn check_target(history: &History, target: SwitchTarget) -> Vec<String> {
     let mut switches: Vec<&Switch> = history.switches.iter().filter(|switch| switch.what == target).collect();
     switches.sort_by_key(|switch| switch.from_ms);
-    let is_affected = |request: &&Request| match target {
-        SwitchTarget::Key => request.by_guest,
-        SwitchTarget::Limit => request.budget == Budget::Swing,
-    };
-    let served = history
-        .requests
+
+    let mut violations = Vec::new();
+    for request in &history.requests {
+        let uses_target = match target {
+            SwitchTarget::Key => request.by_guest,
+            SwitchTarget::Limit => request.budget == Budget::Swing,
+        };
+        let is_served = matches!(request.end, RequestOutcome::Served(_));
+        if uses_target && is_served && must_be_refused(history, &switches, request) {
+            let Request { node, from_ms, .. } = request;
+            violations.push(format!(
+                "{target:?} was disabled, but node-{node} served a request that was sent at {from_ms} ms"
+            ));
+        }
+    }
+    violations
+}
+
+/// Whether the request's node must have known that the target was disabled. `switches` is sorted by time.
+fn must_be_refused(history: &History, switches: &[&Switch], request: &Request) -> bool {
+    // Only the last switch that was sent before the request ended matters.
+    let Some(last) = switches.iter().rfind(|switch| switch.from_ms <= request.until_ms) else { return false };
+    if last.on || may_be_undone(history, switches, last) {
+        return false;
+    }
+    // A switch that was not acknowledged may never have taken effect.
+    let Some(disabled_ms) = last.acknowledged_ms else { return false };
+    request.from_ms > disabled_ms + DEADLINE_MS && !may_be_cut_off(history, request, disabled_ms)
+}
+
+/// Whether an earlier attempt to enable the target may have taken effect after `disable`. That happens if the attempt
+/// was sent to a paused node, which resumes only after `disable` was sent.
+fn may_be_undone(history: &History, switches: &[&Switch], disable: &Switch) -> bool {
+    let mut pending_enables = switches
         .iter()
-        .filter(is_affected)
-        .filter(|request| matches!(request.end, RequestOutcome::Served(_)));
-    // An unacknowledged change that was sent to a paused node may take effect when the node resumes.
-    let may_be_undone = |off: &Switch| {
-        let mut unacknowledged =
-            switches.iter().filter(|on| on.on && on.acknowledged_ms.is_none() && on.from_ms < off.from_ms);
-        unacknowledged.any(|on| {
-            history
-                .faults
-                .iter()
-                .any(|fault| fault.stops && fault.from_ms <= on.from_ms && off.from_ms <= fault.until_ms)
-        })
-    };
-    let is_revoked = |request: &&Request| {
-        // The last change that was sent before the request ended.
-        let last = switches.iter().take_while(|switch| switch.from_ms <= request.until_ms).last();
-        let revoked_ms = last
-            .filter(|switch| !switch.on && !may_be_undone(switch))
-            .and_then(|switch| switch.acknowledged_ms);
-        revoked_ms.is_some_and(|revoked_ms| {
-            request.from_ms > revoked_ms + DEADLINE_MS && !may_be_cut_off(history, request, revoked_ms)
-        })
-    };
-    let violations = served.filter(is_revoked);
-    let describe = |request: &Request| {
-        let node = request.node;
-        let from_ms = request.from_ms;
-        format!("{target:?} was disabled, but node-{node} served a request that was sent at {from_ms} ms")
-    };
-    violations.map(describe).collect()
+        .filter(|switch| switch.on && switch.acknowledged_ms.is_none() && switch.from_ms < disable.from_ms);
+    pending_enables.any(|enable| {
+        let mut stops = history.faults.iter().filter(|fault| fault.stops);
+        stops.any(|fault| fault.from_ms <= enable.from_ms && disable.from_ms <= fault.until_ms)
+    })
 }
 
 /// Whether the request's node has a regional group, and a partition may have kept a change from reaching it.
 fn may_be_cut_off(history: &History, request: &Request, changed_ms: u64) -> bool {
-    regions::group_members(history.nodes, history.distance_ms).any(|node| node == request.node)
-        && history.faults.iter().filter(|fault| fault.partitions).any(|fault| {
-            fault.from_ms <= changed_ms + DEADLINE_MS && request.from_ms <= fault.until_ms + CATCH_UP_MS
+    let has_group =
+        regions::group_members(history.nodes, history.distance_ms).any(|node| node == request.node);
+    let mut partitions = history.faults.iter().filter(|fault| fault.partitions);
+    has_group
+        && partitions.any(|partition| {
+            let began_before_deadline = partition.from_ms <= changed_ms + DEADLINE_MS;
+            let may_still_lag = request.from_ms <= partition.until_ms + CATCH_UP_MS;
+            began_before_deadline && may_still_lag
         })
 }
 

@@ -7,6 +7,9 @@
 //! - everything that the provider or the ledger counted for requests up to that time;
 //! - a reservation for each running request, and a remainder for each node that is too small for a request;
 //! - after a fault that stopped a process, what the cluster reports as forfeited or withheld at the end of the run.
+//!
+//! Three of the test's budgets need special care. The limit of `scarce` is raised regularly, that of `swing` is
+//! switched between almost zero and a high value, and `brief` resets every minute.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +18,12 @@ use crate::real::load::{AMPLE_LIMIT, BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, SW
 
 /// The time that a cluster may need to recover from a fault.
 const RECOVERY_MS: u64 = 15_000;
-/// A new limit or window reaches every node within this time plus five round trips.
+/// A new limit or window reaches every node within this time plus `PROPAGATION_ROUND_TRIPS` between regions.
 const PROPAGATION_MS: u64 = 2_000;
-/// A reservation is available to other nodes within this time plus two round trips after its request has ended.
+const PROPAGATION_ROUND_TRIPS: u64 = 5;
+/// After a request has ended, its reservation is available to other nodes within this time plus `RELEASE_ROUND_TRIPS`.
 const RELEASE_MS: u64 = 100;
+const RELEASE_ROUND_TRIPS: u64 = 2;
 /// An unacknowledged change may still take effect for this long, if its node was paused.
 const LATE_CHANGE_MS: u64 = 120_000;
 /// The most that a request with a short prompt reserves, in tokens.
@@ -30,17 +35,22 @@ const MINUTE_MS: u64 = 60_000;
 /// Lists the requests that were refused although they had room.
 pub fn check(history: &History) -> Vec<String> {
     let accounts = Budget::ALL.map(|budget| Account::new(history, budget));
-    let is_wrong = |request: &&Request| {
+    let mut violations = Vec::new();
+    for request in &history.requests {
+        if !matches!(request.end, RequestOutcome::Refused | RequestOutcome::Failed(503)) {
+            continue;
+        }
         let mut payers = accounts.iter().filter(|account| account.budget.pays(&request.model));
-        matches!(request.end, RequestOutcome::Refused | RequestOutcome::Failed(503))
-            && payers
-                .all(|account| account.room(history, request).is_some_and(|room| room >= MAX_RESERVATION))
-    };
-    let describe = |request: &Request| {
-        let Request { node, model, from_ms, end, .. } = request;
-        format!("node-{node} did not serve a request for {model} that had room at {from_ms} ms: {end:?}")
-    };
-    history.requests.iter().filter(is_wrong).map(describe).collect()
+        let had_room = payers
+            .all(|account| account.min_room(history, request).is_some_and(|room| room >= MAX_RESERVATION));
+        if had_room {
+            let Request { node, model, from_ms, end, .. } = request;
+            violations.push(format!(
+                "node-{node} did not serve a request for {model} that had room at {from_ms} ms: {end:?}"
+            ));
+        }
+    }
+    violations
 }
 
 /// Tokens that were taken from a budget at some time in an interval.
@@ -54,7 +64,9 @@ struct Charge {
 /// All charges to one budget.
 struct Account {
     budget: Budget,
+    /// What requests have cost.
     spent: Vec<Charge>,
+    /// What requests may have reserved while they ran.
     reserved: Vec<Charge>,
 }
 
@@ -62,64 +74,70 @@ impl Account {
     fn new(history: &History, budget: Budget) -> Self {
         let mut spent = Vec::new();
         let mut reserved = Vec::new();
-        let mut served: BTreeMap<&str, Charge> = BTreeMap::new();
+        // For each model name, the interval of all its requests, and the tokens that clients saw in responses.
+        let mut seen_by_model: BTreeMap<&str, Charge> = BTreeMap::new();
         for request in history.requests.iter().filter(|request| budget.pays(&request.model)) {
-            let span = Charge { from_ms: request.from_ms, until_ms: request.until_ms, tokens: 0 };
-            let sum = served.entry(&request.model).or_insert(span);
-            sum.until_ms = sum.until_ms.max(span.until_ms);
+            let interval = Charge { from_ms: request.from_ms, until_ms: request.until_ms, tokens: 0 };
+            let seen = seen_by_model.entry(&request.model).or_insert(interval);
+            seen.until_ms = seen.until_ms.max(interval.until_ms);
             if let RequestOutcome::Served(tokens) = request.end {
-                sum.tokens += tokens;
-                spent.push(Charge { tokens, ..span });
+                seen.tokens += tokens;
+                spent.push(Charge { tokens, ..interval });
             }
             if request.end != RequestOutcome::Refused {
-                reserved.push(Charge { tokens: MAX_RESERVATION, ..span });
+                reserved.push(Charge { tokens: MAX_RESERVATION, ..interval });
             }
         }
-        // Clients do not see the cost of interrupted requests or of the warm-up. It is known only by model name.
-        let mut counted: BTreeMap<&str, u64> =
-            history.truth.iter().map(|(model, usage)| (model.as_str(), usage.tokens)).collect();
-        for (model, usage) in &history.ledger {
-            let tokens = counted.entry(model).or_default();
-            *tokens = usage.tokens.max(*tokens);
-        }
-        for (model, tokens) in counted.into_iter().filter(|(model, _)| budget.pays(model)) {
-            let seen = served.get(model).copied().unwrap_or_default();
-            spent.push(Charge { tokens: tokens.saturating_sub(seen.tokens), ..seen });
+
+        // Clients do not see the cost of interrupted requests or of the warm-up. It is known only by model name, so it
+        // is charged to the whole interval of the model's requests. The warm-up has none, and is charged at time 0.
+        for (model, tokens) in counted_tokens(history).into_iter().filter(|(model, _)| budget.pays(model)) {
+            let seen = seen_by_model.get(model).copied().unwrap_or_default();
+            let unseen_tokens = tokens.saturating_sub(seen.tokens);
+            spent.push(Charge { tokens: unseen_tokens, ..seen });
         }
         Self { budget, spent, reserved }
     }
 
-    /// The least that the budget had left during a request. `None` if nothing is promised at that time.
-    fn room(&self, history: &History, request: &Request) -> Option<u64> {
-        let known_ms = request.from_ms.saturating_sub(PROPAGATION_MS + 10 * history.distance_ms);
-        let (window_ms, quiet_ms) = if self.budget == Budget::Brief {
-            // Forfeits of past minutes are not reported, so the whole minute must be free of faults.
-            let start_ms = known_ms.saturating_sub((history.began_ms + known_ms) % MINUTE_MS);
-            (start_ms, start_ms)
-        } else {
-            (0, request.from_ms)
-        };
-        let mut earlier = history.faults.iter().filter(|fault| fault.from_ms <= request.until_ms);
-        if earlier.clone().any(|fault| quiet_ms < fault.until_ms + RECOVERY_MS) {
+    /// The least that the budget had left during a request. `None` means that a refusal is excused: the cluster may
+    /// still be recovering, the limit or the stranded amount is uncertain, or the budget may be exhausted.
+    fn min_room(&self, history: &History, request: &Request) -> Option<u64> {
+        let round_trip_ms = 2 * history.distance_ms;
+        // The node must know of everything that happened up to this time.
+        let known_ms =
+            request.from_ms.saturating_sub(PROPAGATION_MS + PROPAGATION_ROUND_TRIPS * round_trip_ms);
+        // Requests that ended before this time no longer hold a reservation.
+        let released_ms = request.from_ms.saturating_sub(RELEASE_MS + RELEASE_ROUND_TRIPS * round_trip_ms);
+
+        let is_per_minute = self.budget == Budget::Brief;
+        let window_start_ms = if is_per_minute { minute_start_ms(history, known_ms) } else { 0 };
+        // Forfeits of past minutes are not reported, so a per-minute budget needs a whole minute without faults.
+        let fault_free_from_ms = if is_per_minute { window_start_ms } else { request.from_ms };
+
+        let mut earlier_faults = history.faults.iter().filter(|fault| fault.from_ms <= request.until_ms);
+        if earlier_faults.clone().any(|fault| fault_free_from_ms < fault.until_ms + RECOVERY_MS) {
             return None;
         }
-        let stranded =
-            if earlier.any(|fault| fault.stops) { *history.stranded.get(self.budget.name())? } else { 0 };
-        let released_ms = request.from_ms.saturating_sub(RELEASE_MS + 4 * history.distance_ms);
-        let taken = sum_within(&self.spent, window_ms, request.until_ms)
-            + sum_within(&self.reserved, released_ms, request.until_ms)
-            + MAX_REMAINDER * history.nodes as u64;
-        self.limit(history, request, known_ms)?.checked_sub(taken + stranded)
+        // Only a stopped process can strand tokens, which the cluster then reports as forfeited or withheld.
+        let had_stop = earlier_faults.any(|fault| fault.stops);
+        let stranded = if had_stop { *history.stranded.get(self.budget.name())? } else { 0 };
+
+        let spent = sum_within(&self.spent, window_start_ms, request.until_ms);
+        let reserved = sum_within(&self.reserved, released_ms, request.until_ms);
+        let remainders = MAX_REMAINDER * history.nodes as u64;
+        let limit = self.min_limit(history, request, known_ms)?;
+        limit.checked_sub(spent + reserved + remainders + stranded)
     }
 
-    /// The lowest limit that may have applied to a request, if its node had all changes up to `known_ms`.
-    fn limit(&self, history: &History, request: &Request, known_ms: u64) -> Option<u64> {
+    /// The lowest limit that may have applied to a request, if its node had all changes up to `known_ms`. `None`
+    /// if no limit had been acknowledged by then, or the swing budget may have been switched off.
+    fn min_limit(&self, history: &History, request: &Request, known_ms: u64) -> Option<u64> {
         match self.budget {
             Budget::Scarce => {
                 let acknowledged = history.changes.iter().filter(|change| change.revision.is_some());
                 acknowledged.filter(|change| change.until_ms <= known_ms).map(|change| change.limit).max()
             }
-            Budget::Swing => is_swing_open(history, request, known_ms).then_some(SWING_LIMIT),
+            Budget::Swing => is_swing_on(history, request, known_ms).then_some(SWING_LIMIT),
             Budget::Ample => Some(AMPLE_LIMIT),
             Budget::Inner => Some(INNER_LIMIT),
             Budget::Bounded => Some(BOUNDED_LIMIT),
@@ -128,21 +146,45 @@ impl Account {
     }
 }
 
+/// For each model name, the provider's token count or the ledger's, whichever is higher.
+fn counted_tokens(history: &History) -> BTreeMap<&str, u64> {
+    let mut counted: BTreeMap<&str, u64> =
+        history.truth.iter().map(|(model, usage)| (model.as_str(), usage.tokens)).collect();
+    for (model, usage) in &history.ledger {
+        let tokens = counted.entry(model).or_default();
+        *tokens = usage.tokens.max(*tokens);
+    }
+    counted
+}
+
+/// The start of the wall-clock minute that contains `at_ms`. Both times count from the start of the run.
+const fn minute_start_ms(history: &History, at_ms: u64) -> u64 {
+    at_ms.saturating_sub((history.began_ms + at_ms) % MINUTE_MS)
+}
+
+/// The tokens of all charges that overlap the interval.
 fn sum_within(charges: &[Charge], from_ms: u64, until_ms: u64) -> u64 {
     let overlapping =
         charges.iter().filter(|charge| charge.from_ms <= until_ms && from_ms <= charge.until_ms);
     overlapping.map(|charge| charge.tokens).sum()
 }
 
-fn is_swing_open(history: &History, request: &Request, known_ms: u64) -> bool {
+/// Whether the swing budget certainly had its high limit during a request.
+fn is_swing_on(history: &History, request: &Request, known_ms: u64) -> bool {
     let is_sent = |switch: &&Switch| switch.what == SwitchTarget::Limit && switch.from_ms <= request.until_ms;
-    let mut sent = history.switches.iter().filter(is_sent);
-    let last = sent.clone().max_by_key(|switch| switch.from_ms);
-    let may_close = sent.any(|switch| {
+    let sent: Vec<&Switch> = history.switches.iter().filter(is_sent).collect();
+
+    let may_switch_off_late = sent.iter().any(|switch| {
         !switch.on && switch.acknowledged_ms.is_none() && request.from_ms < switch.from_ms + LATE_CHANGE_MS
     });
-    !may_close
-        && last.is_none_or(|last| last.on && last.acknowledged_ms.is_some_and(|at_ms| at_ms <= known_ms))
+    if may_switch_off_late {
+        return false;
+    }
+    match sent.iter().max_by_key(|switch| switch.from_ms) {
+        Some(last) => last.on && last.acknowledged_ms.is_some_and(|at_ms| at_ms <= known_ms),
+        // The budget starts with its high limit.
+        None => true,
+    }
 }
 
 #[cfg(test)]

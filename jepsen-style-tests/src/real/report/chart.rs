@@ -1,4 +1,7 @@
 //! Draws the timeline of a run as SVG: each node's faults, leadership and requests, and the spend of the scarce budget.
+//!
+//! Time runs from left to right. Each node has a row, with fault labels above a bar for each second's requests. Below
+//! the nodes come the budget's row and the time axis. All sizes are in pixels, and `y` grows downwards.
 
 use std::fmt::Write as _;
 
@@ -11,36 +14,52 @@ const BAR_HEIGHT: u64 = 60;
 /// The number of lines for fault labels above a node's bars.
 const LABEL_LINES: u64 = 3;
 const LABEL_HEIGHT: u64 = 12;
-const GAP: u64 = LABEL_LINES * LABEL_HEIGHT + 6;
-const ROW: u64 = BAR_HEIGHT + GAP;
+/// The space for those labels, with a little padding.
+const LABELS_HEIGHT: u64 = LABEL_LINES * LABEL_HEIGHT + 6;
+const ROW_HEIGHT: u64 = BAR_HEIGHT + LABELS_HEIGHT;
 /// The left margin, for row labels.
-const LEFT: u64 = 60;
+const LEFT_MARGIN: u64 = 60;
+const RIGHT_MARGIN: u64 = 20;
+/// The space between a label or a fault's rectangle and the edge of its row.
+const PADDING: u64 = 4;
+/// The space between two bars.
+const BAR_GAP: u64 = 2;
+/// The seconds between two labels of the time axis.
+const AXIS_STEP_S: usize = 5;
 /// The height of the budget's row.
 const BUDGET_HEIGHT: u64 = 140;
 /// The height of the time axis.
 const AXIS_HEIGHT: u64 = 30;
 
+/// Appends the chart to `page`. Writing to a `String` cannot fail, so the results of `write!` are ignored.
 pub(super) fn draw(page: &mut String, history: &History) {
     let seconds = history.lasted_ms.div_ceil(1_000);
-    let width = LEFT + seconds * SECOND_WIDTH + 20;
-    let budget = history.nodes as u64 * ROW;
-    let height = budget + BUDGET_HEIGHT + AXIS_HEIGHT;
+    let width = LEFT_MARGIN + seconds * SECOND_WIDTH + RIGHT_MARGIN;
+    let budget_top = history.nodes as u64 * ROW_HEIGHT;
+    let height = budget_top + BUDGET_HEIGHT + AXIS_HEIGHT;
     let _ = writeln!(page, "<div><svg width=\"{width}\" height=\"{height}\" role=\"img\">");
-    for (node, top) in (0..history.nodes).zip((0..).step_by(usize::try_from(ROW).unwrap_or(1))) {
-        let _ = writeln!(page, "<text x=\"0\" y=\"{}\">node-{node}</text>", top + ROW - 4);
+    for node in 0..history.nodes {
+        let top = node as u64 * ROW_HEIGHT;
+        let _ = writeln!(page, "<text x=\"0\" y=\"{}\">node-{node}</text>", top + ROW_HEIGHT - PADDING);
         draw_faults(page, history, node, top);
-        draw_leadership(page, history, node, top + ROW);
-        draw_requests(page, history, node, top + ROW);
+        draw_leadership(page, history, node, top + ROW_HEIGHT);
+        draw_requests(page, history, node, top + ROW_HEIGHT);
     }
-    draw_budget(page, history, budget + BUDGET_HEIGHT);
-    for second in (0..=seconds).step_by(5) {
-        let _ = write!(page, "<text x=\"{}\" y=\"{}\">{second} s</text>", x_of(second * 1_000), height - 8);
+    draw_budget(page, history, budget_top + BUDGET_HEIGHT);
+    for second in (0..=seconds).step_by(AXIS_STEP_S) {
+        let _ = write!(
+            page,
+            "<text x=\"{}\" y=\"{}\">{second} s</text>",
+            x_of(second * 1_000),
+            height - 2 * PADDING
+        );
     }
     page.push_str("\n</svg></div>\n");
 }
 
+/// The horizontal position of a time.
 fn x_of(ms: u64) -> u64 {
-    LEFT + ms * SECOND_WIDTH / 1_000
+    LEFT_MARGIN + ms * SECOND_WIDTH / 1_000
 }
 
 /// Draws a node's faults. Consecutive labels go on different lines so that they do not overlap.
@@ -53,8 +72,8 @@ fn draw_faults(page: &mut String, history: &History, node: usize, top: u64) {
         let _ = writeln!(
             page,
             "<rect class=\"fault\" x=\"{x}\" y=\"{}\" width=\"{width}\" height=\"{}\"/><text x=\"{x}\" y=\"{}\">{}</text>",
-            top + 4,
-            ROW - 4,
+            top + PADDING,
+            ROW_HEIGHT - PADDING,
             top + LABEL_HEIGHT * (line + 1),
             escaped(&fault.what)
         );
@@ -79,36 +98,39 @@ fn draw_leadership(page: &mut String, history: &History, node: usize, bottom: u6
     }
 }
 
-/// Whether no higher term had been reported by the time of this sample.
+/// Whether no higher term had been reported by the time of this sample. A partitioned node may still report an old
+/// leader, which is not drawn.
 fn is_latest(history: &History, leader: &LeaderSample) -> bool {
-    let before = history.leaders.iter().take_while(|other| other.at_ms <= leader.at_ms);
-    before.map(|other| other.term).max() <= Some(leader.term)
+    let mut earlier = history.leaders.iter().take_while(|other| other.at_ms <= leader.at_ms);
+    earlier.all(|other| other.term <= leader.term)
 }
 
+/// Draws a stacked bar of served, refused and failed requests for each second. The busiest second has the full height.
 fn draw_requests(page: &mut String, history: &History, node: usize, bottom: u64) {
-    let all: Vec<Counts> = (0..history.lasted_ms.div_ceil(1_000))
+    let by_second: Vec<Counts> = (0..history.lasted_ms.div_ceil(1_000))
         .map(|second| count(history, |index, at_ms| index == node && at_ms / 1_000 == second))
         .collect();
-    let max = all.iter().map(|counts| counts.iter().sum::<u64>()).max().unwrap_or(0).max(1);
-    for (x, counts) in (LEFT..).step_by(usize::try_from(SECOND_WIDTH).unwrap_or(1)).zip(&all) {
+    let busiest = by_second.iter().map(|counts| counts.iter().sum::<u64>()).max().unwrap_or(0).max(1);
+    for (second, counts) in (0_u64..).zip(&by_second) {
+        let x = x_of(second * 1_000);
         let mut y = bottom;
         for (class, count) in ["served", "refused", "failed"].iter().zip(counts) {
-            let height = (count * BAR_HEIGHT).div_ceil(max).min(y);
+            let height = (count * BAR_HEIGHT).div_ceil(busiest).min(y);
             y -= height;
             let _ = write!(
                 page,
                 "<rect class=\"{class}\" x=\"{x}\" y=\"{y}\" width=\"{}\" height=\"{height}\"><title>{count} {class}</title></rect>",
-                SECOND_WIDTH - 2
+                SECOND_WIDTH - BAR_GAP
             );
         }
     }
     page.push('\n');
 }
 
-/// Draws the scarce budget's spend and its submitted limits.
+/// Draws two lines for the scarce budget, whose limit is raised throughout the run: its spend and its submitted limits.
 fn draw_budget(page: &mut String, history: &History, bottom: u64) {
-    let max = history.changes.iter().map(|change| change.limit).max().unwrap_or(1).max(1);
-    let y_of = |tokens: u64| bottom - (tokens * (BUDGET_HEIGHT - GAP) / max).min(bottom);
+    let max_limit = history.changes.iter().map(|change| change.limit).max().unwrap_or(1).max(1);
+    let y_of = |tokens: u64| bottom - (tokens * (BUDGET_HEIGHT - LABELS_HEIGHT) / max_limit).min(bottom);
     let line = |points: Vec<String>, class: &str, title: &str| {
         format!(
             "<polyline class=\"{class}\" points=\"{}\"><title>{title}</title></polyline>\n",
@@ -119,8 +141,8 @@ fn draw_budget(page: &mut String, history: &History, bottom: u64) {
         history.changes.iter().map(|change| format!("{},{}", x_of(change.from_ms), y_of(change.limit)));
     let spent =
         history.spendings.iter().map(|sample| format!("{},{}", x_of(sample.at_ms), y_of(sample.tokens)));
-    let last = history.spendings.last().map_or(0, |sample| sample.tokens);
+    let last_spend = history.spendings.last().map_or(0, |sample| sample.tokens);
     page.push_str(&line(limits.collect(), "limit", "the limit"));
-    page.push_str(&line(spent.collect(), "spent", &format!("{last} tokens of {max}")));
-    let _ = writeln!(page, "<text x=\"0\" y=\"{}\">budget</text>", bottom - 4);
+    page.push_str(&line(spent.collect(), "spent", &format!("{last_spend} tokens of {max_limit}")));
+    let _ = writeln!(page, "<text x=\"0\" y=\"{}\">budget</text>", bottom - PADDING);
 }

@@ -36,9 +36,16 @@ pub(super) fn summary(history: &History) -> String {
     let acknowledged = history.changes.iter().filter(|change| change.revision.is_some()).count();
     let changes = history.changes.len();
     let terms: BTreeSet<u64> = history.leaders.iter().map(|leader| leader.term).collect();
+    // Each Raft term after the first means that a new leader was elected.
     let elections = terms.len().saturating_sub(1);
+    // Lists one measure of each minute's sample, in MiB.
     let by_minute = |kib: fn(&Footprint) -> u64| {
-        history.footprints.iter().map(|sample| (kib(sample) >> 10).to_string()).collect::<Vec<_>>().join(" ")
+        history
+            .footprints
+            .iter()
+            .map(|sample| (kib(sample) / 1_024).to_string())
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     let memory = by_minute(|sample| sample.memory_kib);
     let data = by_minute(|sample| sample.data_kib);
@@ -55,6 +62,7 @@ pub(super) fn page(
     seed: u64,
     command: &str,
 ) -> String {
+    // Writing to a `String` cannot fail, so the results of `write!` are ignored.
     let mut page = HEAD.to_owned();
     let _ = write!(
         page,
@@ -63,6 +71,7 @@ pub(super) fn page(
         summary(history)
     );
     for (name, violations) in verdicts {
+        // Verdicts reuse the colors of served and failed requests.
         let (class, word) = if violations.is_empty() { ("served", "holds") } else { ("failed", "broken") };
         let _ = write!(page, "<li><b class=\"{class}\">{word}</b> {name}");
         for violation in violations {
@@ -82,17 +91,18 @@ pub(super) fn page(
 
 /// Counts the requests whose node and end time match `filter`.
 fn count(history: &History, filter: impl Fn(usize, u64) -> bool) -> Counts {
-    let mut counts = Counts::default();
+    let [mut served, mut refused, mut failed] = Counts::default();
     for request in history.requests.iter().filter(|request| filter(request.node, request.until_ms)) {
-        let column = match request.end {
-            RequestOutcome::Served(_) => 0,
-            RequestOutcome::Refused | RequestOutcome::Failed(401) => 1,
-            RequestOutcome::Failed(_) | RequestOutcome::Lost => 2,
-            RequestOutcome::Left => continue,
-        };
-        counts[column] += 1;
+        match request.end {
+            RequestOutcome::Served(_) => served += 1,
+            // The test revokes a key on purpose, so 401 is a correct refusal.
+            RequestOutcome::Refused | RequestOutcome::Failed(401) => refused += 1,
+            RequestOutcome::Failed(_) | RequestOutcome::Lost => failed += 1,
+            // The client disconnected on purpose.
+            RequestOutcome::Left => {}
+        }
     }
-    counts
+    [served, refused, failed]
 }
 
 fn escaped(text: &str) -> String {

@@ -136,13 +136,14 @@ pub enum InjectedFault {
     Upgrade(usize),
 }
 
-/// Clock offsets in seconds. The smallest count as clock drift; the largest are far beyond it.
+/// Clock offsets in seconds. They range from a few seconds, as ordinary drift could cause, to a whole day.
 const JUMPS_S: [i64; 6] = [-86_400, -3_600, -5, 5, 61, 3_600];
 
-/// Draws a random fault of the given kind.
+/// Draws a random fault of the given kind. The arms with `rng.chance(1, 2)` as their guard take half of the faults of
+/// their kind, and leave the rest to the next arm.
 pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault {
     let nodes = plan.nodes;
-    let groups = regions::group_count(plan.nodes, plan.distance_ms);
+    let regional_groups = regions::group_count(plan.nodes, plan.distance_ms);
     let target = if rng.chance(1, 2) { FaultTarget::Leader } else { FaultTarget::Node(rng.index(nodes)) };
     match kind {
         FaultKind::Kill => InjectedFault::Kill(target),
@@ -162,7 +163,7 @@ pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault
                 InjectedFault::DegradedLink(target, quality)
             }
         }
-        // Replicas store the same data, so their disks fill up together.
+        // Replicas store the same data, so several disks fill up together, whereas a disk fails alone.
         FaultKind::Disk => match rng.below(4) {
             0 => InjectedFault::DiskFull((0..nodes).collect()),
             1 => InjectedFault::DiskFull(random_half(rng, nodes)),
@@ -174,17 +175,21 @@ pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault
             InjectedFault::Truncate(target, rng.pick(&[DataFile::Log, DataFile::Journal, DataFile::Snapshot]))
         }
         FaultKind::Members => InjectedFault::Leave(target),
-        FaultKind::Upgrade => InjectedFault::Upgrade(0), // The number depends on the whole schedule.
-        FaultKind::Partition if groups > 0 && rng.chance(1, 2) => {
-            let region = (rng.index(groups)..nodes).step_by(regions::NAMES.len());
-            InjectedFault::Partition(PartitionKind::Region(region.collect()))
+        // The 0 is a placeholder. `size_upgrades` sets the number of nodes once the whole schedule is known.
+        FaultKind::Upgrade => InjectedFault::Upgrade(0),
+        FaultKind::Partition if regional_groups > 0 && rng.chance(1, 2) => {
+            // Nodes are assigned to the regions in turn, and the first regions are those with a group. With nine nodes,
+            // region 1 has nodes 1, 4 and 7.
+            let region = rng.index(regional_groups);
+            let members = (region..nodes).step_by(regions::NAMES.len());
+            InjectedFault::Partition(PartitionKind::Region(members.collect()))
         }
         FaultKind::Partition => InjectedFault::Partition(match rng.below(6) {
             0 => PartitionKind::Halves(random_half(rng, nodes)),
             1 => PartitionKind::Isolated(FaultTarget::Leader),
             2 => PartitionKind::DropOutbound(target),
             3 => PartitionKind::DropInbound(target),
-            // A ring of three nodes is fully connected.
+            // A ring of three nodes is fully connected, so small clusters get a bridge instead.
             4 if nodes > 3 => PartitionKind::Ring,
             _ => PartitionKind::Bridge(FaultTarget::Node(rng.index(nodes))),
         }),

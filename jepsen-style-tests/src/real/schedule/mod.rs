@@ -9,12 +9,16 @@ use crate::world::rng::Rng;
 
 /// The time before the first fault.
 const FIRST_FAULT_MS: u64 = 4_000;
-/// The range of fault durations, and of the quiet period after each fault.
-const FAULT_MS: (u64, u64) = (2_000, 12_000);
-const QUIET_MS: (u64, u64) = (1_000, 8_000);
+/// The range of fault durations.
+const MIN_FAULT_MS: u64 = 2_000;
+const MAX_FAULT_MS: u64 = 12_000;
+/// The range of the quiet period after each fault.
+const MIN_QUIET_MS: u64 = 1_000;
+const MAX_QUIET_MS: u64 = 8_000;
 /// In runs of at least `LONG_RUN_S`, one fault in six has a duration in this range, which is longer than a lease is
 /// valid.
-const LONG_MS: (u64, u64) = (32_000, 50_000);
+const MIN_LONG_FAULT_MS: u64 = 32_000;
+const MAX_LONG_FAULT_MS: u64 = 50_000;
 const LONG_RUN_S: u64 = 120;
 /// The quiet period after the last fault.
 pub const FINAL_QUIET_MS: u64 = 25_000;
@@ -43,7 +47,7 @@ pub struct Plan {
     pub seconds: u64,
     /// The enabled fault kinds.
     pub kinds: Vec<FaultKind>,
-    /// The maximum number of simultaneous faults.
+    /// The maximum number of simultaneous faults, which is the number of timelines.
     pub max_concurrent: u64,
 }
 
@@ -57,34 +61,44 @@ pub fn schedule(plan: &Plan) -> Vec<ScheduledFault> {
     faults
 }
 
-/// Among other faults, each upgrade takes one node, so that those faults hit a cluster of mixed versions. If there are
-/// only upgrades, they take all nodes however short the run is, so that the data format changes under load.
+/// Sets how many nodes run the new version after each upgrade fault.
+///
+/// In a run with other kinds of fault, each upgrade adds one node, so that those faults hit mixed versions. In a run of
+/// only upgrades, the nodes are spread over them, so that all are upgraded and the data format changes under load. For
+/// example, two upgrades of nine nodes reach five nodes, and then all nine.
 fn size_upgrades(plan: &Plan, faults: &mut [ScheduledFault]) {
     let total = faults.len();
-    let is_complete = plan.kinds == [FaultKind::Upgrade];
+    let has_only_upgrades = plan.kinds == [FaultKind::Upgrade];
     let upgrades = faults.iter_mut().filter(|scheduled| matches!(scheduled.fault, InjectedFault::Upgrade(_)));
     for (number, scheduled) in (1_usize..).zip(upgrades) {
-        let nodes = if is_complete { (number * plan.nodes).div_ceil(total) } else { number.min(plan.nodes) };
+        let nodes =
+            if has_only_upgrades { (number * plan.nodes).div_ceil(total) } else { number.min(plan.nodes) };
         scheduled.fault = InjectedFault::Upgrade(nodes);
     }
 }
 
+/// Draws one sequence of faults that do not overlap. `index` is the number of the timeline.
 fn timeline(plan: &Plan, index: u64) -> Vec<ScheduledFault> {
     let mut rng = Rng::new(plan.seed, index);
     let end_ms = (plan.seconds * 1_000).saturating_sub(FINAL_QUIET_MS);
     let mut faults = Vec::new();
-    let mut from_ms = FIRST_FAULT_MS + index * QUIET_MS.0;
+    // The timelines start one after the other.
+    let mut from_ms = FIRST_FAULT_MS + index * MIN_QUIET_MS;
     let mut unused_kinds = Vec::new();
-    while !plan.kinds.is_empty() && from_ms + FAULT_MS.0 <= end_ms {
+    while !plan.kinds.is_empty() && from_ms + MIN_FAULT_MS <= end_ms {
         let is_long = plan.seconds >= LONG_RUN_S && rng.chance(1, 6);
-        let (min, max) = if is_long { LONG_MS } else { FAULT_MS };
-        let until_ms = (from_ms + rng.between(min, max)).min(end_ms);
+        let duration_ms = if is_long {
+            rng.between(MIN_LONG_FAULT_MS, MAX_LONG_FAULT_MS)
+        } else {
+            rng.between(MIN_FAULT_MS, MAX_FAULT_MS)
+        };
+        let until_ms = (from_ms + duration_ms).min(end_ms);
         if unused_kinds.is_empty() {
             unused_kinds.clone_from(&plan.kinds);
         }
         let kind = unused_kinds.remove(rng.index(unused_kinds.len()));
         faults.push(ScheduledFault { from_ms, until_ms, fault: fault::draw(&mut rng, plan, kind) });
-        from_ms = until_ms + rng.between(QUIET_MS.0, QUIET_MS.1);
+        from_ms = until_ms + rng.between(MIN_QUIET_MS, MAX_QUIET_MS);
     }
     faults
 }
